@@ -39,7 +39,7 @@ def _no_command_line() -> Iterator[None]:
     """Reset what a command line stores in global variables: its -q, -c and -b."""
     yield
     output._is_quiet = False
-    command_hints.remember([])
+    command_hints.remember_command_line([])
 
 
 @pytest.fixture

@@ -10,8 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.core.metadata.features import supported
-from kcluster.sim.mutants.catalog import ALL_MUTANTS, INEXPRESSIBLE, reason, row
+from kcluster.core.metadata.features import supported_features
+from kcluster.sim.mutants.catalog import (
+    ALL_MUTANTS,
+    INEXPRESSIBLE,
+    format_inexpressible,
+    format_table_row,
+)
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.types import VersionRange
 from tests.support.generated_tables import assert_tables_are_current
@@ -44,7 +49,7 @@ def test_the_table_of_apis_is_that_of_the_code() -> None:
 def test_the_table_of_features_has_the_levels_of_the_code() -> None:
     text = (DOCS / "reference/kafka-apis.md").read_text("utf-8")
     listed = dict(re.findall(r"^\| `([a-z.]+\.version)` \| ([\d-]+)", text, re.MULTILINE))
-    assert listed == {name: _range(levels) for name, levels in supported(None).items()}
+    assert listed == {name: _range(levels) for name, levels in supported_features(None).items()}
 
 
 def test_each_difference_from_kafka_says_whether_like_kafka_removes_it() -> None:
@@ -62,8 +67,8 @@ def test_each_difference_from_kafka_says_whether_like_kafka_removes_it() -> None
 
 def test_the_simulator_page_lists_every_mutant_and_no_other() -> None:
     head = "| mutant | what goes wrong | breaks | was |\n|---|---|---|---|\n"
-    table = "".join(f"{row(mutant)}\n" for mutant in ALL_MUTANTS.values())
-    reasons = "".join(f"{reason(bug)}\n" for bug in INEXPRESSIBLE)
+    table = "".join(f"{format_table_row(mutant)}\n" for mutant in ALL_MUTANTS.values())
+    reasons = "".join(f"{format_inexpressible(bug)}\n" for bug in INEXPRESSIBLE)
     assert_tables_are_current(DOCS / "internals/simulator.md", head + table, reasons)
 
 

@@ -20,7 +20,7 @@ from typing import Any
 
 from kcluster.config.brokers import BROKER_SETTINGS
 from kcluster.config.other_releases import RENAMED
-from kcluster.config.start import kafka_name, read_start
+from kcluster.config.start import kafka_name, parse_settings
 
 STARTED = Path("/tmp/kcluster-started")
 """This file exists once `up` has finished. It is empty unless it says why `up` has failed."""
@@ -90,7 +90,7 @@ def why_ignored(name: str, value: str) -> str:
         return "The image chooses the ids, roles, addresses and directories of its brokers."
     if name.endswith(".replication.factor") and value.strip() == "1":
         return "A single replica would be unavailable while its broker is down."
-    start = read_start({name: value})
+    start = parse_settings({name: value})
     if start.refused:  # Like Kafka, the image starts in spite of an unknown setting.
         return start.refused[0].why if name not in BROKER_SETTINGS else ""
     return start.no_effect.get(name, "")

@@ -27,7 +27,7 @@ from textual.pilot import Pilot
 
 from kcluster.tui.app import Top
 from kcluster.tui.pages.learn import Learn
-from kcluster.tui.start import Opening
+from kcluster.tui.start import TuiLauncher
 from kcluster.tui.watch_feed import WatchFeed
 from kcluster.tui.widgets.colours import DARK
 
@@ -110,13 +110,13 @@ class Photographer:
     async def take(self, name: str, width: int, height: int) -> None:
         await self._pilot.resize_terminal(width, height)
         await self._pilot.pause(1.2)  # pages fetch their data once a second
-        (self._directory / f"{name}.svg").write_text(self._app.picture(), encoding="utf-8")
+        (self._directory / f"{name}.svg").write_text(self._app.render_svg(), encoding="utf-8")
 
 
 async def take_all(directory: Path) -> None:
     watch = WatchFeed(NAME)
     watch.start()
-    app = Opening(watch, DARK).application()
+    app = TuiLauncher(watch, DARK).create_app()
     view = app.view
     async with app.run_test(size=(120, 40)) as pilot:
         screen = Photographer(app, pilot, directory)

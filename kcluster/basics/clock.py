@@ -23,7 +23,7 @@ from importlib.machinery import BuiltinImporter
 from typing import Any, Final
 
 
-def _second_instance(name: str) -> Any:
+def _load_module_copy(name: str) -> Any:
     """Create a second instance of a built-in module. `sys.modules` keeps the first one."""
     spec = BuiltinImporter.find_spec(name)
     assert spec is not None, f"{name} is not built in"
@@ -32,7 +32,7 @@ def _second_instance(name: str) -> Any:
     return module
 
 
-_time: Final = _second_instance("time")
+_time: Final = _load_module_copy("time")
 
 monotonic: Final[Callable[[], float]] = _time.monotonic
 monotonic_ns: Final[Callable[[], int]] = _time.monotonic_ns
@@ -50,7 +50,7 @@ def wait_until(is_done: Callable[[], object], timeout_s: float, pause_s: float =
     return True
 
 
-def time_of_day(wall_ms: int, *, with_ms: bool = True) -> str:
+def format_time_of_day(wall_ms: int, *, with_ms: bool = True) -> str:
     """Return a wall time as text in the local time zone: 12:00:00.123."""
     text = time.strftime("%H:%M:%S", time.localtime(wall_ms / 1000))
     return f"{text}.{wall_ms % 1000:03d}" if with_ms else text

@@ -97,7 +97,7 @@ _is_saved = False
 """Whether -c has the saved name of a cluster that kcluster does not run."""
 
 
-def unused_parent_file() -> str:
+def unused_project_file_note() -> str:
     """Return a note for the user if kcluster.toml exists only in a parent directory, otherwise "".
 
     That file is not used, because its key `cluster` could lead `kcluster down` to a cluster that
@@ -112,7 +112,7 @@ def unused_parent_file() -> str:
     return ""
 
 
-def own_names(arguments: Sequence[str]) -> list[str]:
+def resolve_aliases(arguments: Sequence[str]) -> list[str]:
     """Replace a command alias (see SYNONYMS) at the start of the arguments by the command's
     name."""
     for synonym, name in SYNONYMS.items():
@@ -122,7 +122,7 @@ def own_names(arguments: Sequence[str]) -> list[str]:
     return list(arguments)
 
 
-def remember(arguments: Sequence[str]) -> None:
+def remember_command_line(arguments: Sequence[str]) -> None:
     """Store which cluster the command line names, so that hints name the same one.
 
     The cluster is a guess for the errors of a command line that Click refuses. `remember_target`
@@ -139,7 +139,7 @@ def remember(arguments: Sequence[str]) -> None:
             words = arguments[index : index + 1 + ("=" not in word)]
             _registry += tuple(map(without_password, words))
     remember_target(
-        _given(arguments, "b", "--bootstrap") or _given(arguments, "c", "--cluster"),
+        _find_option(arguments, "b", "--bootstrap") or _find_option(arguments, "c", "--cluster"),
         has_file=any(word.startswith("--client-config") for word in _connection),
     )
 
@@ -156,28 +156,28 @@ def without_password(text: str) -> str:
     return re.sub(r"(?i)(https?://)\S*@", r"\1", text)
 
 
-def remember_saved() -> None:
+def mark_cluster_as_saved() -> None:
     """Record that -c has the saved name of a cluster that kcluster does not run."""
     global _is_saved  # noqa: PLW0603 - as above
     _is_saved = True
 
 
-def is_saved() -> bool:
+def is_saved_cluster() -> bool:
     return _is_saved
 
 
-def target() -> tuple[str, ...]:
+def cluster_option() -> tuple[str, ...]:
     """Return the option -c or -b of this command line with its value, or () if it has neither."""
     return _target
 
 
-def is_local() -> bool:
+def is_local_cluster() -> bool:
     """Whether this command line refers to a cluster on this machine. A client properties file
     counts as the address of a remote cluster."""
     return not _is_saved and (_target[:1] == ("-c",) or not (_target or _has_file))
 
 
-def _given(arguments: Sequence[str], short: str, long: str) -> tuple[str, ...]:
+def _find_option(arguments: Sequence[str], short: str, long: str) -> tuple[str, ...]:
     for index, word in enumerate(arguments):
         if word.startswith(f"{long}="):
             return f"-{short}", word.partition("=")[2]
@@ -187,7 +187,7 @@ def _given(arguments: Sequence[str], short: str, long: str) -> tuple[str, ...]:
     return ()
 
 
-def quoted(word: str) -> str:
+def shell_quote(word: str) -> str:
     """Quote a word as a shell argument, in one line of printable characters.
 
     The form $'...' of POSIX.1-2024, bash and zsh has escapes for all bytes. It is also used where
@@ -204,32 +204,32 @@ def quoted(word: str) -> str:
     return f"$'{''.join(parts)}'"
 
 
-def naming(command: str, name: str, options: str = "") -> str:
+def command_with_name(command: str, name: str, options: str = "") -> str:
     """Build a command line with a name that a client has chosen, safely quoted, such as `kcluster
     group members 'a b'`. `options` begins with a space."""
     if "\0" in name:  # no argument can have it, and a shell would pass on another name
         return f"kcluster {command} --help"
     if name.startswith("-"):
-        return f"kcluster {command}{options} -- {quoted(name)}"
-    return f"kcluster {command} {quoted(name)}{options}"
+        return f"kcluster {command}{options} -- {shell_quote(name)}"
+    return f"kcluster {command} {shell_quote(name)}{options}"
 
 
-def typed(text: str) -> str:
+def rewrite_commands(text: str) -> str:
     """Rewrite each `kcluster ...` command in the text, so that the user can copy and run it."""
     first, *parts = _COMMAND.split(text)
-    return first + "".join(map(_adapted, parts))
+    return first + "".join(map(_rewrite_command, parts))
 
 
-def _adapted(rest: str) -> str:
+def _rewrite_command(rest: str) -> str:
     """Return "kcluster " followed by `rest`, rewritten if `rest` begins with a command name."""
     word = re.match(r"[a-z-]+", rest)
     assert word is not None
     if word[0] not in COMMANDS:
         return f"kcluster {rest}"
-    return f"{program()} {_with_target(word[0], rest)}"
+    return f"{program_name()} {_add_cluster_options(word[0], rest)}"
 
 
-def _with_target(name: str, command: str) -> str:
+def _add_cluster_options(name: str, command: str) -> str:
     """Insert the current command line's cluster and connection options into `command`, which begins
     with the command name `name`."""
     end = len(name)
@@ -237,13 +237,13 @@ def _with_target(name: str, command: str) -> str:
     if name in GROUPS:
         below = re.match(r" [a-z-]+", command[end:])
         end += below.end() if below is not None else 0
-    added = (*_target_for(name, options), *_connection_for(name, options))
+    added = (*_cluster_option_for(name, options), *_connection_options_for(name, options))
     if name in WITH_REGISTRY and not re.search(" --(registry|help)", options):
         added += _registry
     return f"{command[:end]} {shlex.join(added)}{command[end:]}" if added else command
 
 
-def _target_for(name: str, command: str) -> tuple[str, ...]:
+def _cluster_option_for(name: str, command: str) -> tuple[str, ...]:
     if (
         not _target
         or "=" in _target[1]
@@ -256,15 +256,15 @@ def _target_for(name: str, command: str) -> tuple[str, ...]:
     return _target
 
 
-def _connection_for(name: str, command: str) -> tuple[str, ...]:
+def _connection_options_for(name: str, command: str) -> tuple[str, ...]:
     has_one = any(f" {option}" in command for option in (*CONNECTION_OPTIONS, "--help"))
     # Few users may read the ACLs, and the owner of a local cluster needs no user for it.
-    is_for_owner = name == "acl" and is_local()
+    is_for_owner = name == "acl" and is_local_cluster()
     return () if has_one or is_for_owner or name not in WITH_BOOTSTRAP else _connection
 
 
 @functools.cache
-def program() -> str:
+def program_name() -> str:
     """Return what the user has to type to run this program.
 
     It is "kcluster" if the shell finds this program by that name, and otherwise a path.
@@ -273,14 +273,14 @@ def program() -> str:
     script = Path(sys.argv[0]) if Path(sys.argv[0]).name == "kcluster" else beside
     if os.access(script, os.X_OK):
         on_path = None if "UV" in os.environ else _on_path("kcluster")  # `uv run` changes the PATH
-        if on_path is not None and any(_is_same(on_path, path) for path in (script, beside)):
+        if on_path is not None and any(_is_same_file(on_path, path) for path in (script, beside)):
             return "kcluster"
-        return _short(script)
+        return _shortest_path(script)
     python = Path(sys.executable)
     on_path = _on_path(python.name)
     # The Python of a virtual environment is a link, so the directories have to be compared.
     is_on_path = on_path is not None and on_path.parent == python.parent
-    return f"{python.name if is_on_path else _short(python)} -m kcluster.cli.main"
+    return f"{python.name if is_on_path else _shortest_path(python)} -m kcluster.cli.main"
 
 
 def _on_path(name: str) -> Path | None:
@@ -292,14 +292,14 @@ def _on_path(name: str) -> Path | None:
     return None
 
 
-def _is_same(one: Path, other: Path) -> bool:
+def _is_same_file(one: Path, other: Path) -> bool:
     try:
         return one.samefile(other)
     except OSError:
         return False
 
 
-def _short(file: Path) -> str:
+def _shortest_path(file: Path) -> str:
     """Return the shell-quoted path, relative to the working directory or absolute, whichever is
     shorter."""
     absolute = os.path.abspath(file)  # noqa: PTH100 - must not follow links out of a virtual environment

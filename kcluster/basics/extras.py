@@ -48,29 +48,31 @@ EXTRAS: Final = {
 }
 
 
-def missing(extra: str) -> list[str]:
+def missing_requirements(extra: str) -> list[str]:
     """Return the requirements of this extra that are not installed."""
-    return [wanted for wanted, module in EXTRAS[extra].modules.items() if not _exists(module)]
+    return [
+        wanted for wanted, module in EXTRAS[extra].modules.items() if not _module_exists(module)
+    ]
 
 
-def require(extra: str, subject: str) -> None:
+def require_extra(extra: str, subject: str) -> None:
     """Raise UsageError if a package of the extra is missing. `subject` names the feature that needs
     it."""
-    if missing(extra):
-        raise not_installed(extra, subject)
+    if missing_requirements(extra):
+        raise missing_extra_error(extra, subject)
 
 
-def not_installed(extra: str, subject: str) -> UsageError:
+def missing_extra_error(extra: str, subject: str) -> UsageError:
     """Build the error for a feature (`subject`, such as "--web") that needs this missing extra."""
-    wanted = missing(extra) or list(EXTRAS[extra].modules)
+    wanted = missing_requirements(extra) or list(EXTRAS[extra].modules)
     return UsageError(
         f"{subject} needs the extra `{extra}`, which is not installed",
-        f"missing Python packages: {', '.join(map(package_of, wanted))}",
+        f"missing Python packages: {', '.join(map(package_name, wanted))}",
         install_command(wanted, extra),
     )
 
 
-def package_of(requirement: str) -> str:
+def package_name(requirement: str) -> str:
     """Return the package name in a requirement: "rich" for "rich>=13.8,<16"."""
     return re.split(r"[^\w.-]", requirement, maxsplit=1)[0]
 
@@ -83,11 +85,11 @@ def install_command(requirements: Sequence[str], *extras: str) -> str:
     environment = Path(python).parent.parent
     if (environment / "pipx_metadata.json").exists() and environment.parent.name == "venvs":
         command = ["pipx", "inject", *_pipx_options(environment, requirements), environment.name]
-    elif extras and (again := _uv_tool_again(environment, extras)):
+    elif extras and (again := _uv_reinstall_command(environment, extras)):
         return shlex.join(again)
-    elif _exists("pip") and not (environment / "uv-receipt.toml").exists():
+    elif _module_exists("pip") and not (environment / "uv-receipt.toml").exists():
         command = [python, "-m", "pip", "install"]
-    elif re.search(r"^uv *=", _text(environment / "pyvenv.cfg"), re.MULTILINE):
+    elif re.search(r"^uv *=", _read_text_or_empty(environment / "pyvenv.cfg"), re.MULTILINE):
         command = ["uv", "pip", "install", "--python", python]
     else:
         command = ["pip", "--python", python, "install"]
@@ -99,7 +101,7 @@ def _pipx_options(environment: Path, requirements: Sequence[str]) -> list[str]:
     any version, because it would skip that package."""
     import importlib.metadata  # noqa: PLC0415 - slow to import
 
-    names = map(package_of, requirements)
+    names = map(package_name, requirements)
     is_replacing = any(list(importlib.metadata.distributions(name=name)) for name in names)
     home = environment.parent.parent
     is_global = home == Path(os.environ.get("PIPX_GLOBAL_HOME", "/opt/pipx"))
@@ -107,7 +109,7 @@ def _pipx_options(environment: Path, requirements: Sequence[str]) -> list[str]:
     return ["--global"] * is_global + ["--force"] * is_replacing
 
 
-def _uv_tool_again(environment: Path, further: Sequence[str]) -> list[str]:
+def _uv_reinstall_command(environment: Path, further: Sequence[str]) -> list[str]:
     """Return the `uv tool install` command that made this environment, with more extras.
 
     uv removes every package that this command does not ask for, so it has all extras that are
@@ -116,7 +118,7 @@ def _uv_tool_again(environment: Path, further: Sequence[str]) -> list[str]:
     import tomllib  # noqa: PLC0415 - only this error needs it
 
     try:
-        tool = tomllib.loads(_text(environment / "uv-receipt.toml"))["tool"]
+        tool = tomllib.loads(_read_text_or_empty(environment / "uv-receipt.toml"))["tool"]
         [package] = tool["requirements"]
     except (ValueError, KeyError):
         return []
@@ -131,20 +133,24 @@ def _uv_tool_again(environment: Path, further: Sequence[str]) -> list[str]:
         source = path
     else:
         return []
-    extras = {*further, *package.get("extras", ()), *(name for name in EXTRAS if not missing(name))}
+    extras = {
+        *further,
+        *package.get("extras", ()),
+        *(name for name in EXTRAS if not missing_requirements(name)),
+    }
     options = ["--python", tool["python"]] if "python" in tool else []
     options += ["--editable"] if "editable" in package else []
     return ["uv", "tool", "install", *options, f"{source}[{','.join(sorted(extras))}]"]
 
 
-def _text(file: Path) -> str:
+def _read_text_or_empty(file: Path) -> str:
     try:
         return file.read_text("utf-8", "replace")
     except OSError:
         return ""
 
 
-def _exists(module: str) -> bool:
+def _module_exists(module: str) -> bool:
     try:
         return importlib.util.find_spec(module) is not None
     except ModuleNotFoundError:  # its parent package is missing

@@ -29,7 +29,7 @@ MADV_WIPEONFORK: Final = 18
 """`madvise(2)`, since Linux 4.14. Python's module `mmap` does not have this constant."""
 
 
-def _byte_of_this_process() -> mmap.mmap | bytearray:
+def _allocate_fork_flag() -> mmap.mmap | bytearray:
     if sys.platform != "linux":
         return bytearray([1])
     page = mmap.mmap(-1, mmap.PAGESIZE, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
@@ -39,7 +39,7 @@ def _byte_of_this_process() -> mmap.mmap | bytearray:
     return page
 
 
-HERE: Final = _byte_of_this_process()
+HERE: Final = _allocate_fork_flag()
 """`HERE[0]` is 0 in a child process until `check_for_fork` has been called. Reading it for each
 record costs much less than the system call of `os.getpid`."""
 
@@ -55,12 +55,12 @@ _watched: Final[weakref.WeakSet[Forkable]] = weakref.WeakSet()
 _seeing: Final = threading.Lock()
 
 
-def watch(object: Forkable) -> None:
+def watch_for_fork(object: Forkable) -> None:
     """Call `object.forked` in each child process that is forked from now on."""
     _watched.add(object)
 
 
-def see_fork() -> None:
+def check_for_fork() -> None:
     """If this process was just forked, call `forked` on all watched objects."""
     if HERE[0]:
         return
@@ -71,15 +71,15 @@ def see_fork() -> None:
             HERE[0] = 1
 
 
-def _forked() -> None:
+def _after_fork_in_child() -> None:
     HERE[0] = 0
-    see_fork()
+    check_for_fork()
 
 
-os.register_at_fork(after_in_child=_forked)
+os.register_at_fork(after_in_child=_after_fork_in_child)
 
 
-def not_here(object: Any) -> UsageError:
+def used_after_fork_error(object: Any) -> UsageError:
     """Build the error for using an object of the parent in a forked child process."""
     kind = type(object).__name__
     return InvalidInput(
@@ -89,7 +89,7 @@ def not_here(object: Any) -> UsageError:
     )  # fmt: skip
 
 
-class OfOneProcess:
+class ProcessBound:
     """The base class of objects that only the process that created them may use. They cannot be
     pickled or copied."""
 
@@ -100,8 +100,8 @@ class OfOneProcess:
         self._was_forked = True
 
     @property
-    def _is_copy(self) -> bool:
-        see_fork()
+    def _is_forked_copy(self) -> bool:
+        check_for_fork()
         return self._was_forked
 
     def __reduce_ex__(self, protocol: Any) -> NoReturn:

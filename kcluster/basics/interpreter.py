@@ -35,17 +35,17 @@ PLACES = ("KCLUSTER_HOME", "KCLUSTER_SOCKETS", "TMPDIR")
 supervisor changes its working directory."""
 
 
-def command(module: str, *arguments: str) -> list[str]:
+def python_command(module: str, *arguments: str) -> list[str]:
     """Return the command line that runs this module, as `python -m` would."""
     # -P: without the working directory; -s, -S: without `site`
     run = (
-        f"import runpy, sys; sys.path += {_search_path()!r}; del sys.argv[0];"
+        f"import runpy, sys; sys.path += {_module_search_path()!r}; del sys.argv[0];"
         f" runpy.run_module({module!r}, run_name='__main__', alter_sys=True)"
     )
     return [sys.executable, "-PsS", "-c", run, module, *arguments]
 
 
-def environment() -> dict[str, str]:
+def child_environment() -> dict[str, str]:
     """Return the environment variables that a Python subprocess of kcluster inherits."""
     kept = {
         name: value
@@ -58,7 +58,7 @@ def environment() -> dict[str, str]:
     return kept
 
 
-def _search_path() -> list[str]:
+def _module_search_path() -> list[str]:
     """Return the directories that contain kcluster and its dependencies. If the working directory
     has been deleted, relative entries of `sys.path` are left out."""
     assert kcluster.__file__ is not None

@@ -55,7 +55,7 @@ OUTPUT_COORDINATOR = 0
 """The id of the coordinator in JSON output, if the broker ids do not begin at 0."""
 
 
-def output_id(process: int, first_id: int) -> int:
+def process_output_id(process: int, first_id: int) -> int:
     """Convert the bus address of a process to the id that JSON output shows for it.
 
     Brokers keep their ids, and the supervisor has -1. The coordinator has 0, or -2 if the broker
@@ -63,19 +63,19 @@ def output_id(process: int, first_id: int) -> int:
     return OUTPUT_COORDINATOR if process == COORDINATOR and first_id != 0 else process
 
 
-def process_of_id(id: int, brokers: Container[int]) -> int:
+def bus_address_of_id(id: int, brokers: Container[int]) -> int:
     """Return the bus address of the process that a user names by this id. 0 is the coordinator,
     unless a broker has that id."""
     return COORDINATOR if id == OUTPUT_COORDINATOR and id not in brokers else id
 
 
-def address_text(host: str, port: int | str) -> str:
+def format_address(host: str, port: int | str) -> str:
     """Return `host:port`, with an IPv6 address in brackets."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 @functools.lru_cache(maxsize=1024)
-def java_address(text: str) -> str:
+def format_ip_like_java(text: str) -> str:
     """Format an IP address as Kafka does (Java's `InetAddress.getHostAddress`), without its zone:
     `0:0:0:0:0:0:0:1` for `::1`, and `127.0.0.1` for `::ffff:127.0.0.1`. Other strings are returned
     unchanged."""
@@ -91,19 +91,19 @@ def java_address(text: str) -> str:
     return str(address.ipv4_mapped or ":".join(groups))
 
 
-def counted(count: int, noun: str) -> str:
+def pluralize(count: int, noun: str) -> str:
     """Format a count with its noun: "1 partition", "2,000 partitions", "3 batches"."""
     ending = "" if count == 1 else "es" if noun.endswith(("ch", "ss")) else "s"
     return f"{count:,} {noun}{ending}"
 
 
-def with_and(names: Iterable[object]) -> str:
+def join_with_and(names: Iterable[object]) -> str:
     """List one or more names for users: "1, 2 and 3"."""
     *first, last = map(str, names)
     return f"{', '.join(first)} and {last}" if first else last
 
 
-def first_names(names: Iterable[str], most: int) -> str:
+def join_first_names(names: Iterable[str], most: int) -> str:
     """List at most `most` names for users, and count the others: "a, b and 3 more"."""
     every = list(names)
     more = f" and {len(every) - most:,} more" if len(every) > most else ""
@@ -120,14 +120,14 @@ def similar_names(name: str, names: Iterable[str]) -> list[str]:
     return [by_folded[other] for other in close[:3]]
 
 
-def deleted_unread(count: int) -> str:
+def deleted_unread_text(count: int) -> str:
     """Return the message that retention or `topic trim` deleted `count` records before they were
     read."""
     were, they = ("was", "it") if count == 1 else ("were", "they")
-    return f"{counted(count, 'record')} {were} deleted before {they} {were} read"
+    return f"{pluralize(count, 'record')} {were} deleted before {they} {were} read"
 
 
-def time_text(ms: int) -> str:
+def format_duration(ms: int) -> str:
     """Format a duration as commands accept it: 7d, 1d12h, 1m30s, 0s."""
     parts = []
     for unit, size in (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)):
@@ -169,7 +169,7 @@ def member_name(member_id: str, client_id: str, instance_id: str | None) -> str:
     return instance_id or (f"{client_id} …{member_id[-6:]}" if client_id else member_id)
 
 
-def process_name(process_id: str | None) -> str:
+def streams_instance_name(process_id: str | None) -> str:
     """Return the display name of a Kafka Streams instance: the start of its id, which is a UUID."""
     return (process_id or "")[:8]
 
@@ -182,7 +182,7 @@ class TopicPartition(NamedTuple):
         return f"{self.topic}-{self.partition}"
 
 
-def by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
+def partitions_by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
     """Group the partition indexes by topic, with topics and indexes in ascending order."""
     topics: dict[str, list[int]] = {}
     for tp in sorted(partitions):
@@ -190,7 +190,7 @@ def by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
     return topics
 
 
-def consecutive(numbers: Iterable[int]) -> list[tuple[int, int]]:
+def consecutive_ranges(numbers: Iterable[int]) -> list[tuple[int, int]]:
     """Divide ascending numbers into ranges without gaps, each as (first, last)."""
     ranges: list[tuple[int, int]] = []
     for number in numbers:

@@ -28,7 +28,7 @@ _MS: Final = {
 } | {"": 1000}  # fmt: skip
 
 
-def number(text: str, *, is_size: bool = False) -> int | float:
+def parse_number(text: str, *, is_size: bool = False) -> int | float:
     """Parse a count, or a size in bytes. The result is an int if it is whole. Raises ValueError,
     with a message for the user, for any other text."""
     match = _NUMBER.fullmatch(text.strip())
@@ -47,20 +47,20 @@ def number(text: str, *, is_size: bool = False) -> int | float:
     return -value if sign == "-" else value
 
 
-def whole(text: str, *, is_size: bool = False) -> int:
+def parse_integer(text: str, *, is_size: bool = False) -> int:
     """Parse a whole number as `parse_number` does. Raises ValueError for a number with a
     fraction."""
-    value = number(text, is_size=is_size)
+    value = parse_number(text, is_size=is_size)
     if isinstance(value, float):
         raise ValueError(f"{text!r} is not a whole number")
     return value
 
 
-def size(text: str, what: str, example: str) -> int:
+def parse_size(text: str, what: str, example: str) -> int:
     """Parse a size of at least 1 byte, such as 65536, 64k or 1.5M, or raise UsageError. The error
     shows `what`, the name of the option, and `example`, a correct command."""
     try:
-        value = int(number(text, is_size=True))
+        value = int(parse_number(text, is_size=True))
         if not 1 <= value < 1 << 62:
             raise ValueError("it must be at least 1 and less than 2^62")
     except ValueError as problem:
@@ -69,11 +69,11 @@ def size(text: str, what: str, example: str) -> int:
     return value
 
 
-def percentage(text: str, what: str, example: str) -> float:
+def parse_percentage(text: str, what: str, example: str) -> float:
     """Parse a percentage above 0 and up to 100, with or without `%`, into a fraction of 1, or raise
     UsageError. `what` and `example` are as for `parse_size`."""
     try:
-        fraction = number(text.strip().removesuffix("%")) / 100
+        fraction = parse_number(text.strip().removesuffix("%")) / 100
     except ValueError:
         fraction = 0
     if not 0 < fraction <= 1:
@@ -82,7 +82,7 @@ def percentage(text: str, what: str, example: str) -> float:
     return fraction
 
 
-def milliseconds(text: str) -> int:
+def parse_duration_ms(text: str) -> int:
     """Parse a duration, such as 500ms, 5s, 1m30s, 7d, 1w or a number of seconds, or raise
     UsageError."""
     stripped, at, total_ms = text.strip(), 0, 0.0
@@ -103,7 +103,7 @@ def milliseconds(text: str) -> int:
     return int(total_ms)
 
 
-def size_text(count: float | None) -> str:
+def format_size(count: float | None) -> str:
     """Return a number of bytes as text, in powers of 1024: 12B, 3.4K, 56M; "-" for None."""
     if count is None:
         return "-"

@@ -11,8 +11,8 @@
     diverged-logs         replicas hold different records at the end
 
 A compacted partition may lack a record when a later record has the same key. Its replicas are
-compared key by key, in `compacted.CompactedTruth`. Records that retention or a request deleted may
-be missing anywhere. `groups` lists the anomalies of consumer groups.
+compared key by key, in `compacted.CommittedRecords`. Records that retention or a request deleted
+may be missing anywhere. `groups` lists the anomalies of consumer groups.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check import groups
-from kcluster.check.history import FAIL, OK, History
+from kcluster.check.history import FAIL, OK, ClientHistory
 
 JEPSEN: Final = {
     **{name: name for name in (
@@ -65,11 +65,11 @@ class Anomalies:
         return "\n".join(lines) or "no anomalies"
 
 
-def find(history: History) -> Anomalies:
+def find_anomalies(history: ClientHistory) -> Anomalies:
     anomalies = Anomalies()
-    _writes(history, anomalies)
-    _offsets(history, anomalies)
-    _polls(history, anomalies)
+    _check_writes(history, anomalies)
+    _check_offsets(history, anomalies)
+    _check_polls(history, anomalies)
     for tp, by_broker in sorted(history.logs.items()):
         logs = sorted(by_broker.items()) if tp not in history.compacted else []
         start = history.deleted.get(tp, 0)
@@ -79,12 +79,12 @@ def find(history: History) -> Anomalies:
                 at = next((a for a, b in zip(one, other, strict=False) if a != b), None)
                 where = f"first at {at}" if at else f"lengths {len(one)}, {len(other)}"
                 anomalies.add("diverged-logs", f"{tp}: brokers {first} and {second}, {where}")
-    for name, example in groups.find(history.groups, _known_offsets(history)):
+    for name, example in groups.find_anomalies(history.groups, _known_offsets(history)):
         anomalies.add(name, example)
     return anomalies
 
 
-def _known_offsets(history: History) -> dict[TopicPartition, list[int]]:
+def _known_offsets(history: ClientHistory) -> dict[TopicPartition, list[int]]:
     """Return the offsets of the records that every consumer must have been able to read.
 
     Every replica holds these records at the end. Offsets below an attempted deletion are left out,
@@ -94,11 +94,11 @@ def _known_offsets(history: History) -> dict[TopicPartition, list[int]]:
     for tp, by_broker in history.logs.items():
         held = [{offset for offset, _ in log} for log in by_broker.values()]
         everywhere = set.intersection(*held) if held else set()
-        known[tp] = sorted(at for at in everywhere if not history.is_gone(tp, at))
+        known[tp] = sorted(at for at in everywhere if not history.may_be_missing(tp, at))
     return known
 
 
-def _writes(history: History, anomalies: Anomalies) -> None:
+def _check_writes(history: ClientHistory, anomalies: Anomalies) -> None:
     sent_values = {sent.value: sent for sent in history.sends}
     for tp, by_broker in sorted(history.logs.items()):
         for broker, log in sorted(by_broker.items()):
@@ -109,7 +109,7 @@ def _writes(history: History, anomalies: Anomalies) -> None:
             for sent in (s for s in history.sends if s.tp == tp and not s.is_tombstone):
                 where = places.get(sent.value, [])
                 example = f"{tp} on broker {broker}: {sent.value!r}, acknowledged at {sent.offset}"
-                is_missing = not where and not history.is_gone(tp, sent.offset)
+                is_missing = not where and not history.may_be_missing(tp, sent.offset)
                 if sent.outcome == OK and sent.acks == -1 and is_missing:
                     anomalies.add("lost-write", example)
                 if sent.outcome == FAIL and where:
@@ -128,7 +128,7 @@ def _writes(history: History, anomalies: Anomalies) -> None:
                     )
 
 
-def _claims(history: History) -> Iterator[tuple[TopicPartition, int, bytes, str]]:
+def _observed_values(history: ClientHistory) -> Iterator[tuple[TopicPartition, int, bytes, str]]:
     """Yield each observation of a value at an offset, with a description of the observer."""
     for sent in history.sends:
         has_offset = sent.outcome == OK and sent.offset >= 0 and sent.acks == -1
@@ -143,9 +143,9 @@ def _claims(history: History) -> Iterator[tuple[TopicPartition, int, bytes, str]
                 yield tp, offset, value, f"on broker {broker}"
 
 
-def _offsets(history: History, found: Anomalies) -> None:
+def _check_offsets(history: ClientHistory, found: Anomalies) -> None:
     first: dict[tuple[TopicPartition, int], tuple[bytes, str]] = {}
-    for tp, offset, value, who in _claims(history):
+    for tp, offset, value, who in _observed_values(history):
         first_seen = first.setdefault((tp, offset), (value, who))
         if first_seen[0] != value:
             found.add(
@@ -154,9 +154,9 @@ def _offsets(history: History, found: Anomalies) -> None:
             )
 
 
-def _polls(history: History, found: Anomalies) -> None:
+def _check_polls(history: ClientHistory, found: Anomalies) -> None:
     known: dict[TopicPartition, set[int]] = {}
-    for tp, offset, _, _ in _claims(history):
+    for tp, offset, _, _ in _observed_values(history):
         known.setdefault(tp, set()).add(offset)
     position: dict[tuple[str, TopicPartition], int] = {}
     for polled in history.polls:
@@ -167,6 +167,8 @@ def _polls(history: History, found: Anomalies) -> None:
                 found.add("nonmonotonic-poll", f"{polled.consumer} {polled.tp}@{offset} {value!r}")
             elif last is not None:
                 for skipped in range(last + 1, offset):
-                    if skipped in known[polled.tp] and not history.is_gone(polled.tp, skipped):
+                    if skipped in known[polled.tp] and not history.may_be_missing(
+                        polled.tp, skipped
+                    ):
                         found.add("poll-skip", f"{polled.consumer} {polled.tp}@{skipped}")
             position[key] = max(offset, last if last is not None else -1)

@@ -7,27 +7,27 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from kcluster.check.seen import BatchSeen, InvariantViolated, RecordSeen, require
+from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedRecord, require
 
 
 @dataclass(slots=True)
-class CompactedTruth:
+class CommittedRecords:
     """All records of a compacted partition that were ever committed."""
 
-    records: dict[int, RecordSeen] = field(default_factory=dict)
+    records: dict[int, ObservedRecord] = field(default_factory=dict)
     """The records by offset."""
     epochs: dict[int, int] = field(default_factory=dict)
     """The leader epoch of each offset."""
     last: dict[bytes | None, int] = field(default_factory=dict)
     """The last committed offset of each key."""
-    batches: dict[int, BatchSeen] = field(default_factory=dict)
+    batches: dict[int, ObservedBatch] = field(default_factory=dict)
     """The batches by base offset, as they were committed. A batch that is still the same needs no
     comparison of its records."""
     hidden: set[int] = field(default_factory=set)
     """The offsets of markers and of records of aborted transactions. They may be missing, and no
     other record may be missing because of them (TXN-10)."""
 
-    def commit(self, batch: BatchSeen, ended: Iterable[int] = ()) -> None:
+    def add_committed(self, batch: ObservedBatch, ended: Iterable[int] = ()) -> None:
         """Add a batch that has just been committed, as its leader appended it. `ended` are the
         offsets of the transaction's records if the batch is a marker that commits them."""
         count = batch.last_offset - batch.base_offset + 1
@@ -45,7 +45,9 @@ class CompactedTruth:
             key = self.records[offset].key
             self.last[key] = max(self.last.get(key, -1), offset)
 
-    def match(self, batch: BatchSeen, start: int, rule: str, name: str, where: str) -> None:
+    def compare_batch(
+        self, batch: ObservedBatch, start: int, rule: str, name: str, where: str
+    ) -> None:
         """Compare a batch of a replica, or of a fetch reply, with the committed records from offset
         `start` on. `rule` and `name` say which rule a difference violates."""
         require(batch.base_offset <= start, rule, name, lambda: f"{where} has a hole at {start}")
@@ -72,8 +74,8 @@ class CompactedTruth:
             elif record != committed:
                 raise InvariantViolated(rule, name, f"{where}: {record}, committed is {committed}")
 
-    def check_last(
-        self, left: Iterable[RecordSeen], where: str, *, is_strict: bool, start: int = 0
+    def check_last_values(
+        self, left: Iterable[ObservedRecord], where: str, *, is_strict: bool, start: int = 0
     ) -> None:
         """Check that a replica holds the last value of each key.
 
@@ -81,7 +83,7 @@ class CompactedTruth:
         be the end of all committed records. Unless `is_strict`, the replica may still hold older
         values of a deleted key: as in Kafka, a follower that was down for longer than
         `delete.retention.ms` may never receive the tombstone."""
-        latest: dict[bytes | None, RecordSeen] = {}
+        latest: dict[bytes | None, ObservedRecord] = {}
         for record in left:
             if record.offset not in self.hidden:
                 latest[record.key] = record

@@ -19,7 +19,7 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.seen import BatchSeen, ReplicaSeen, require
+from kcluster.check.seen import ObservedBatch, ObservedReplica, require
 from kcluster.core.cluster_clock import REAL_TIME, ClusterClock
 
 NEVER = 1 << 62
@@ -32,7 +32,9 @@ SegmentFile = tuple[TopicPartition, bytes, int]
 """A segment of a partition: (partition, topic id, base offset)."""
 
 
-def passed(log_start_offset: int, log_end_offset: int, bases: Sequence[int]) -> list[int]:
+def segments_below_start(
+    log_start_offset: int, log_end_offset: int, bases: Sequence[int]
+) -> list[int]:
     """The base offsets of the segments that lie wholly below the log start offset. `bases` are the
     base offsets of all segments, in order."""
     ends = [*bases[1:], log_end_offset]
@@ -40,7 +42,7 @@ def passed(log_start_offset: int, log_end_offset: int, bases: Sequence[int]) -> 
 
 
 @dataclass(slots=True)
-class Deletions:
+class DeletionChecker:
     """The highest justified log start offset of each partition, and the reasons for deletions."""
 
     starts: dict[tuple[bytes, int], int] = field(default_factory=dict)
@@ -58,21 +60,21 @@ class Deletions:
 
     # --- reasons for deletions ------------------------------------------------------------
 
-    def may_age(self, topic: str, retention_ms: int) -> None:
+    def allow_retention_ms(self, topic: str, retention_ms: int) -> None:
         self._retention_ms[topic] = min(self._retention_ms.get(topic, NEVER), retention_ms)
 
-    def may_outgrow(self, topic: str, retention_bytes: int) -> None:
+    def allow_retention_bytes(self, topic: str, retention_bytes: int) -> None:
         lowest = min(self._retention_bytes.get(topic, NEVER), retention_bytes)
         self._retention_bytes[topic] = lowest
 
-    def ask(self, tp: TopicPartition, offset: int) -> None:
+    def allow_delete_records(self, tp: TopicPartition, offset: int) -> None:
         """Note that a client is about to delete the records below `offset`. -1 is the high
         watermark."""
         self._asked[tp] = max(self._asked.get(tp, 0), offset if offset >= 0 else NEVER)
 
     # --- checks ---------------------------------------------------------------------------
 
-    def looked(self, broker: int, kept: Set[SegmentFile]) -> None:
+    def check_old_segments(self, broker: int, kept: Set[SegmentFile]) -> None:
         """Check, when a broker begins a retention check, that it has deleted its old segments.
 
         `kept` are the segments below a log start offset that it still has. Those that it already
@@ -85,16 +87,16 @@ class Deletions:
         )  # fmt: skip
         self._kept[broker] = kept
 
-    def ended(self, broker: int) -> None:
+    def on_broker_exit(self, broker: int) -> None:
         """Forget the broker's segments, so that the first check after its restart compares
         nothing."""
         self._kept.pop(broker, None)
 
-    def start(self, topic_id: bytes, partition: int) -> int:
+    def log_start_offset(self, topic_id: bytes, partition: int) -> int:
         return self.starts.get((topic_id, partition), 0)
 
-    def start_moved(
-        self, seen: ReplicaSeen, committed: Sequence[BatchSeen], wall_ms: int, *,
+    def check_log_start(
+        self, seen: ObservedReplica, committed: Sequence[ObservedBatch], wall_ms: int, *,
         is_counted_on: bool = True, has_lost: bool = False, clock: ClusterClock = REAL_TIME,
     ) -> None:  # fmt: skip
         """Check the log start offset of a replica, if it is higher than any before.
@@ -131,7 +133,8 @@ class Deletions:
         for batch in committed:
             if before <= batch.last_offset < start:
                 require(
-                    clock.at(batch.max_timestamp) < oldest_ms or not is_small, DELETED_RECORDS,
+                    clock.cluster_ms(batch.max_timestamp) < oldest_ms or not is_small,
+                    DELETED_RECORDS,
                     "only retention or a request deletes records",
                     lambda batch=batch: f"{where}: {batch}, the clock is {wall_ms}",  # type: ignore[misc]
                 )  # fmt: skip

@@ -38,14 +38,14 @@ class ProposedIsr:
 
 
 @dataclass(slots=True)
-class _Created:
+class _CreatedTopic:
     at_ms: int
     alive: set[int]
     """The brokers that have been unfenced since the topic was created."""
 
 
 @dataclass(slots=True)
-class Elections:
+class ElectionChecker:
     """Checks the controller's elections and ISR changes, and keeps the state needed for that."""
 
     sound: dict[int, Container[Key]] = field(default_factory=dict)
@@ -54,9 +54,9 @@ class Elections:
     """The highest partition epoch that is synced to the metadata log."""
     incarnations: dict[tuple[int, int], int] = field(default_factory=dict)
     """The incarnation that registered with a broker epoch, by (broker, broker epoch)."""
-    _created: dict[str, _Created] = field(default_factory=dict)
+    _created: dict[str, _CreatedTopic] = field(default_factory=dict)
 
-    def granted(
+    def check_isr_change(
         self,
         tp: TopicPartition,
         proposed: ProposedIsr,
@@ -80,7 +80,9 @@ class Elections:
                     f"{tp}: broker {id} is registered in epoch {broker_epochs.get(id)}: {proposed}",
                 )  # fmt: skip
 
-    def proposed(self, tp: TopicPartition, id: int, broker_epoch: int, incarnation: int) -> None:
+    def check_isr_proposal(
+        self, tp: TopicPartition, id: int, broker_epoch: int, incarnation: int
+    ) -> None:
         """Check that a leader proposes the incarnation of broker `id` whose position it knows.
 
         `broker_epoch` is the one in the proposal, and `incarnation` is the one whose log position
@@ -93,7 +95,7 @@ class Elections:
             f"position to {incarnation}",
         )  # fmt: skip
 
-    def registered(
+    def check_registration(
         self, id: int, sound: Container[Key], states: Mapping[TopicPartition, PartitionChanged]
     ) -> None:
         """Check the ISR and ELR after a new incarnation of broker `id` has registered.
@@ -113,7 +115,7 @@ class Elections:
                 f"{tp}: broker {id}, {state}",
             )  # fmt: skip
 
-    def changed(
+    def check_election(
         self, tp: TopicPartition, before: PartitionChanged, after: PartitionChanged
     ) -> None:
         if after.leader in (NO_LEADER, before.leader):
@@ -133,7 +135,7 @@ class Elections:
             f"{tp}: {after} after {before}, brokers without loss: {sorted(trusted)}",
         )  # fmt: skip
 
-    def reassigned(
+    def check_reassignment(
         self, tp: TopicPartition, before: PartitionChanged, after: PartitionChanged
     ) -> None:
         what = f"{tp}: {after} after {before}"
@@ -153,7 +155,7 @@ class Elections:
                 "added replicas are in sync before others are removed", what,
             )  # fmt: skip
 
-    def committed(self, partition_epochs: Mapping[Key, int]) -> None:
+    def record_durable_epochs(self, partition_epochs: Mapping[Key, int]) -> None:
         """Note the durable partition epochs of all existing partitions.
 
         Deleted partitions are no longer checked, because their last change may have become durable
@@ -163,7 +165,7 @@ class Elections:
             key: max(epoch, known.get(key, -1)) for key, epoch in partition_epochs.items()
         }
 
-    def leader_learned(self, tp: TopicPartition, key: Key, partition_epoch: int) -> None:
+    def check_isr_is_durable(self, tp: TopicPartition, key: Key, partition_epoch: int) -> None:
         require(
             partition_epoch <= self.durable.get(key, partition_epoch), "REP-7",
             "leaders learn only durable ISR changes",
@@ -171,7 +173,7 @@ class Elections:
             f"{self.durable.get(key)} is durable",
         )  # fmt: skip
 
-    def leaving(
+    def check_shutdown(
         self,
         id: int,
         states: Mapping[TopicPartition, PartitionChanged],
@@ -186,17 +188,19 @@ class Elections:
                 f"{tp}: broker {id} wants to stop, {others} could lead: {state}",
             )  # fmt: skip
 
-    def alive(self, topics: Mapping[str, object], alive: frozenset[int], now_ms: int) -> None:
+    def record_live_brokers(
+        self, topics: Mapping[str, object], alive: frozenset[int], now_ms: int
+    ) -> None:
         """Note the topics and the unfenced brokers after a turn of the controller."""
         for name in topics:
             if name not in self._created:
-                self._created[name] = _Created(now_ms, set(alive))
+                self._created[name] = _CreatedTopic(now_ms, set(alive))
         for name in [name for name in self._created if name not in topics]:
             del self._created[name]
         for created in self._created.values():
             created.alive &= alive
 
-    def create_responded(self, topic: str, appliers: set[int], now_ms: int) -> None:
+    def check_create_response(self, topic: str, appliers: set[int], now_ms: int) -> None:
         """Check a CreateTopics reply without an error. `appliers` are the brokers that have applied
         the new topic, or do not run."""
         created = self._created.get(topic)

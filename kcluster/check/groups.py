@@ -26,14 +26,14 @@ from itertools import combinations
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check import ownership
-from kcluster.check.ownership import GroupPartition, Ownership
+from kcluster.check.ownership import GroupPartition, OwnershipHistory
 
 NEVER = -1
 """The committed offset of a partition that has none."""
 
 
 @dataclass(frozen=True, slots=True)
-class Owner:
+class AssignedMember:
     """A member to which a reply assigned a partition."""
 
     member: str
@@ -44,7 +44,7 @@ class Owner:
 
 
 @dataclass(slots=True)
-class Committed:
+class CommitAttempt:
     """One partition of an OffsetCommit request."""
 
     member: str
@@ -58,7 +58,7 @@ class Committed:
 
 
 @dataclass(frozen=True, slots=True)
-class Read:
+class FetchedOffset:
     """One partition of an OffsetFetch reply."""
 
     who: str
@@ -70,27 +70,29 @@ class Read:
 
 
 @dataclass(slots=True)
-class GroupHistory:
+class MemberHistory:
     """What the members of all groups sent and received."""
 
-    owners: dict[tuple[str, int, TopicPartition], list[Owner]] = field(default_factory=dict)
+    owners: dict[tuple[str, int, TopicPartition], list[AssignedMember]] = field(
+        default_factory=dict
+    )
     """The members that a partition was assigned to, by (group, generation, partition)."""
     deletions: dict[str, list[int]] = field(default_factory=dict)
     """The moments at which each group was deleted."""
-    commits: dict[GroupPartition, list[Committed]] = field(default_factory=dict)
-    reads: dict[GroupPartition, list[Read]] = field(default_factory=dict)
+    commits: dict[GroupPartition, list[CommitAttempt]] = field(default_factory=dict)
+    reads: dict[GroupPartition, list[FetchedOffset]] = field(default_factory=dict)
     given: dict[GroupPartition, dict[int, int]] = field(default_factory=dict)
     """The moment at which a member first received the record at each offset."""
-    ownership: Ownership = field(default_factory=Ownership)
+    ownership: OwnershipHistory = field(default_factory=OwnershipHistory)
     repeated: int = 0
     """How many records were delivered again, which at-least-once delivery allows."""
     _moment: int = 0
 
-    def moment(self) -> int:
+    def next_moment(self) -> int:
         self._moment += 1
         return self._moment
 
-    def assigned(
+    def record_assignment(
         self,
         group: str,
         generation: int,
@@ -100,32 +102,34 @@ class GroupHistory:
     ) -> None:
         """Record that a response assigned `partitions` to a member. `asked` is the moment of the
         request, which is only needed when groups may be deleted."""
-        responded = self.moment()
-        owner = Owner(member, responded if asked is None else asked, responded)
+        responded = self.next_moment()
+        owner = AssignedMember(member, responded if asked is None else asked, responded)
         for tp in partitions:
             self.owners.setdefault((group, generation, tp), []).append(owner)
 
-    def deleted(self, group: str) -> None:
-        self.deletions.setdefault(group, []).append(self.moment())
+    def record_deletion(self, group: str) -> None:
+        self.deletions.setdefault(group, []).append(self.next_moment())
 
-    def committing(
+    def record_commit(
         self, place: GroupPartition, member: str, generation: int, offset: int
-    ) -> Committed:
-        commit = Committed(member, generation, offset, self.moment())
+    ) -> CommitAttempt:
+        commit = CommitAttempt(member, generation, offset, self.next_moment())
         self.commits.setdefault(place, []).append(commit)
         return commit
 
-    def read(self, place: GroupPartition, who: str, offset: int, asked: int) -> None:
-        self.reads.setdefault(place, []).append(Read(who, offset, asked, self.moment()))
+    def record_offset_fetch(self, place: GroupPartition, who: str, offset: int, asked: int) -> None:
+        self.reads.setdefault(place, []).append(
+            FetchedOffset(who, offset, asked, self.next_moment())
+        )
 
-    def give(self, place: GroupPartition, offset: int) -> None:
+    def record_delivery(self, place: GroupPartition, offset: int) -> None:
         delivered = self.given.setdefault(place, {})
         if offset in delivered:
             self.repeated += 1
         else:
-            delivered[offset] = self.moment()
+            delivered[offset] = self.next_moment()
 
-    def last_known(self, place: GroupPartition) -> int:
+    def last_known_commit(self, place: GroupPartition) -> int:
         """The offset of the newest commit that was acknowledged or returned by OffsetFetch.
 
         The order of the replies does not count, because a paused member receives an old reply late.
@@ -135,34 +139,37 @@ class GroupHistory:
         last_reads = {read.offset: read for read in self.reads.get(place, ())}
         for read in last_reads.values():
             # Several commits may have this offset. Only the oldest was certainly accepted.
-            oldest = min(_possible_commits(read, commits), key=_rank, default=None)
+            oldest = min(_possible_commits(read, commits), key=_commit_order, default=None)
             if oldest is not None:
                 known.append(oldest)
-        newest = max(known, key=_rank, default=None)
+        newest = max(known, key=_commit_order, default=None)
         return NEVER if newest is None else newest.offset
 
 
-def find(
-    history: GroupHistory, known: Mapping[TopicPartition, Sequence[int]]
+def find_anomalies(
+    history: MemberHistory, known: Mapping[TopicPartition, Sequence[int]]
 ) -> Iterator[tuple[str, str]]:
     """Yield (name, example) for each anomaly. `known` has the offsets of the records of each
     partition."""
     for (group, generation, tp), owners in sorted(history.owners.items()):
-        if members := _simultaneous(owners, history.deletions.get(group, ())):
+        if members := _simultaneous_owners(owners, history.deletions.get(group, ())):
             yield "two-owners", f"{group} generation {generation}: {tp} of {sorted(members)}"
-    yield from ownership.find(history.ownership)
+    yield from ownership.find_anomalies(history.ownership)
     for place, reads in sorted(history.reads.items()):
         commits = history.commits.get(place, [])
         for read in sorted(reads, key=lambda read: read.responded):
-            if not _may_be_told(read, commits):
-                yield "lost-commit", f"{place[0]} {place[1]}: {read} after {_newest(read, commits)}"
-            _learn(read, commits)
+            if not _is_possible_read(read, commits):
+                yield (
+                    "lost-commit",
+                    f"{place[0]} {place[1]}: {read} after {_newest_commit(read, commits)}",
+                )
+            _infer_acknowledgement(read, commits)
     for place, commits in sorted(history.commits.items()):
-        yield from _stale(place, commits)
-        yield from _skipped(place, commits, history.given.get(place, {}), known)
+        yield from _find_stale_commits(place, commits)
+        yield from _find_skipped_records(place, commits, history.given.get(place, {}), known)
 
 
-def _simultaneous(owners: Sequence[Owner], deletions: Sequence[int]) -> set[str]:
+def _simultaneous_owners(owners: Sequence[AssignedMember], deletions: Sequence[int]) -> set[str]:
     """The members that certainly shared a partition with another one: the group was not deleted
     between the first of their two requests and the last of the two replies."""
     members: set[str] = set()
@@ -173,8 +180,10 @@ def _simultaneous(owners: Sequence[Owner], deletions: Sequence[int]) -> set[str]
     return members
 
 
-def _stale(place: GroupPartition, commits: Sequence[Committed]) -> Iterator[tuple[str, str]]:
-    newest: Committed | None = None
+def _find_stale_commits(
+    place: GroupPartition, commits: Sequence[CommitAttempt]
+) -> Iterator[tuple[str, str]]:
+    newest: CommitAttempt | None = None
     """The commit of the latest generation among those acknowledged before the current one."""
     acknowledged = sorted(
         (commit for commit in commits if commit.acknowledged is not None),
@@ -190,14 +199,16 @@ def _stale(place: GroupPartition, commits: Sequence[Committed]) -> Iterator[tupl
             yield "stale-commit", f"{place[0]} {place[1]}: {commit} after {newest}"
 
 
-def _may_be_told(read: Read, commits: Sequence[Committed]) -> bool:
+def _is_possible_read(read: FetchedOffset, commits: Sequence[CommitAttempt]) -> bool:
     """Whether OffsetFetch was allowed to return this offset, or to return no offset."""
     if read.offset == NEVER:
         return not _acknowledged_before(read, commits)
     return any(True for _ in _possible_commits(read, commits))
 
 
-def _possible_commits(read: Read, commits: Sequence[Committed]) -> Iterator[Committed]:
+def _possible_commits(
+    read: FetchedOffset, commits: Sequence[CommitAttempt]
+) -> Iterator[CommitAttempt]:
     """The commits that a read may have returned: they have its offset, and no acknowledged commit
     had certainly replaced them."""
     before = _acknowledged_before(read, commits)
@@ -206,16 +217,18 @@ def _possible_commits(read: Read, commits: Sequence[Committed]) -> Iterator[Comm
             commit.offset == read.offset
             and commit.asked < read.responded
             and not commit.is_refused
-            and not any(_rank(later) > _rank(commit) for later in before)
+            and not any(_commit_order(later) > _commit_order(commit) for later in before)
         ):
             yield commit
 
 
-def _acknowledged_before(read: Read, commits: Sequence[Committed]) -> list[Committed]:
+def _acknowledged_before(
+    read: FetchedOffset, commits: Sequence[CommitAttempt]
+) -> list[CommitAttempt]:
     return [c for c in commits if c.acknowledged is not None and c.acknowledged < read.asked]
 
 
-def _learn(read: Read, commits: Sequence[Committed]) -> None:
+def _infer_acknowledgement(read: FetchedOffset, commits: Sequence[CommitAttempt]) -> None:
     """Mark a commit as acknowledged if OffsetFetch returned it, even when its own response was
     lost."""
     accepted = [
@@ -227,19 +240,19 @@ def _learn(read: Read, commits: Sequence[Committed]) -> None:
         accepted[0].acknowledged = read.responded
 
 
-def _rank(commit: Committed) -> tuple[int, int]:
+def _commit_order(commit: CommitAttempt) -> tuple[int, int]:
     """Return the key that sorts commits in the order in which a group coordinator can accept
     them."""
     return commit.generation, commit.asked
 
 
-def _newest(read: Read, commits: Sequence[Committed]) -> Committed | None:
-    return max(_acknowledged_before(read, commits), key=_rank, default=None)
+def _newest_commit(read: FetchedOffset, commits: Sequence[CommitAttempt]) -> CommitAttempt | None:
+    return max(_acknowledged_before(read, commits), key=_commit_order, default=None)
 
 
-def _skipped(
+def _find_skipped_records(
     place: GroupPartition,
-    commits: Sequence[Committed],
+    commits: Sequence[CommitAttempt],
     given: Mapping[int, int],
     known: Mapping[TopicPartition, Sequence[int]],
 ) -> Iterator[tuple[str, str]]:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.groups import GroupHistory
+from kcluster.check.groups import MemberHistory
 
 OK = "ok"
 FAIL = "fail"
@@ -19,7 +19,7 @@ UNKNOWN = "info"
 
 
 @dataclass(slots=True)
-class Sent:
+class SentRecord:
     """A record that a producer sent."""
 
     producer: str
@@ -40,7 +40,7 @@ class Sent:
 
 
 @dataclass(frozen=True, slots=True)
-class Polled:
+class PolledRecords:
     """The records of one partition that a consumer got from one poll."""
 
     consumer: str
@@ -50,12 +50,12 @@ class Polled:
 
 
 @dataclass(slots=True)
-class History:
-    sends: list[Sent] = field(default_factory=list)
-    polls: list[Polled] = field(default_factory=list)
+class ClientHistory:
+    sends: list[SentRecord] = field(default_factory=list)
+    polls: list[PolledRecords] = field(default_factory=list)
     logs: dict[TopicPartition, dict[int, list[tuple[int, bytes]]]] = field(default_factory=dict)
     """All records of each replica at the end: (offset, value) by broker."""
-    groups: GroupHistory = field(default_factory=GroupHistory)
+    groups: MemberHistory = field(default_factory=MemberHistory)
     compacted: dict[TopicPartition, dict[int, bytes]] = field(default_factory=dict)
     """For each compacted partition, the key of every offset that was ever committed."""
     deleted: dict[TopicPartition, int] = field(default_factory=dict)
@@ -76,17 +76,19 @@ class History:
             self._last[tp] = {key: at for at, key in sorted(keys.items())}
         return self._last[tp][keys[offset]] > offset
 
-    def is_gone(self, tp: TopicPartition, offset: int) -> bool:
+    def may_be_missing(self, tp: TopicPartition, offset: int) -> bool:
         """Whether the record at `offset` may be missing, because it was deleted or compacted. A
         record that was acknowledged without an offset (-1) may be missing if the partition has
         deletions or is compacted."""
         return offset < self.deleted.get(tp, -1) or self.is_superseded(tp, offset)
 
-    def poll(self, consumer: str, tp: TopicPartition, records: list[tuple[int, bytes]]) -> None:
+    def record_poll(
+        self, consumer: str, tp: TopicPartition, records: list[tuple[int, bytes]]
+    ) -> None:
         if records:
-            self.polls.append(Polled(consumer, tp, tuple(records)))
+            self.polls.append(PolledRecords(consumer, tp, tuple(records)))
 
-    def counts(self) -> dict[str, int]:
+    def outcome_counts(self) -> dict[str, int]:
         out = {OK: 0, FAIL: 0, UNKNOWN: 0}
         for sent in self.sends:
             out[sent.outcome] += 1

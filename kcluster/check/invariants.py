@@ -1,9 +1,9 @@
 """Checks the invariants of replication after every event of a simulation.
 
-For each partition, `Ledger` keeps what no single process knows: the committed records, which broker
-wrote in which leader epoch, and how far each replica has been compared with the committed records.
-The simulator reports each replica that an event has changed. Each batch of a replica is compared
-once.
+For each partition, `InvariantChecker` keeps what no single process knows: the committed records,
+which broker wrote in which leader epoch, and how far each replica has been compared with the
+committed records. The simulator reports each replica that an event has changed. Each batch of a
+replica is compared once.
 
 docs/internals/invariants.md explains all invariants. This file checks the following ones. Their
 names are those of Jack Vanlightly's `kafka-tlaplus` and KIP-966:
@@ -30,25 +30,25 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from kcluster.basics.model import NO_LEADER, TRANSACTIONS_TOPIC, ZERO_TOPIC_ID, TopicPartition
-from kcluster.check.compacted import CompactedTruth
-from kcluster.check.elections import Elections
-from kcluster.check.partition import PartitionTruth, ReplicaTruth
-from kcluster.check.producers import log_opened
-from kcluster.check.seen import BatchSeen, InvariantViolated, ReplicaSeen, require
-from kcluster.check.transaction_rules import Aborted, CoordinatedTransactions
+from kcluster.check.compacted import CommittedRecords
+from kcluster.check.elections import ElectionChecker
+from kcluster.check.partition import TrackedPartition, TrackedReplica
+from kcluster.check.producers import check_loaded_producers
+from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedReplica, require
+from kcluster.check.transaction_rules import AbortedFilter, CoordinatedTransactions
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import CorruptLogError
 
-Read = Callable[[int, int], Iterable[BatchSeen]]
+Read = Callable[[int, int], Iterable[ObservedBatch]]
 """Reads the batches of a replica's log from an offset up to another (exclusive)."""
 
 
-class Ledger:
+class InvariantChecker:
     """Keeps the committed records of all partitions, and checks replicas, the controller and
     responses against them."""
 
     def __init__(self) -> None:
-        self.partitions: dict[tuple[bytes, int], PartitionTruth] = {}
+        self.partitions: dict[tuple[bytes, int], TrackedPartition] = {}
         self.images: dict[int, tuple[int, str]] = {}
         """By end offset of a metadata image: its digest, and the process that had it first."""
         self.running: dict[int, int] = {}
@@ -57,18 +57,18 @@ class Ledger:
         """The incarnation of each broker that the controller has registered."""
         self.damaged: set[int] = set()
         """The brokers whose files were damaged while they were down."""
-        self.elections = Elections()
+        self.elections = ElectionChecker()
         self.transactions = CoordinatedTransactions()
         self.checks = 0
 
-    def partition(self, topic_id: bytes, tp: TopicPartition) -> PartitionTruth:
+    def partition(self, topic_id: bytes, tp: TopicPartition) -> TrackedPartition:
         key = topic_id, tp.partition
         found = self.partitions.get(key)
         if found is None:
-            found = self.partitions[key] = PartitionTruth(tp)
+            found = self.partitions[key] = TrackedPartition(tp)
         return found
 
-    def named(self, tp: TopicPartition, topic_id: bytes) -> PartitionTruth | None:
+    def find_partition(self, tp: TopicPartition, topic_id: bytes) -> TrackedPartition | None:
         """The partition with this topic id. Without an id, the newest partition of that name."""
         if topic_id != ZERO_TOPIC_ID:
             return self.partitions.get((topic_id, tp.partition))
@@ -76,16 +76,16 @@ class Ledger:
 
     # --- replicas -------------------------------------------------------------------------
 
-    def replica(self, now: ReplicaSeen, read: Read) -> None:
+    def check_replica(self, now: ObservedReplica, read: Read) -> None:
         """Check a replica that an event has changed."""
         self.checks += 1
         truth = self.partition(now.topic_id, now.tp)
         if now.is_compacted and truth.compacted is None:
-            truth.compacted = CompactedTruth(hidden=truth.transactions.hidden)
+            truth.compacted = CommittedRecords(hidden=truth.transactions.hidden)
         known = truth.replicas.get(now.broker)
         before = known.seen if known is not None else None
         if known is None:
-            known = truth.replicas[now.broker] = ReplicaTruth(now)
+            known = truth.replicas[now.broker] = TrackedReplica(now)
         require(
             0 <= now.log_start_offset <= now.high_watermark <= now.log_end_offset,
             "INV-5", "log start <= high watermark <= log end", lambda: f"{now}: {now!r}",
@@ -97,34 +97,38 @@ class Ledger:
             f"{now.log_end_offset}",
         )  # fmt: skip
         if now.producers is not None:
-            log_opened(now)
+            check_loaded_producers(now)
         if before is not None:
-            self._truncation(truth, known, before, now)
+            self._check_truncation(truth, known, before, now)
         known.seen = now
         if now.is_leader:
-            self._leader(truth, known, before, read)
-            self._positions(truth, now)
+            self._check_leader(truth, known, before, read)
+            self._check_follower_positions(truth, now)
         else:
-            self._pushed(truth, now)
+            self._check_pushed_records(truth, now)
         require(
             now.high_watermark <= max(truth.committed_end, now.log_start_offset), "INV-5",
             "a high watermark is never above the committed records",
             lambda: f"{now}: the high watermark is {now.high_watermark}, committed records end at "
             f"{truth.committed_end}",
         )  # fmt: skip
-        self._match(truth, known, min(now.high_watermark, now.log_end_offset), read)
+        self._compare_replica(truth, known, min(now.high_watermark, now.log_end_offset), read)
         truth.transactions.check_replica(now, truth.committed_end)
-        self._candidates(truth)
+        self._check_candidates(truth)
 
-    def leader_failed(self, last: ReplicaSeen, read: Read) -> None:
+    def on_leader_log_failed(self, last: ObservedReplica, read: Read) -> None:
         """Record what a leader committed in the turn in which its log failed. It may have raised
         its high watermark to that of `last`. Its ISR at that time is not known."""
         truth = self.partition(last.topic_id, last.tp)
         if last.high_watermark > truth.committed_end:
-            self._commit(truth, truth.replicas[last.broker], last, read)
+            self._record_committed(truth, truth.replicas[last.broker], last, read)
 
-    def _truncation(
-        self, truth: PartitionTruth, known: ReplicaTruth, before: ReplicaSeen, now: ReplicaSeen
+    def _check_truncation(
+        self,
+        truth: TrackedPartition,
+        known: TrackedReplica,
+        before: ObservedReplica,
+        now: ObservedReplica,
     ) -> None:
         if now.incarnation != before.incarnation:
             # A crash may have removed records that were not synced. Compare the log from its start.
@@ -150,11 +154,11 @@ class Ledger:
         if now.compactions != before.compactions:
             known.matched_end = 0
 
-    def _leader(
+    def _check_leader(
         self,
-        truth: PartitionTruth,
-        known: ReplicaTruth,
-        before: ReplicaSeen | None,
+        truth: TrackedPartition,
+        known: TrackedReplica,
+        before: ObservedReplica | None,
         read: Read,
     ) -> None:
         now = known.seen
@@ -193,7 +197,9 @@ class Ledger:
                 lambda: f"{now} to {now.high_watermark} with ISR {sorted(now.isr)}, "
                 f"min {now.min_isr}",
             )  # fmt: skip
-        self.elections.leader_learned(now.tp, (now.topic_id, now.tp.partition), now.partition_epoch)
+        self.elections.check_isr_is_durable(
+            now.tp, (now.topic_id, now.tp.partition), now.partition_epoch
+        )
         if now.leader_epoch >= truth.epoch:
             truth.epoch = now.leader_epoch
             require(
@@ -201,12 +207,12 @@ class Ledger:
                 lambda: f"{now}, epoch {now.leader_epoch}, ends at {now.log_end_offset}, "
                 f"committed records end at {truth.committed_end}",
             )  # fmt: skip
-            self._match(truth, known, truth.committed_end, read)
-            self._quorum(truth, now)
+            self._compare_replica(truth, known, truth.committed_end, read)
+            self._check_maximal_isr(truth, now)
         if now.high_watermark > truth.committed_end:
-            self._commit(truth, known, now, read)
+            self._record_committed(truth, known, now, read)
 
-    def _positions(self, truth: PartitionTruth, leader: ReplicaSeen) -> None:
+    def _check_follower_positions(self, truth: TrackedPartition, leader: ObservedReplica) -> None:
         """Check INV-4: a leader never assumes that a follower holds more than it does."""
         for position in leader.positions:
             follower = truth.replicas.get(position.broker)
@@ -224,7 +230,7 @@ class Ledger:
                     f"{position.broker}, whose log ends at {follower.seen.log_end_offset}",
                 )  # fmt: skip
 
-    def _pushed(self, truth: PartitionTruth, now: ReplicaSeen) -> None:
+    def _check_pushed_records(self, truth: TrackedPartition, now: ObservedReplica) -> None:
         """Check REP-1: a leader pushes only what it has written to its own log."""
         if self.running.get(now.broker) != now.incarnation:
             return
@@ -243,8 +249,8 @@ class Ledger:
                     f"{leader.log_end_offset}",
                 )  # fmt: skip
 
-    def _commit(
-        self, truth: PartitionTruth, known: ReplicaTruth, now: ReplicaSeen, read: Read
+    def _record_committed(
+        self, truth: TrackedPartition, known: TrackedReplica, now: ObservedReplica, read: Read
     ) -> None:
         where = str(now)
         for batch in read(truth.committed_end, now.high_watermark):
@@ -263,11 +269,11 @@ class Ledger:
                 batch.leader_epoch <= now.leader_epoch, "INV-7",
                 "no batch is of a later epoch", lambda batch=batch: f"{where}: {batch}",  # type: ignore[misc]
             )  # fmt: skip
-            truth.commit(batch, where)
+            truth.add_committed(batch, where)
             if batch.is_transactional:
-                self.transactions.committed(truth.tp, batch, where)
+                self.transactions.check_batch(truth.tp, batch, where)
             elif truth.tp.topic == TRANSACTIONS_TOPIC:
-                self.transactions.stored(batch.records)
+                self.transactions.check_state_records(batch.records)
         require(
             truth.committed_end == now.high_watermark, "INV-5",
             "the high watermark is the end of a batch",
@@ -290,32 +296,34 @@ class Ledger:
             f"of epoch {truth.epoch} does not hold these records",
         )  # fmt: skip
 
-    def _match(self, truth: PartitionTruth, known: ReplicaTruth, upto: int, read: Read) -> None:
+    def _compare_replica(
+        self, truth: TrackedPartition, known: TrackedReplica, upto: int, read: Read
+    ) -> None:
         """Compare a replica with the committed records, from the end of the last comparison on."""
         upto = min(upto, truth.committed_end)
         start = max(known.matched_end, known.seen.log_start_offset)
         if start >= upto:
             return
         try:
-            self._match_between(truth, known, start, upto, read)
+            self._compare_range(truth, known, start, upto, read)
         except CorruptLogError:
             # The broker has not read there yet, so it has not found the damage. The records are
             # compared after it has repaired the log.
             if known.seen.broker not in self.damaged:
                 raise
 
-    def _match_between(
-        self, truth: PartitionTruth, known: ReplicaTruth, start: int, upto: int, read: Read
+    def _compare_range(
+        self, truth: TrackedPartition, known: TrackedReplica, start: int, upto: int, read: Read
     ) -> None:
         where = str(known.seen)
         if truth.compacted is not None:
             for batch in read(start, upto):
-                truth.compacted.match(batch, start, "INV-3", "LogMatching", where)
+                truth.compacted.compare_batch(batch, start, "INV-3", "LogMatching", where)
                 start = batch.last_offset + 1
             known.matched_end = start
             return
         for batch in read(start, upto):
-            committed = truth.at(batch.base_offset)
+            committed = truth.batch_at(batch.base_offset)
             if committed is None and batch.base_offset < truth.bases[0]:
                 continue
             if committed != batch:
@@ -335,7 +343,7 @@ class Ledger:
         for truth in self.partitions.values():
             truth.state = None
 
-    def partition_state(
+    def check_partition_state(
         self, tp: TopicPartition, state: PartitionChanged, alive: frozenset[int]
     ) -> None:
         """Check the controller's state of a partition after a turn that changed it. `alive` are the
@@ -368,8 +376,8 @@ class Ledger:
                 state.leader == before.leader or state.leader_epoch > before.leader_epoch, "INV-9",
                 "a new leader has a new epoch", f"{what} after {before}",
             )  # fmt: skip
-            self.elections.reassigned(tp, before, state)
-            self.elections.changed(tp, before, state)
+            self.elections.check_reassignment(tp, before, state)
+            self.elections.check_election(tp, before, state)
             joined = isr - set(before.isr)
             if state.leader_epoch == before.leader_epoch:
                 require(
@@ -378,12 +386,12 @@ class Ledger:
                     "a fenced replica never joins an ISR",
                     f"{what} after {before}",
                 )
-        self._candidates(truth)
+        self._check_candidates(truth)
         leader = truth.replicas.get(state.leader)
         if leader is not None and leader.seen.is_leader:
-            self._quorum(truth, leader.seen)
+            self._check_maximal_isr(truth, leader.seen)
 
-    def _quorum(self, truth: PartitionTruth, leader: ReplicaSeen) -> None:
+    def _check_maximal_isr(self, truth: TrackedPartition, leader: ObservedReplica) -> None:
         state = truth.state
         if state is None or leader.leader_epoch != state.leader_epoch:
             return
@@ -396,7 +404,7 @@ class Ledger:
                 f"{state.isr}",
             )  # fmt: skip
 
-    def _candidates(self, truth: PartitionTruth) -> None:
+    def _check_candidates(self, truth: TrackedPartition) -> None:
         state = truth.state
         if state is None:
             return
@@ -414,7 +422,7 @@ class Ledger:
                     f"{replica.seen.log_end_offset}, committed is {truth.committed_end}",
                 )  # fmt: skip
 
-    def image(self, who: str, end_offset: int, digest: int) -> None:
+    def check_image(self, who: str, end_offset: int, digest: int) -> None:
         """Check a committed metadata image of the process `who`."""
         self.checks += 1
         first_seen = self.images.setdefault(end_offset, (digest, who))
@@ -425,11 +433,11 @@ class Ledger:
 
     # --- clients --------------------------------------------------------------------------
 
-    def acknowledged(
+    def check_produce_response(
         self, tp: TopicPartition, base_offset: int, count: int, topic_id: bytes = ZERO_TOPIC_ID
     ) -> None:
         """Check a produce reply (acks=all) without an error, when a broker sends it."""
-        truth = self.named(tp, topic_id)
+        truth = self.find_partition(tp, topic_id)
         if truth is None:
             return
         require(
@@ -439,16 +447,16 @@ class Ledger:
             f"{truth.committed_end}",
         )  # fmt: skip
 
-    def consumed(
+    def check_fetch_response(
         self,
         tp: TopicPartition,
-        batches: Iterable[BatchSeen],
+        batches: Iterable[ObservedBatch],
         topic_id: bytes = ZERO_TOPIC_ID,
-        aborted: Aborted | None = None,
+        aborted: AbortedFilter | None = None,
     ) -> None:
         """Check a fetch reply to a consumer, when a broker sends it. `aborted` is given if the
         consumer reads committed records only."""
-        truth = self.named(tp, topic_id)
+        truth = self.find_partition(tp, topic_id)
         if truth is None:
             return
         for batch in batches:
@@ -459,12 +467,12 @@ class Ledger:
             )  # fmt: skip
             if aborted is not None:
                 is_empty = truth.compacted is not None and not batch.records
-                truth.transactions.read(batch, aborted, f"{tp}", is_empty=is_empty)
+                truth.transactions.check_fetched_batch(batch, aborted, f"{tp}", is_empty=is_empty)
             if truth.compacted is not None:
                 what = "consumers read the same records each time"
-                truth.compacted.match(batch, batch.base_offset, "INV-16", what, f"{tp}")
+                truth.compacted.compare_batch(batch, batch.base_offset, "INV-16", what, f"{tp}")
                 continue
-            committed = truth.at(batch.base_offset)
+            committed = truth.batch_at(batch.base_offset)
             if committed != batch:
                 raise InvariantViolated(
                     "INV-16", "consumers read the same bytes each time",

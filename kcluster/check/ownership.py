@@ -23,7 +23,7 @@ GroupPartition = tuple[str, TopicPartition]
 
 
 @dataclass(slots=True)
-class Hold:
+class OwnershipPeriod:
     """The time in which a member holds a partition. All times are moments of `GroupHistory`."""
 
     member: str
@@ -36,25 +36,27 @@ class Hold:
 
 
 @dataclass(slots=True)
-class Ownership:
-    holds: dict[GroupPartition, list[Hold]] = field(default_factory=dict)
-    _held: dict[tuple[GroupPartition, str], Hold] = field(default_factory=dict)
+class OwnershipHistory:
+    holds: dict[GroupPartition, list[OwnershipPeriod]] = field(default_factory=dict)
+    _held: dict[tuple[GroupPartition, str], OwnershipPeriod] = field(default_factory=dict)
 
-    def given(self, place: GroupPartition, member: str, asked: int, responded: int) -> None:
-        hold = self._held[place, member] = Hold(member, asked, responded)
+    def record_assignment(
+        self, place: GroupPartition, member: str, asked: int, responded: int
+    ) -> None:
+        hold = self._held[place, member] = OwnershipPeriod(member, asked, responded)
         self.holds.setdefault(place, []).append(hold)
 
-    def claimed(self, place: GroupPartition, member: str, asked: int, responded: int) -> None:
+    def record_claim(self, place: GroupPartition, member: str, asked: int, responded: int) -> None:
         """Note that a heartbeat in which `member` claims the partition was accepted."""
         hold = self._held.get((place, member))
         if hold is not None and hold.since <= asked:
             hold.claims.append((asked, responded))
 
-    def revoked(self, place: GroupPartition, member: str) -> None:
+    def record_revocation(self, place: GroupPartition, member: str) -> None:
         self._held.pop((place, member), None)
 
 
-def find(ownership: Ownership) -> Iterator[tuple[str, str]]:
+def find_anomalies(ownership: OwnershipHistory) -> Iterator[tuple[str, str]]:
     """Yield (name, example) for each anomaly."""
     for place, holds in sorted(ownership.holds.items()):
         for hold in holds:

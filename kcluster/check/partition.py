@@ -6,61 +6,61 @@ from bisect import bisect_right
 from dataclasses import dataclass, field
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
-from kcluster.check.compacted import CompactedTruth
-from kcluster.check.producers import LastSequences, batch_committed
-from kcluster.check.seen import BatchSeen, ReplicaSeen
+from kcluster.check.compacted import CommittedRecords
+from kcluster.check.producers import LastSequences, check_sequence
+from kcluster.check.seen import ObservedBatch, ObservedReplica
 from kcluster.check.transaction_rules import LogTransactions
 from kcluster.core.metadata.records import PartitionChanged
 
 
 @dataclass(slots=True)
-class ReplicaTruth:
+class TrackedReplica:
     """A replica as it was last reported."""
 
-    seen: ReplicaSeen
+    seen: ObservedReplica
     matched_end: int = 0
     """The exclusive end of what has been compared with the committed records."""
 
 
 @dataclass(slots=True)
-class PartitionTruth:
+class TrackedPartition:
     """A partition's committed batches, leaders and replicas, as the invariant checks track them."""
 
     tp: TopicPartition
-    committed: list[BatchSeen] = field(default_factory=list)
+    committed: list[ObservedBatch] = field(default_factory=list)
     bases: list[int] = field(default_factory=list)
     """The base offsets of `committed`."""
     epoch: int = -1
     """The highest leader epoch that has had a leader."""
     writers: dict[int, tuple[int, int]] = field(default_factory=dict)
     """The leader of each leader epoch: (broker, incarnation)."""
-    replicas: dict[int, ReplicaTruth] = field(default_factory=dict)
+    replicas: dict[int, TrackedReplica] = field(default_factory=dict)
     producers: LastSequences = field(default_factory=dict)
     """The producers of the committed batches."""
     state: PartitionChanged | None = None
     """The newest state of the partition on the controller."""
     transactions: LogTransactions = field(default_factory=LogTransactions)
-    compacted: CompactedTruth | None = None
+    compacted: CommittedRecords | None = None
     """The committed records one by one, when the partition is compacted."""
 
     @property
     def committed_end(self) -> int:
         return self.committed[-1].last_offset + 1 if self.committed else 0
 
-    def at(self, offset: int) -> BatchSeen | None:
+    def batch_at(self, offset: int) -> ObservedBatch | None:
         """The committed batch that holds `offset`."""
         index = bisect_right(self.bases, offset) - 1
         if index < 0 or self.committed[index].last_offset < offset:
             return None
         return self.committed[index]
 
-    def commit(self, batch: BatchSeen, where: str) -> None:
+    def add_committed(self, batch: ObservedBatch, where: str) -> None:
         """Add a batch that has just been committed."""
         if self.tp.topic != OFFSETS_TOPIC:
             # Group coordinators write there for producers, without sequence numbers.
-            batch_committed(self.producers, batch, where)
+            check_sequence(self.producers, batch, where)
         self.committed.append(batch)
         self.bases.append(batch.base_offset)
-        ended = self.transactions.commit(batch, where) if batch.is_transactional else ()
+        ended = self.transactions.add_committed(batch, where) if batch.is_transactional else ()
         if self.compacted is not None:
-            self.compacted.commit(batch, ended)
+            self.compacted.add_committed(batch, ended)

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import pairwise
 
-from kcluster.check.seen import BatchSeen, ProducerSeen, ReplicaSeen, require
+from kcluster.check.seen import ObservedBatch, ObservedProducer, ObservedReplica, require
 from kcluster.wire.records.batches import BatchHeader
 
 SEQUENCES = 1 << 31
@@ -19,14 +19,14 @@ LastSequences = dict[int, tuple[int, int, int]]
 """(epoch, last sequence, last offset) by producer id."""
 
 
-def batch_committed(known: LastSequences, batch: BatchSeen, where: str) -> None:
+def check_sequence(known: LastSequences, batch: ObservedBatch, where: str) -> None:
     """Check a batch that has just been committed against its producer's last one, and add it to
     `known`."""
     if batch.producer_id < 0:
         return
     before = known.get(batch.producer_id)
     if batch.is_control:
-        _marker_committed(known, before, batch, where)
+        _check_marker(known, before, batch, where)
         return
     count = batch.last_offset - batch.base_offset + 1
     last = (batch.base_sequence + count - 1) % SEQUENCES
@@ -45,8 +45,8 @@ def batch_committed(known: LastSequences, batch: BatchSeen, where: str) -> None:
     known[batch.producer_id] = batch.producer_epoch, last, batch.last_offset
 
 
-def _marker_committed(
-    known: LastSequences, before: tuple[int, int, int] | None, batch: BatchSeen, where: str
+def _check_marker(
+    known: LastSequences, before: tuple[int, int, int] | None, batch: ObservedBatch, where: str
 ) -> None:
     """Check the producer epoch of a committed transaction marker. A marker may raise the epoch, and
     the producer then begins with sequence 0."""
@@ -59,10 +59,10 @@ def _marker_committed(
     known[batch.producer_id] = batch.producer_epoch, last, batch.last_offset
 
 
-def producers_of(batches: Iterable[BatchHeader]) -> dict[int, ProducerSeen]:
+def producer_states(batches: Iterable[BatchHeader]) -> dict[int, ObservedProducer]:
     """Return the state of each producer, by id, that follows from `batches`, which are in log
     order."""
-    producers: dict[int, ProducerSeen] = {}
+    producers: dict[int, ObservedProducer] = {}
     for batch in batches:
         if batch.producer_id < 0:
             continue
@@ -71,18 +71,18 @@ def producers_of(batches: Iterable[BatchHeader]) -> dict[int, ProducerSeen]:
             offsets = ()
         if not batch.is_control:
             offsets = (*offsets, batch.last_offset)[-BATCHES_KNOWN:]
-        producers[batch.producer_id] = ProducerSeen(batch.producer_epoch, offsets)
+        producers[batch.producer_id] = ObservedProducer(batch.producer_epoch, offsets)
     return producers
 
 
-def log_opened(now: ReplicaSeen) -> None:
+def check_loaded_producers(now: ObservedReplica) -> None:
     """Check that a log which was just opened knows the producers of its batches. It may know more
     producers, whose batches retention or compaction has deleted."""
     assert now.producers is not None
     forgotten = {
         id: in_log
         for id, in_log in now.producers_in_log.items()
-        if not _is_known(in_log, now.producers.get(id))
+        if not _is_state_complete(in_log, now.producers.get(id))
     }
     require(
         not forgotten, "INV-14", "a log knows its producers",
@@ -97,7 +97,7 @@ def log_opened(now: ReplicaSeen) -> None:
         )  # fmt: skip
 
 
-def _is_known(in_log: ProducerSeen, known: ProducerSeen | None) -> bool:
+def _is_state_complete(in_log: ObservedProducer, known: ObservedProducer | None) -> bool:
     if known is None or known.epoch != in_log.epoch:
         return known is not None and known.epoch > in_log.epoch
     missing = set(in_log.last_offsets) - set(known.last_offsets)

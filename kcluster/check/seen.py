@@ -29,7 +29,7 @@ def require(claim: bool, rule: str, name: str, detail: str | Callable[[], str]) 
         raise InvariantViolated(rule, name, detail if isinstance(detail, str) else detail())
 
 
-class RecordSeen(msgspec.Struct, frozen=True, gc=False):
+class ObservedRecord(msgspec.Struct, frozen=True, gc=False):
     """A record of a compacted log. `digest` is a hash of its timestamp, value and headers."""
 
     offset: int
@@ -40,7 +40,7 @@ class RecordSeen(msgspec.Struct, frozen=True, gc=False):
     headers: tuple[tuple[str, bytes | None], ...] = ()
 
 
-class BatchSeen(msgspec.Struct, frozen=True):
+class ObservedBatch(msgspec.Struct, frozen=True):
     """A record batch in a log. `digest` is a hash of all its bytes."""
 
     base_offset: int
@@ -52,7 +52,7 @@ class BatchSeen(msgspec.Struct, frozen=True):
     base_sequence: int = -1
     max_timestamp: int = -1
     """Milliseconds since the epoch, by the producer's clock."""
-    records: tuple[RecordSeen, ...] = ()
+    records: tuple[ObservedRecord, ...] = ()
     """The records, for a compacted log only."""
     attributes: int = 0
     marker: Marker | None = None
@@ -68,7 +68,7 @@ class BatchSeen(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class ReplicaSeen:
+class ObservedReplica:
     """The state of a replica after its broker has handled one round of events (a turn)."""
 
     broker: int
@@ -95,13 +95,13 @@ class ReplicaSeen:
     """The exclusive end of what a completed fsync covers."""
     partition_epoch: int = -1
     """On a leader: the partition epoch of the ISR that it knows."""
-    positions: tuple[Position, ...] = field(default=(), compare=False)
+    positions: tuple[ObservedPosition, ...] = field(default=(), compare=False)
     """On a leader: its own position, and those of its followers as it knows them."""
     producers_end: int = field(default=0, compare=False)
     """The offset after the last record that the producer state knows of."""
-    producers: Mapping[int, ProducerSeen] | None = field(default=None, compare=False)
+    producers: Mapping[int, ObservedProducer] | None = field(default=None, compare=False)
     """The producer state, by producer id. Set only in the first report after the log was opened."""
-    producers_in_log: Mapping[int, ProducerSeen] = field(default_factory=dict, compare=False)
+    producers_in_log: Mapping[int, ObservedProducer] = field(default_factory=dict, compare=False)
     """What `producers` should be, according to the batches in the log. Set in the same report."""
     last_stable_offset: int = field(default=0, compare=False)
     open_transactions: Mapping[int, int] = field(default_factory=dict, compare=False)
@@ -113,7 +113,7 @@ class ReplicaSeen:
         return f"{self.tp} on broker {self.broker}"
 
 
-class ProducerSeen(NamedTuple):
+class ObservedProducer(NamedTuple):
     """What a log knows about a producer."""
 
     epoch: int
@@ -121,7 +121,7 @@ class ProducerSeen(NamedTuple):
     """The last offsets of its newest batches in this epoch, oldest first."""
 
 
-class Position(msgspec.Struct, frozen=True, gc=False):
+class ObservedPosition(msgspec.Struct, frozen=True, gc=False):
     """The position of a replica, as its leader knows it."""
 
     broker: int

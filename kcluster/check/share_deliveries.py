@@ -16,7 +16,7 @@ from typing import Final
 
 from kcluster.check.deletions import NEVER
 from kcluster.check.seen import require
-from kcluster.check.share_states import Life, ShareState
+from kcluster.check.share_states import ShareState, StateLifetime
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.records.share_state_records import NO_START
 
@@ -25,10 +25,10 @@ TIMER_MS: Final = 5
 
 
 @dataclass(slots=True, eq=False)
-class Lock:
+class AcquisitionLock:
     """The lock of one record."""
 
-    session: Session
+    session: MemberSessions
     asked: int
     """The moment at which its fetch was sent."""
     earliest_ms: int
@@ -38,11 +38,11 @@ class Lock:
 
 
 @dataclass(slots=True, eq=False)
-class Session:
+class MemberSessions:
     """The share sessions of one member with one incarnation of a broker."""
 
     member: str
-    locks: list[Lock] = field(default_factory=list)
+    locks: list[AcquisitionLock] = field(default_factory=list)
     connections: dict[int, int] = field(default_factory=dict)
     """The connections to which the session may belong, each with the moment at which its opening
     got a response, or NEVER."""
@@ -72,7 +72,7 @@ class Session:
         if is_certain:
             self.locks.clear()
 
-    def was_not_found(self) -> None:
+    def check_session_lost(self) -> None:
         """Check that the session may have ended, when the broker responds that it does not have
         it."""
         require(
@@ -81,48 +81,54 @@ class Session:
         )  # fmt: skip
 
 
-class Deliveries:
+class DeliveryChecker:
     """Tracks the acquisition locks of one share-partition, and checks each delivery against
     them."""
 
     def __init__(self, state: ShareState) -> None:
         self.state = state
-        self._locks: dict[int, dict[int, Lock]] = {}
+        self._locks: dict[int, dict[int, AcquisitionLock]] = {}
         """The last lock of each record, by leader epoch and offset."""
 
-    def _held(self, session: Session, offsets: range) -> list[Lock]:
+    def _held_locks(self, session: MemberSessions, offsets: range) -> list[AcquisitionLock]:
         candidates = (locks.get(offset) for locks in self._locks.values() for offset in offsets)
         return [lock for lock in candidates if lock is not None and lock.session is session]
 
-    def acknowledging(self, session: Session, offsets: range, kind: int) -> None:
+    def on_acknowledge_request(self, session: MemberSessions, offsets: range, kind: int) -> None:
         """Record that a member sends an acknowledgement for `offsets`."""
         life = self.state.life
         if life is not None and kind == AcknowledgeType.ACCEPT:
             life.accepted.update(offsets)
         elif life is not None and kind == AcknowledgeType.REJECT:
             life.rejected.update(offsets)
-        for lock in self._held(session, offsets):
+        for lock in self._held_locks(session, offsets):
             if kind == AcknowledgeType.RELEASE:
                 lock.earliest_ms = 0
             elif kind == AcknowledgeType.RENEW:
                 lock.latest_ms = NEVER
 
-    def acknowledged(
-        self, session: Session, offsets: range, kind: int, asked: int, times_ms: tuple[int, int]
+    def on_acknowledge_response(
+        self,
+        session: MemberSessions,
+        offsets: range,
+        kind: int,
+        asked: int,
+        times_ms: tuple[int, int],
     ) -> None:
         """Record that the leader has confirmed an acknowledgement. `times_ms` says when the request
         was sent, and when its response came."""
         if kind in (AcknowledgeType.ACCEPT, AcknowledgeType.REJECT):
-            self.state.finished(offsets, asked)
+            self.state.check_acknowledged(offsets, asked)
         elif kind == AcknowledgeType.RENEW:
             earliest_ms, latest_ms = (time_ms + self.state.terms.lock_ms for time_ms in times_ms)
-            for lock in self._held(session, offsets):
+            for lock in self._held_locks(session, offsets):
                 lock.latest_ms = latest_ms + TIMER_MS
                 if lock.earliest_ms:
                     lock.earliest_ms = earliest_ms
 
-    def delivered(
-        self, session: Session, counts: Mapping[int, int], epoch: int, asked: int, moment: int,
+    def check_delivery(
+        self, session: MemberSessions, counts: Mapping[int, int], epoch: int, asked: int,
+        moment: int,
         now_ms: int,
     ) -> None:  # fmt: skip
         """Check the records that the leader of `epoch` delivers in response to a fetch that was
@@ -145,35 +151,39 @@ class Deliveries:
                         f"{session.member} gets offset {offset}, which {lock.session.member} "
                         f"holds until {lock.earliest_ms} ms",
                     )  # fmt: skip
-            self._check_older(life, counts, locks, now_ms)
+            self._check_older_records(life, counts, locks, now_ms)
         for life in lives:
             life.deliveries.update(counts.keys())
         until_ms = now_ms + state.terms.lock_ms
         for offset in counts:
-            locks[offset] = Lock(session, asked, until_ms, until_ms + TIMER_MS)
+            locks[offset] = AcquisitionLock(session, asked, until_ms, until_ms + TIMER_MS)
             session.locks.append(locks[offset])
 
-    def _check_record(self, life: Life, offset: int, count: int, asked: int) -> None:
+    def _check_record(self, life: StateLifetime, offset: int, count: int, asked: int) -> None:
         state, log = self.state, self.state.log
         state.require(life.origin != NO_START, "SHR-3", "the start offset is not committed")
         state.require(offset >= life.origin, "SHR-8", f"offset {offset} is before {life.origin}")
         state.require(
-            life.final.get(offset, NEVER) > asked, life.rule_of_final(offset),
+            life.final.get(offset, NEVER) > asked, life.redelivery_rule(offset),
             f"offset {offset} is delivered, but was final before the fetch was sent",
         )  # fmt: skip
         state.require(
             count <= state.terms.delivery_limit, "SHR-5", f"delivery {count} of offset {offset}"
         )
         if state.terms.is_read_committed:
-            stable = min(log.transactions.left(state.log_start).values(), default=NEVER)
+            stable = min(log.transactions.open_from(state.log_start).values(), default=NEVER)
             require(
                 offset < stable and offset not in log.transactions.hidden, "TXN-3",
                 "a share group with read_committed gets only records of committed transactions",
                 f"{state.key.group}, {log.tp}: offset {offset}",
             )  # fmt: skip
 
-    def _check_older(
-        self, life: Life, counts: Mapping[int, int], locks: Mapping[int, Lock], now_ms: int
+    def _check_older_records(
+        self,
+        life: StateLifetime,
+        counts: Mapping[int, int],
+        locks: Mapping[int, AcquisitionLock],
+        now_ms: int,
     ) -> None:
         """Check the records up to the last delivered one that cannot be final."""
         state, last = self.state, max(counts)

@@ -16,8 +16,8 @@ from typing import Final
 
 import msgspec
 
-from kcluster.check.deletions import NEVER, Deletions
-from kcluster.check.partition import PartitionTruth
+from kcluster.check.deletions import NEVER, DeletionChecker
+from kcluster.check.partition import TrackedPartition
 from kcluster.check.seen import require
 from kcluster.wire.bus.share_commands import Decision, ShareKey
 from kcluster.wire.records.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
@@ -36,11 +36,11 @@ RULES: Final = {
     "SHR-12": "the state topic stays bounded",
     "SHR-13": "a dead letter is written while its record is stored as archiving",
 }
-"""SHR-11 is only about progress, which `ShareState.unfinished` reports."""
+"""SHR-11 is only about progress, which `ShareState.describe_unfinished` reports."""
 
 
 @dataclass(frozen=True, slots=True)
-class Terms:
+class ShareGroupSettings:
     """The settings of a share group."""
 
     lock_ms: int
@@ -52,7 +52,7 @@ class Terms:
 
 
 @dataclass(slots=True)
-class Life:
+class StateLifetime:
     """The state of a share-partition from its creation or reset until the next reset or its
     deletion."""
 
@@ -74,7 +74,7 @@ class Life:
     """The offsets that a member has asked to accept, with any result."""
     rejected: set[int] = field(default_factory=set)
 
-    def rule_of_final(self, offset: int) -> str:
+    def redelivery_rule(self, offset: int) -> str:
         """Return the id of the rule that is violated if this final record is delivered again."""
         return "SHR-2" if offset in self.accepted else "SHR-5"
 
@@ -83,10 +83,10 @@ class ShareState(msgspec.Struct, eq=False):
     """The committed states of one share-partition, with the checks of each change."""
 
     key: ShareKey
-    terms: Terms
-    log: PartitionTruth
-    _deletions: Deletions
-    lives: list[Life] = []
+    terms: ShareGroupSettings
+    log: TrackedPartition
+    _deletions: DeletionChecker
+    lives: list[StateLifetime] = []
     decided: int = 0
     """The moment of the last initialization or deletion. Leaders lose their locks with it."""
     _decision: Decision = (-1, -1)
@@ -102,33 +102,33 @@ class ShareState(msgspec.Struct, eq=False):
         require(claim, rule, RULES[rule], lambda: f"{self.key.group}, {self.log.tp}: {detail}")
 
     @property
-    def life(self) -> Life | None:
+    def life(self) -> StateLifetime | None:
         """The present life; None when there is no state."""
         return self.lives[-1] if self.lives and self.lives[-1].ended == NEVER else None
 
-    def lives_since(self, moment: int) -> list[Life]:
+    def lives_since(self, moment: int) -> list[StateLifetime]:
         return [life for life in self.lives if life.ended > moment]
 
     @property
     def log_start(self) -> int:
-        return self._deletions.start(self.key.topic_id, self.key.partition)
+        return self._deletions.log_start_offset(self.key.topic_id, self.key.partition)
 
-    def may_be_final(self, life: Life, offset: int) -> bool:
+    def may_be_final(self, life: StateLifetime, offset: int) -> bool:
         """Whether a leader may have a reason to treat the record as acknowledged or archived."""
         return (
             offset in life.rejected
             or life.deliveries[offset] >= self.terms.delivery_limit
-            or self.needs_no_letter(life, offset)
+            or self.needs_no_dead_letter(life, offset)
         )
 
-    def needs_no_letter(self, life: Life, offset: int) -> bool:
+    def needs_no_dead_letter(self, life: StateLifetime, offset: int) -> bool:
         """Whether the record may be final for a reason that causes no dead letter."""
-        return offset in life.accepted or offset < self.log_start or self._is_void(offset)
+        return offset in life.accepted or offset < self.log_start or self._may_be_gap(offset)
 
-    def _is_void(self, offset: int) -> bool:
+    def _may_be_gap(self, offset: int) -> bool:
         """Whether the offset may hold no record that members can receive, such as a marker or a
         compacted record."""
-        batch, compacted = self.log.at(offset), self.log.compacted
+        batch, compacted = self.log.batch_at(offset), self.log.compacted
         if batch is None:
             return False
         if offset in self.log.transactions.hidden:
@@ -139,7 +139,7 @@ class ShareState(msgspec.Struct, eq=False):
 
     # --- committed records ----------------------------------------------------------------
 
-    def committed(self, snapshot: ShareSnapshotValue | None, moment: int) -> None:
+    def check_snapshot(self, snapshot: ShareSnapshotValue | None, moment: int) -> None:
         """Check the next record of this share-partition. None is a tombstone."""
         life = self.life
         if snapshot is None:
@@ -156,17 +156,17 @@ class ShareState(msgspec.Struct, eq=False):
             self._decision, self.decided = decision, moment
         epoch = max(snapshot.leader_epoch, snapshot.writer_epoch)
         if life is None:
-            life = self._begin(snapshot, moment)
-        elif _differs(snapshot, life.snapshot):
+            life = self._begin_lifetime(snapshot, moment)
+        elif _snapshots_differ(snapshot, life.snapshot):
             is_new = snapshot.create_timestamp != life.snapshot.create_timestamp
             if snapshot.writer_epoch < 0 and (is_new or self.decided == moment):
-                life = self._begin(snapshot, moment)
+                life = self._begin_lifetime(snapshot, moment)
             else:
-                self._written(life, snapshot, epoch, moment)
+                self._check_leader_write(life, snapshot, epoch, moment)
         life.snapshot = snapshot
         life.epochs.setdefault(epoch, moment)
 
-    def _begin(self, snapshot: ShareSnapshotValue, moment: int) -> Life:
+    def _begin_lifetime(self, snapshot: ShareSnapshotValue, moment: int) -> StateLifetime:
         start, before = snapshot.start_offset, self.life
         if before is not None:
             self.require(start in self.resets, "SHR-3", f"nobody has asked for a reset to {start}")
@@ -175,10 +175,12 @@ class ShareState(msgspec.Struct, eq=False):
             allowed = (0,) if self.is_added else (0, NO_START)
             self.require(start in allowed, "SHR-3", f"a new partition begins at {start}")
         origin = 0 if start == NO_START and self.terms.is_earliest else start
-        self.lives.append(Life(snapshot, moment, start, origin))
+        self.lives.append(StateLifetime(snapshot, moment, start, origin))
         return self.lives[-1]
 
-    def _written(self, life: Life, snapshot: ShareSnapshotValue, epoch: int, moment: int) -> None:
+    def _check_leader_write(
+        self, life: StateLifetime, snapshot: ShareSnapshotValue, epoch: int, moment: int
+    ) -> None:
         """Check a snapshot that the leader of `epoch` has written."""
         before, start = life.snapshot, snapshot.start_offset
         self.require(
@@ -193,10 +195,10 @@ class ShareState(msgspec.Struct, eq=False):
             life.origin = start
             self.require(start <= self.log.committed_end, "SHR-3", f"the group begins at {start}")
         self.require(start >= life.origin, "SHR-8", f"it starts at {start}, not at {life.origin}")
-        ahead = _final_ranges(snapshot)
-        for offset in (*range(start, before.start_offset), *sorted(_final_ranges(before))):
+        ahead = _final_offsets(snapshot)
+        for offset in (*range(start, before.start_offset), *sorted(_final_offsets(before))):
             self.require(
-                offset < start or offset in ahead, life.rule_of_final(offset),
+                offset < start or offset in ahead, life.redelivery_rule(offset),
                 f"offset {offset} was final, and is stored as available",
             )  # fmt: skip
         for offset in (*range(max(before.start_offset, life.origin), start), *sorted(ahead)):
@@ -209,18 +211,18 @@ class ShareState(msgspec.Struct, eq=False):
 
     # --- confirmations --------------------------------------------------------------------
 
-    def finished(self, offsets: range, asked: int) -> None:
+    def check_acknowledged(self, offsets: range, asked: int) -> None:
         """Check that records are committed as final when a leader has confirmed that they are
         accepted or rejected."""
         life = self.life
         if life is not None and life.began < asked:
             for offset in offsets:
                 self.require(
-                    offset in life.final or offset < life.origin, life.rule_of_final(offset),
+                    offset in life.final or offset < life.origin, life.redelivery_rule(offset),
                     f"the acknowledgement of offset {offset} is confirmed, but not committed",
                 )  # fmt: skip
 
-    def was_reset(self, start: int | None, asked: int) -> None:
+    def check_reset(self, start: int | None, asked: int) -> None:
         """Check that a confirmed reset to `start` is committed. If `start` is None, check a
         deletion."""
         lives = self.lives_since(asked)
@@ -230,7 +232,7 @@ class ShareState(msgspec.Struct, eq=False):
             is_done = any(life.began > asked and life.first_start == start for life in lives)
         self.require(is_done, "SHR-8", "a reset or deletion is confirmed, but not committed")
 
-    def unfinished(self) -> str:
+    def describe_unfinished(self) -> str:
         """Describe how far the group is behind if not every committed record is final yet (SHR-4,
         SHR-11). Otherwise return an empty string."""
         life, end = self.life, self.log.committed_end
@@ -238,13 +240,13 @@ class ShareState(msgspec.Struct, eq=False):
         return f"{self.key.group} is at {start} of {end} in {self.log.tp}" if start < end else ""
 
 
-def _differs(one: ShareSnapshotValue, other: ShareSnapshotValue) -> bool:
+def _snapshots_differ(one: ShareSnapshotValue, other: ShareSnapshotValue) -> bool:
     """Whether two snapshots differ in more than the epochs that fence leaders."""
     names = "create_timestamp", "snapshot_epoch", "writer_epoch", "start_offset", "state_batches"
     return any(getattr(one, name) != getattr(other, name) for name in names)
 
 
-def _final_ranges(snapshot: ShareSnapshotValue) -> set[int]:
+def _final_offsets(snapshot: ShareSnapshotValue) -> set[int]:
     """The final offsets from the start offset on."""
     return {
         offset

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from kcluster.check.seen import RecordSeen, require
+from kcluster.check.seen import ObservedRecord, require
 from kcluster.wire.messages.streams_group_describe import DescribedGroup
 from kcluster.wire.messages.streams_group_heartbeat import TaskIds
 from kcluster.wire.records import streams_group_records as r
@@ -35,39 +35,39 @@ def tasks_of(*lists: Iterable[TaskIds]) -> frozenset[Task]:
     )
 
 
-class Roles(NamedTuple):
+class TasksByRole(NamedTuple):
     active: frozenset[Task] = frozenset()
     standby: frozenset[Task] = frozenset()
 
     @staticmethod
-    def of(value: Any) -> Roles:
+    def of(value: Any) -> TasksByRole:
         """The tasks in a record or a response."""
-        return Roles(tasks_of(value.active_tasks), tasks_of(value.standby_tasks))
+        return TasksByRole(tasks_of(value.active_tasks), tasks_of(value.standby_tasks))
 
     @property
     def both(self) -> frozenset[Task]:
         return self.active | self.standby
 
 
-class MemberState(NamedTuple):
+class StreamsMemberState(NamedTuple):
     process: str
     epoch: int
-    assigned: Roles
-    target: Roles
+    assigned: TasksByRole
+    target: TasksByRole
 
 
-class GroupState(NamedTuple):
+class StreamsGroupSnapshot(NamedTuple):
     epoch: int
     assignment_epoch: int
-    members: dict[str, MemberState]
+    members: dict[str, StreamsMemberState]
 
 
-class StreamsGroupTruth:
+class StreamsGroupChecker:
     """Keeps every committed state of one streams group, and checks it."""
 
     def __init__(self, group: str) -> None:
         self.group = group
-        self.states: list[GroupState | None] = [None]
+        self.states: list[StreamsGroupSnapshot | None] = [None]
         """Each state so far. It is None while no streams group has this id."""
         self._values: dict[tuple[type[r.Key], str], Any] = {}
         """The last value of each record, by the class of its key and its member."""
@@ -75,7 +75,7 @@ class StreamsGroupTruth:
     def require(self, claim: bool, rule: str, *details: object) -> None:
         require(claim, rule, RULES[rule], lambda: " ".join(map(str, (self.group, *details))))
 
-    def committed(self, records: Iterable[RecordSeen]) -> None:
+    def check_records(self, records: Iterable[ObservedRecord]) -> None:
         """Apply a batch of `__consumer_offsets`, and check the state after it."""
         values, is_changed = self._values, False
         for record in records:
@@ -95,14 +95,16 @@ class StreamsGroupTruth:
             if kind is r.StreamsGroupMemberMetadataKey and member is not None:
                 current = values[r.StreamsGroupCurrentMemberAssignmentKey, id]
                 target = values.get((r.StreamsGroupTargetAssignmentMemberKey, id))
-                roles = Roles.of(current), Roles.of(target) if target else Roles()
-                members[id] = MemberState(member.process_id, current.member_epoch, *roles)
-                held[id] = Roles(
+                roles = TasksByRole.of(current), TasksByRole.of(target) if target else TasksByRole()
+                members[id] = StreamsMemberState(member.process_id, current.member_epoch, *roles)
+                held[id] = TasksByRole(
                     tasks_of(current.active_tasks, current.active_tasks_pending_revocation),
                     tasks_of(current.standby_tasks, current.standby_tasks_pending_revocation),
                 )
         targets = values.get((r.StreamsGroupTargetAssignmentMetadataKey, ""))
-        state = GroupState(metadata.epoch, targets.assignment_epoch if targets else 0, members)
+        state = StreamsGroupSnapshot(
+            metadata.epoch, targets.assignment_epoch if targets else 0, members
+        )
         before = self.states[-1]
         self.states.append(state)
         self.require(bool(members) or state.epoch == state.assignment_epoch, "STR-4", state)
@@ -110,7 +112,7 @@ class StreamsGroupTruth:
         if before is not None and before.assignment_epoch != state.assignment_epoch:
             self._check_standbys(before, state)
 
-    def _check_owners(self, state: GroupState, held: dict[str, Roles]) -> None:
+    def _check_owners(self, state: StreamsGroupSnapshot, held: dict[str, TasksByRole]) -> None:
         owners: Counter[tuple[str, Task]] = Counter()
         for id, roles in held.items():
             owners.update(("active", task) for task in roles.active)
@@ -119,7 +121,7 @@ class StreamsGroupTruth:
         twice = sorted(place for place, count in owners.items() if count > 1)
         self.require(not twice, "STR-6", twice, "in", state)
 
-    def _check_standbys(self, before: GroupState, state: GroupState) -> None:
+    def _check_standbys(self, before: StreamsGroupSnapshot, state: StreamsGroupSnapshot) -> None:
         """Check STR-5: a standby task stays with the member that has its state, if that member has
         room.
 
@@ -127,7 +129,7 @@ class StreamsGroupTruth:
         than an even share of all tasks.
         """
         members = state.members
-        had = dict.fromkeys(members, Roles().both)
+        had = dict.fromkeys(members, TasksByRole().both)
         had |= {id: its.target.both for id, its in before.members.items()}
         places = {(its.process, task) for its in members.values() for task in its.target.both}
         new = {task for id, its in members.items() for task in its.target.standby - had[id]}
@@ -137,13 +139,13 @@ class StreamsGroupTruth:
             has_room = len(kept) < len(places) // len(members)
             self.require(not (has_room and moved), "STR-5", id, "has lost", moved, "in", state)
 
-    def described(self, group: DescribedGroup, first: int) -> None:
+    def check_description(self, group: DescribedGroup, first: int) -> None:
         """Check a response to StreamsGroupDescribe: the group, or GROUP_ID_NOT_FOUND. `first` is
         the index in `states` of the one that was the newest when the request was sent."""
-        state = GroupState(group.group_epoch, group.assignment_epoch, {})
+        state = StreamsGroupSnapshot(group.group_epoch, group.assignment_epoch, {})
         for member in group.members:
-            roles = Roles.of(member.assignment), Roles.of(member.target_assignment)
-            state.members[member.member_id] = MemberState(
+            roles = TasksByRole.of(member.assignment), TasksByRole.of(member.target_assignment)
+            state.members[member.member_id] = StreamsMemberState(
                 member.process_id, member.member_epoch, *roles
             )
         reported = None if group.error_code else state

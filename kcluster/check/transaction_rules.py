@@ -7,9 +7,9 @@
     AbortedFilter             which batches a consumer with read_committed skips
     EpochOwners               which producer got which epoch
 
-`invariants.Ledger` reports each batch when it is committed. A coordinator acts only on committed
-records: a producer writes when its partition is in the transaction, markers are sent when the
-outcome is decided, and the transaction is complete when all partitions have a marker. So the
+`invariants.InvariantChecker` reports each batch when it is committed. A coordinator acts only on
+committed records: a producer writes when its partition is in the transaction, markers are sent when
+the outcome is decided, and the transaction is complete when all partitions have a marker. So the
 records of `__transaction_state` and the batches of the partitions are committed in that order, and
 each batch can be checked against the newest record of its transactional id.
 """
@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.seen import BatchSeen, RecordSeen, ReplicaSeen, require
+from kcluster.check.seen import ObservedBatch, ObservedRecord, ObservedReplica, require
 from kcluster.core.coordinators.transactions import transaction
 from kcluster.core.coordinators.transactions.transaction import State
 from kcluster.wire.messages.fetch import PartitionData
@@ -60,7 +60,7 @@ class LogTransactions:
     _coordinator_epochs: dict[int, int] = field(default_factory=dict)
     """The highest epoch of a coordinator in the markers of each producer."""
 
-    def left(self, start: int) -> dict[int, int]:
+    def open_from(self, start: int) -> dict[int, int]:
         """Return {producer id: first offset} of the open transactions that have records from offset
         `start` on. Of other transactions, a log that begins there need not know anything."""
         remaining = {
@@ -68,7 +68,7 @@ class LogTransactions:
         }
         return {id: offsets[0] for id, offsets in remaining.items() if offsets}
 
-    def commit(self, batch: BatchSeen, where: str) -> list[int]:
+    def add_committed(self, batch: ObservedBatch, where: str) -> list[int]:
         """Add a transactional batch. Returns the offsets of the records that a marker commits."""
         producer, offsets = batch.producer_id, range(batch.base_offset, batch.last_offset + 1)
         if batch.marker is None:
@@ -90,27 +90,29 @@ class LogTransactions:
         self.hidden.update(ended)
         return []
 
-    def read(self, batch: BatchSeen, aborted: Aborted, where: str, *, is_empty: bool) -> None:
+    def check_fetched_batch(
+        self, batch: ObservedBatch, aborted: AbortedFilter, where: str, *, is_empty: bool
+    ) -> None:
         """Check the next batch of a response to a consumer with read_committed. `is_empty` says
         that compaction has removed all its records."""
-        open = self.left(aborted.log_start_offset)
+        open = self.open_from(aborted.log_start_offset)
         require(
             batch.last_offset < min(open.values(), default=NEVER), "TXN-3",
             "consumers with read_committed read no record at or after an open transaction",
             lambda: f"{where}: {batch}, open transactions are {open}",
         )  # fmt: skip
-        is_hidden = aborted.hides(batch, batch.marker)
+        is_hidden = aborted.skips_batch(batch, batch.marker)
         require(
             is_empty or (batch.last_offset in self.hidden) == is_hidden, "TXN-4",
             "a read_committed response names every aborted transaction that it overlaps",
             lambda: f"{where}: a consumer {'skips' if is_hidden else 'returns'} {batch}",
         )  # fmt: skip
 
-    def check_replica(self, now: ReplicaSeen, committed_end: int) -> None:
+    def check_replica(self, now: ObservedReplica, committed_end: int) -> None:
         """Check what a replica knows about open transactions."""
         if not (self.open or now.open_transactions):
             return
-        open = self.left(now.log_start_offset)
+        open = self.open_from(now.log_start_offset)
         require(
             now.last_stable_offset <= min(open.values(), default=committed_end), "TXN-3",
             "the last stable offset passes no transaction that is not over",
@@ -130,7 +132,7 @@ class LogTransactions:
             )  # fmt: skip
 
 
-class Aborted:
+class AbortedFilter:
     """Decides which batches of a Fetch response a consumer with read_committed returns, as Kafka's
     CompletedFetch does."""
 
@@ -140,7 +142,7 @@ class Aborted:
         self._waiting = sorted(aborted, key=lambda entry: entry[1])
         self._producers: set[int] = set()
 
-    def hides(self, batch: BatchSeen | BatchHeader, marker: Marker | None) -> bool:
+    def skips_batch(self, batch: ObservedBatch | BatchHeader, marker: Marker | None) -> bool:
         """Whether the consumer skips the next batch of the response. `marker` is what it says if it
         is a control batch."""
         while self._waiting and self._waiting[0][1] <= batch.last_offset:
@@ -152,17 +154,17 @@ class Aborted:
         return batch.is_transactional and batch.producer_id in self._producers
 
 
-def aborted_of(response: PartitionData) -> Aborted:
+def aborted_filter_of(response: PartitionData) -> AbortedFilter:
     """Return the filter for the aborted transactions of a Fetch response. It lists none if the
     consumer reads uncommitted records too."""
     aborted = response.aborted_transactions or ()
-    return Aborted(
+    return AbortedFilter(
         ((entry.producer_id, entry.first_offset) for entry in aborted), response.log_start_offset
     )
 
 
 @dataclass(slots=True)
-class Held:
+class StoredTransaction:
     """The newest committed state of a transactional id."""
 
     id: str
@@ -175,7 +177,7 @@ class Held:
     marked: set[TopicPartition] = field(default_factory=set)
     """The partitions that have the marker of the decided transaction."""
 
-    def accepts(self, tp: TopicPartition, epoch: int) -> bool:
+    def accepts_record(self, tp: TopicPartition, epoch: int) -> bool:
         """Whether a record of this producer epoch may enter the transaction in a partition. It may
         still be committed after the transaction is decided, but not after the marker."""
         return (
@@ -190,11 +192,11 @@ class CoordinatedTransactions:
     """The states of all transactional ids, as they were committed to `__transaction_state`."""
 
     def __init__(self) -> None:
-        self.ids: dict[str, Held] = {}
-        self.producers: dict[int, Held] = {}
+        self.ids: dict[str, StoredTransaction] = {}
+        self.producers: dict[int, StoredTransaction] = {}
         """By producer id."""
 
-    def open(self) -> str:
+    def describe_open(self) -> str:
         """A description of the transactions that are not complete; empty when there are none."""
         return ", ".join(
             f"{held.id} is in {held.state.title}"
@@ -204,12 +206,12 @@ class CoordinatedTransactions:
 
     # --- the coordinators' records --------------------------------------------------------
 
-    def stored(self, records: Iterable[RecordSeen]) -> None:
+    def check_state_records(self, records: Iterable[ObservedRecord]) -> None:
         """Check committed records of `__transaction_state`."""
         for record in records:
-            self._stored(record)
+            self._check_state_record(record)
 
-    def _stored(self, record: RecordSeen) -> None:
+    def _check_state_record(self, record: ObservedRecord) -> None:
         """Check a record of `__transaction_state` against the previous one of its transactional
         id."""
         id = decode_key(record.key or b"")
@@ -230,13 +232,15 @@ class CoordinatedTransactions:
         )
         state = State(value.transaction_status)
         epoch = value.producer_epoch
-        new = Held(id, value.producer_id, epoch, state, partitions, records_epoch=epoch)
+        new = StoredTransaction(
+            id, value.producer_id, epoch, state, partitions, records_epoch=epoch
+        )
         if old is not None:
             if state in (_PC, _PA):
                 if (old.state, old.epoch, old.partitions) == (state, epoch, partitions):
                     return  # A new coordinator stores a decision again before it sends markers.
                 new.records_epoch = old.epoch
-            self._follows(old, new)
+            self._check_transition(old, new)
             # It may have another producer id from now on.
             self.producers[old.producer_id] = new
         owner = self.producers.get(new.producer_id)
@@ -250,7 +254,7 @@ class CoordinatedTransactions:
         )  # fmt: skip
         self.ids[id] = self.producers[new.producer_id] = new
 
-    def _follows(self, old: Held, new: Held) -> None:
+    def _check_transition(self, old: StoredTransaction, new: StoredTransaction) -> None:
         if (new.state, new.epoch) == (old.state, old.epoch) and new.state in (_CC, _CA):
             # The coordinator stores it again before it responds to a repeated EndTxn.
             return
@@ -277,13 +281,13 @@ class CoordinatedTransactions:
 
     # --- the logs of the partitions -------------------------------------------------------
 
-    def committed(self, tp: TopicPartition, batch: BatchSeen, where: str) -> None:
+    def check_batch(self, tp: TopicPartition, batch: ObservedBatch, where: str) -> None:
         """Check a transactional batch that was committed in a partition."""
         held = self.producers.get(batch.producer_id)
         marker = batch.marker
         if marker is None:
             require(
-                held is not None and held.accepts(tp, batch.producer_epoch), "TXN-6",
+                held is not None and held.accepts_record(tp, batch.producer_epoch), "TXN-6",
                 "records enter only a transaction that the coordinator holds open there",
                 lambda: f"{where}: {batch}, the coordinator has {held}",
             )  # fmt: skip
@@ -301,13 +305,13 @@ class CoordinatedTransactions:
 
 
 @dataclass(slots=True)
-class Owners:
+class EpochOwners:
     """Which producer got which producer epoch, and when. All times are those of one clock."""
 
     _given: dict[tuple[int, int], tuple[str, int]] = field(default_factory=dict)
     """{(producer id, epoch): (name of the producer, when it got the response)}"""
 
-    def given(self, producer: tuple[int, int], name: str, now: int) -> None:
+    def check_init_response(self, producer: tuple[int, int], name: str, now: int) -> None:
         """Check a response to InitProducerId."""
         owner, _ = self._given.setdefault(producer, (name, now))
         require(
@@ -315,7 +319,7 @@ class Owners:
             lambda: f"{owner} and {name} have {producer}",
         )  # fmt: skip
 
-    def ended(self, producer: tuple[int, int], asked: int) -> None:
+    def check_not_fenced(self, producer: tuple[int, int], asked: int) -> None:
         """Check that a producer which has ended a transaction was not fenced when it sent the
         request."""
         id, epoch = producer

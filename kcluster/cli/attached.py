@@ -28,7 +28,7 @@ from typing import IO, Any, Final
 from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.cli import main
 from kcluster.cli.framework import output
-from kcluster.cli.framework.signal_handlers import handling
+from kcluster.cli.framework.signal_handlers import handle_signals
 from kcluster.errors import EXIT_USAGE, InvalidInput, UsageError
 from kcluster.supervisor_client.client_settings import client_settings
 from kcluster.supervisor_client.find import recorded_cluster
@@ -50,11 +50,11 @@ def serve(name: str, *, is_shared: bool = False) -> None:
     directory, file = recorded_cluster(name)
     environment = client_settings(directory, file, None).environment | {"KCLUSTER_CLUSTER": name}
     os.environ["KCLUSTER_CLUSTER"] = name
-    session = _Session()
-    ending = handling(ENDING_SIGNALS, session.interrupt)
+    session = _CommandInput()
+    ending = handle_signals(ENDING_SIGNALS, session.interrupt)
     with suppress(KeyboardInterrupt, BrokenPipeError), ending, ExitStack() as stack:
         stack.callback(setattr, session, "is_over", True)
-        threading.Thread(target=session.read, args=(os.dup(0),), daemon=True).start()
+        threading.Thread(target=session.read_lines, args=(os.dup(0),), daemon=True).start()
         if is_shared:
             lock = stack.enter_context((directory / "logs" / "attached.lock").open("w"))
             fcntl.flock(lock, fcntl.LOCK_EX)
@@ -63,11 +63,11 @@ def serve(name: str, *, is_shared: bool = False) -> None:
         output.document(json.dumps({"schema": 1, **ready, "environment": environment}))
         while not session.is_interrupted and (line := session.lines.get()) is not None:
             if line.strip():
-                output.document(json.dumps(_response(line)))
+                output.document(json.dumps(_run_and_capture(line)))
             session.done += 1
 
 
-class _Session:
+class _CommandInput:
     def __init__(self) -> None:
         self.lines: queue.Queue[bytes | None] = queue.Queue(LINES_AHEAD_MAX)
         """The lines that were read from standard input. None follows the last line."""
@@ -79,7 +79,7 @@ class _Session:
         self.is_interrupted = not self._has_ended
         raise KeyboardInterrupt
 
-    def read(self, descriptor: int) -> None:
+    def read_lines(self, descriptor: int) -> None:
         """Put the input lines into the queue, and after the last one interrupt commands that take
         too long. This runs in a thread, to see the end of the input while a command waits."""
         with suppress(OSError), os.fdopen(descriptor, "rb") as stream:
@@ -98,18 +98,18 @@ class _Session:
                 signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
 
 
-def _response(line: bytes) -> dict[str, object]:
+def _run_and_capture(line: bytes) -> dict[str, object]:
     with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
-        with _redirected(1, out), _redirected(2, err):
-            code = _run(line)
+        with _redirect_to_file(1, out), _redirect_to_file(2, err):
+            code = _run_command_line(line)
             if out.tell() > OUTPUT_BYTES_MAX:
                 why = f"it has more than {OUTPUT_BYTES_MAX >> 20} MiB"
                 output.error(UsageError("the output is cut off", why))
                 code = code or 1
-        return {"exit_code": code, "stdout": _text(out), "stderr": _text(err)}
+        return {"exit_code": code, "stdout": _read_output(out), "stderr": _read_output(err)}
 
 
-def _run(line: bytes) -> int:
+def _run_command_line(line: bytes) -> int:
     words = None
     with suppress(ValueError, RecursionError):
         words = json.loads(line)
@@ -120,7 +120,7 @@ def _run(line: bytes) -> int:
     if "up" in words[:1] and "--attached" in words:
         output.error(InvalidInput("a command cannot start another attached cluster"))
         return EXIT_USAGE
-    output.be_loud()
+    output.reset_quiet()
     try:
         return main.run(words, _roots)
     except Exception:
@@ -131,7 +131,7 @@ def _run(line: bytes) -> int:
 
 
 @contextmanager
-def _redirected(descriptor: int, file: IO[bytes]) -> Iterator[None]:
+def _redirect_to_file(descriptor: int, file: IO[bytes]) -> Iterator[None]:
     original = os.dup(descriptor)
     os.dup2(file.fileno(), descriptor)
     try:
@@ -142,6 +142,6 @@ def _redirected(descriptor: int, file: IO[bytes]) -> Iterator[None]:
         os.close(original)
 
 
-def _text(file: IO[bytes]) -> str:
+def _read_output(file: IO[bytes]) -> str:
     file.seek(0)
     return file.read(OUTPUT_BYTES_MAX).decode(errors="replace")

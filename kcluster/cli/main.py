@@ -47,16 +47,16 @@ def run(arguments: list[str], roots: dict[str, Any] | None = None) -> int:
     if arguments[:1] == ["__complete"]:
         from kcluster.cli.framework import completion_candidates
 
-        return completion_candidates.run(arguments[1:])
+        return completion_candidates.print_candidates(arguments[1:])
     if arguments == ["--version"]:
         arguments = ["version"]
     command = next((word for word in arguments if not word.startswith("-")), "")
-    arguments, program = _without_program(command, arguments)
+    arguments, program = _split_off_program(command, arguments)
     is_help = not {"-h", "--help"}.isdisjoint(arguments)
     if command == "up" and not is_help:
         from kcluster.cli.framework import prestart
 
-        prestart.launch()
+        prestart.launch_supervisor()
     # A parent that ignores SIGCHLD hands that on, and the exit codes of our children would be lost.
     import signal
 
@@ -66,9 +66,9 @@ def run(arguments: list[str], roots: dict[str, Any] | None = None) -> int:
     from kcluster.basics import command_hints
     from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, KclusterError, UsageError
 
-    arguments = command_hints.own_names(arguments)
+    arguments = command_hints.resolve_aliases(arguments)
     command = command_hints.SYNONYMS.get(command, command)
-    command_hints.remember(arguments)
+    command_hints.remember_command_line(arguments)
     try:
         code = _dispatch(command, arguments, program, {} if roots is None else roots)
         sys.stdout.flush()
@@ -82,11 +82,11 @@ def run(arguments: list[str], roots: dict[str, Any] | None = None) -> int:
         if isinstance(refused, InvalidInput):
             from kcluster.cli.framework import suggest
 
-            target = command_hints.target()
+            target = command_hints.cluster_option()
             if target[:1] == ("-c",) and "=" in target[1]:
-                problem = suggest.setting_as_cluster(arguments, target[1])
+                problem = suggest.config_as_cluster_error(arguments, target[1])
             else:
-                refused.hint = suggest.completed(refused.hint, refused.value, arguments)
+                refused.hint = suggest.complete_hint(refused.hint, refused.value, arguments)
         output.error(problem)
         return getattr(problem, "exit_code", 1)
     except BrokenPipeError:
@@ -107,10 +107,10 @@ def run(arguments: list[str], roots: dict[str, Any] | None = None) -> int:
         return EXIT_INTERRUPTED
 
 
-def _without_program(command: str, arguments: list[str]) -> tuple[list[str], list[str]]:
+def _split_off_program(command: str, arguments: list[str]) -> tuple[list[str], list[str]]:
     """Split `kcluster run -n 1 -- pytest --debug` into the words of kcluster and those of the
     program, which begin with `--`. Without `--`, the program may begin with the second word after
-    `run`. For other commands, the second list is empty."""
+    `print_candidates`. For other commands, the second list is empty."""
     place = len(arguments)
     if command in ("run", "test-app"):
         place = arguments.index("--" if "--" in arguments else command)
@@ -127,7 +127,7 @@ def _dispatch(command: str, arguments: list[str], program: list[str], roots: dic
     from kcluster.errors import EXIT_INTERRUPTED, EXIT_USAGE
 
     known = command if command in COMMANDS else ""
-    root = roots[known] = roots.get(known) or loader.commands(known)
+    root = roots[known] = roots.get(known) or loader.load_commands(known)
     if not gc.isenabled():  # only for the first command of `up --attached`
         gc.freeze()
         gc.enable()
@@ -136,7 +136,7 @@ def _dispatch(command: str, arguments: list[str], program: list[str], roots: dic
             args=[*arguments, *program],
             prog_name="kcluster",
             standalone_mode=False,
-            **_defaults(root, command, arguments),
+            **_config_defaults(root, command, arguments),
         )
     except ClickException as problem:
         from kcluster.cli.framework import output
@@ -144,7 +144,7 @@ def _dispatch(command: str, arguments: list[str], program: list[str], roots: dic
         if type(problem).__name__ == "NoArgsIsHelpError":  # its message is the help of a group
             sys.stderr.write(f"{problem.format_message()}\n")
         else:
-            output.error(_refused(problem, arguments, root))
+            output.error(_explain_click_error(problem, arguments, root))
         return EXIT_USAGE
     except typer.Abort:
         return EXIT_INTERRUPTED
@@ -153,7 +153,7 @@ def _dispatch(command: str, arguments: list[str], program: list[str], roots: dic
     return result if isinstance(result, int) else 0
 
 
-def _refused(problem: Any, arguments: list[str], root: Any) -> UsageError:
+def _explain_click_error(problem: Any, arguments: list[str], root: Any) -> UsageError:
     """Return the error for a command line that Click refuses.
 
     The error suggests a corrected command line when one can be found.
@@ -164,41 +164,43 @@ def _refused(problem: Any, arguments: list[str], root: Any) -> UsageError:
     context: Any = getattr(problem, "ctx", None)
     message = problem.format_message().rstrip(".")
     if type(problem).__name__ == "BadOptionUsage":  # without its value, or with one too many
-        name = suggest.Commands(root).find(arguments).name
+        name = suggest.CommandTree(root).find(arguments).name
         return UsageError(message, "", f"{' '.join(['kcluster', *name])} --help")
     option = getattr(problem, "option_name", None)
     is_root = context is None or context.parent is None
     # Click has no class and no field for an unknown command or an extra argument, only its text.
     if message.startswith("No such command") or (option and is_root and arguments[1:]):
-        return suggest.unknown_command(arguments)
+        return suggest.unknown_command_error(arguments)
     if option:
-        error = suggest.unknown_option(option, arguments, context)
+        error = suggest.unknown_option_error(option, arguments, context)
         if error is not None:
             return error
         message = f"No such option: {option}"  # without Click's guesses, which may delete data
     elif message.startswith("Got unexpected extra argument"):
-        error = suggest.extra_argument(arguments)
+        error = suggest.extra_argument_error(arguments)
         if error is not None:
             return error
     path = context.command_path if context is not None else "kcluster"
-    return UsageError(message, _usage(context), f"{path} --help")
+    return UsageError(message, _usage_line(context), f"{path} --help")
 
 
-def _defaults(root: Any, command: str, arguments: list[str]) -> dict[str, Any]:
+def _config_defaults(root: Any, command: str, arguments: list[str]) -> dict[str, Any]:
     """Return the arguments that give Click the values from config files and the environment."""
     options = arguments[: arguments.index("--")] if "--" in arguments else arguments
     if not {"-h", "--help"}.isdisjoint(options):
         return {}  # help needs no values, and would list an environment variable for each option
     from kcluster.cli.framework import defaults
 
-    defaults.name_variables(root)
-    config_files = defaults.files(without_project=defaults.names_a_file(command, arguments))
+    defaults.assign_env_variables(root)
+    config_files = defaults.existing_files(
+        without_project=defaults.has_file_option(command, arguments)
+    )
     if (command == "config" and "export" not in arguments) or not config_files:
         return {}
-    return {"default_map": defaults.default_map(root, command, defaults.read(config_files))}
+    return {"default_map": defaults.default_map(root, command, defaults.read_values(config_files))}
 
 
-def _usage(context: Any) -> str:
+def _usage_line(context: Any) -> str:
     """Return the usage line of the command in which the error occurred."""
     if context is None:
         return ""

@@ -16,11 +16,11 @@ import sys
 from kcluster.cli import main
 
 
-def run(words: list[str]) -> None:
+def run_step(words: list[str]) -> None:
     gc.disable()  # See `main.main`.
     to_scenario = os.dup(1)
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
-    code, place = _check() if words == ["--check"] else (main.run(words), "")
+    code, place = _check_syntax() if words == ["--check"] else (main.run(words), "")
     if code:
         import msgspec
 
@@ -34,14 +34,14 @@ def run(words: list[str]) -> None:
     os._exit(code)
 
 
-def _check() -> tuple[int, str]:
+def _check_syntax() -> tuple[int, str]:
     """Return the exit code of the first command that cannot be parsed, and the words that name that
     command in an error. The exit code is 0 if all can be parsed."""
     import json
 
     from kcluster.cli.framework import loader, parameters
 
-    root = loader.commands()
+    root = loader.load_commands()
     for _, command in parameters.commands_in(root):
         command.invoke = lambda context: None
     roots = dict.fromkeys(["", *root.commands], root)
@@ -52,4 +52,4 @@ def _check() -> tuple[int, str]:
 
 
 if __name__ == "__main__":
-    run(sys.argv[1:])
+    run_step(sys.argv[1:])

@@ -64,7 +64,7 @@ class Admin(AdminMethods):
 
         The response may have any error. `operations.send_with_retries` retries after retriable
         ones."""
-        return self.do(ops.answered(ANY if broker is None else broker, request, version))
+        return self.do(ops.send_once(ANY if broker is None else broker, request, version))
 
     def ids(self) -> list[int]:
         """The ids of the brokers that are running."""
@@ -77,7 +77,7 @@ class _ReadOnlyAdmin(Admin):
     _is_read_only = True
 
 
-def admin_for(
+def connect_admin(
     to: Target, timeout_ms: int = OPERATION_MS, timeouts: Timeouts = FOR_COMMANDS
 ) -> Admin:
     """Connect to the cluster of a `Target`. The caller closes the client."""

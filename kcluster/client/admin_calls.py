@@ -7,7 +7,7 @@ from typing import TypeVar, Unpack
 
 from kcluster.client.arguments import checked
 from kcluster.client.runners.interrupts import uninterrupted
-from kcluster.client.runners.runner import OldNames, Runner, Waiting
+from kcluster.client.runners.runner import LegacyArguments, Runner, Waiting
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
@@ -17,7 +17,7 @@ from kcluster.client_core.pending_requests import Timeouts
 T = TypeVar("T")
 
 
-class AdminCalls(Runner):
+class AdminBase(Runner):
     """The constructor and the methods that Admin and AsyncAdmin share."""
 
     _core: AdminCore
@@ -33,7 +33,7 @@ class AdminCalls(Runner):
         security: ClientSecurity | str | None = None,
         timeout_ms: int = OPERATION_MS,
         timeouts: Timeouts | None = None,
-        **old_names: Unpack[OldNames],
+        **old_names: Unpack[LegacyArguments],
     ) -> None:
         """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
         local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
@@ -61,4 +61,4 @@ class AdminCalls(Runner):
 
     def _do(self, operation: Operation[T], timeout_ms: int | None = None) -> Waiting[T]:
         timeout_ms = self.timeout_ms if timeout_ms is None else timeout_ms
-        return self._result(self._core, operation, timeout_ms)
+        return self._wait_for_operation(self._core, operation, timeout_ms)

@@ -38,7 +38,7 @@ class _WrongType(Exception):
     """The value is not accepted, and cannot be converted."""
 
 
-class _Kind(NamedTuple):
+class _Converter(NamedTuple):
     """Checks and converts the values of one type annotation."""
 
     words: str
@@ -48,20 +48,20 @@ class _Kind(NamedTuple):
     plain: frozenset[type] = frozenset()
     """Values of exactly these types are accepted without calling `convert`."""
 
-    def take(self, value: Any) -> Any:
+    def coerce(self, value: Any) -> Any:
         return value if type(value) in self.plain else self.convert(value)
 
 
 # --- single values ----------------------------------------------------------------------------
 
 
-def _instance(expected: Any, value: Any) -> Any:
+def _require_instance(expected: Any, value: Any) -> Any:
     if isinstance(value, expected):
         return value
     raise _WrongType
 
 
-def _whole(value: Any) -> int:
+def _to_int(value: Any) -> int:
     if isinstance(value, float) and value.is_integer():
         return int(value)
     if isinstance(value, bool) or not hasattr(value, "__index__"):
@@ -69,19 +69,19 @@ def _whole(value: Any) -> int:
     return operator.index(value)
 
 
-def _number(value: Any) -> float:
+def _to_float(value: Any) -> float:
     if isinstance(value, bool) or not hasattr(value, "__float__"):
         raise _WrongType
     return float(value)
 
 
-def _bytes(value: Any) -> bytes:
+def _to_bytes(value: Any) -> bytes:
     if isinstance(value, str):
         return value.encode()
-    return bytes(_instance(bytes | bytearray | memoryview, value))
+    return bytes(_require_instance(bytes | bytearray | memoryview, value))
 
 
-def _setting(value: Any) -> str:
+def _to_config_value(value: Any) -> str:
     """Convert a string, a number or a bool to a config value. A bool becomes `true` or `false`."""
     if isinstance(value, bool):
         return str(value).lower()
@@ -90,21 +90,21 @@ def _setting(value: Any) -> str:
     raise _WrongType
 
 
-def _partition(value: Any) -> TopicPartition:
+def _to_partition(value: Any) -> TopicPartition:
     if isinstance(value, tuple) and [type(part) for part in value] == [str, int]:
         return TopicPartition(*value)
     raise _WrongType
 
 
-def _place(value: Any) -> Any:
+def _to_position(value: Any) -> Any:
     if value in ("start", "end"):
         return From(Place(value))
     if isinstance(value, int) and not isinstance(value, bool) and value >= 0:
         return From(Place.OFFSET, value)
-    return _instance(From, value)
+    return _require_instance(From, value)
 
 
-def _code(codes: type[enum.IntEnum], value: Any) -> Any:
+def _to_enum(codes: type[enum.IntEnum], value: Any) -> Any:
     """Convert a member of this enum, or its number, to the member. Members of other enums are
     refused."""
     if type(value) in (int, codes) and value in list(codes):
@@ -113,15 +113,17 @@ def _code(codes: type[enum.IntEnum], value: Any) -> Any:
 
 
 _SIMPLE: Final = {
-    int: _Kind("int", _whole, frozenset({int})),
-    float: _Kind("a number", _number, frozenset({int, float})),
-    bytes: _Kind("bytes or str", _bytes, frozenset({bytes})),
-    TopicPartition: _Kind("TopicPartition", _partition, frozenset({TopicPartition})),
-    From: _Kind('From(Place...), "start", "end" or an offset', _place, frozenset({From})),
-    acl.Resource: _Kind("ResourceType", partial(_code, acl.Resource)),
-    acl.Pattern: _Kind("PatternType", partial(_code, acl.Pattern)),
-    acl.Operation: _Kind("AclOperation", partial(_code, acl.Operation)),
-    acl.Permission: _Kind("AclPermissionType", partial(_code, acl.Permission)),
+    int: _Converter("int", _to_int, frozenset({int})),
+    float: _Converter("a number", _to_float, frozenset({int, float})),
+    bytes: _Converter("bytes or str", _to_bytes, frozenset({bytes})),
+    TopicPartition: _Converter("TopicPartition", _to_partition, frozenset({TopicPartition})),
+    From: _Converter(
+        'From(Place...), "start", "end" or an offset', _to_position, frozenset({From})
+    ),
+    acl.Resource: _Converter("ResourceType", partial(_to_enum, acl.Resource)),
+    acl.Pattern: _Converter("PatternType", partial(_to_enum, acl.Pattern)),
+    acl.Operation: _Converter("AclOperation", partial(_to_enum, acl.Operation)),
+    acl.Permission: _Converter("AclPermissionType", partial(_to_enum, acl.Permission)),
 }
 
 _NAMES: Final = {types.NoneType: "None", collections.abc.Callable: "a function"}
@@ -131,28 +133,28 @@ _NAMES: Final = {types.NoneType: "None", collections.abc.Callable: "a function"}
 # --- values that consist of others ------------------------------------------------------------
 
 
-def _either(kinds: list[_Kind], value: Any) -> Any:
+def _convert_union(kinds: list[_Converter], value: Any) -> Any:
     for kind in kinds:
         try:
-            return kind.take(value)
+            return kind.coerce(value)
         except _WrongType:
             continue
     raise _WrongType
 
 
-def _pair(items: list[_Kind], value: Any) -> tuple[Any, ...]:
+def _convert_tuple(items: list[_Converter], value: Any) -> tuple[Any, ...]:
     """Convert a tuple, such as a header, with one converter for each position."""
     if not isinstance(value, tuple | list) or len(value) != len(items):
         raise _WrongType
-    return tuple([item.take(part) for item, part in zip(items, value, strict=True)])
+    return tuple([item.coerce(part) for item, part in zip(items, value, strict=True)])
 
 
-def _table(key: _Kind, item: _Kind, value: Any) -> dict[Any, Any]:
-    pairs = _instance(Mapping, value).items()
-    return {key.take(name): item.take(entry) for name, entry in pairs}
+def _convert_mapping(key: _Converter, item: _Converter, value: Any) -> dict[Any, Any]:
+    pairs = _require_instance(Mapping, value).items()
+    return {key.coerce(name): item.coerce(entry) for name, entry in pairs}
 
 
-def _several(item: _Kind, kept: tuple[type, ...], value: Any) -> Any:
+def _convert_iterable(item: _Converter, kept: tuple[type, ...], value: Any) -> Any:
     """Convert each item of an iterable. A single value is treated as a list of one. An iterable
     whose type is not in `kept` becomes a list."""
     if type(value) in item.plain:
@@ -168,65 +170,76 @@ def _several(item: _Kind, kept: tuple[type, ...], value: Any) -> Any:
             return [item.convert(value)]  # a partition, written as a tuple
         except _WrongType:
             pass
-    return [item.take(entry) for entry in value]
+    return [item.coerce(entry) for entry in value]
 
 
-def _headers(item: _Kind, value: Any) -> Any:
+def _convert_headers(item: _Converter, value: Any) -> Any:
     """Convert record headers, given as a list of pairs or as a dict."""
-    return _several(item, (list, tuple), value.items() if isinstance(value, Mapping) else value)
+    return _convert_iterable(
+        item, (list, tuple), value.items() if isinstance(value, Mapping) else value
+    )
 
 
-def _lists(item: _Kind, value: Any) -> list[Any]:
+def _convert_nested_list(item: _Converter, value: Any) -> list[Any]:
     """Convert a list of lists. A flat list is refused, because it could mean one list or
     several."""
-    return [item.take(_instance(Iterable, inner)) for inner in _instance(Iterable, value)]
+    return [
+        item.coerce(_require_instance(Iterable, inner))
+        for inner in _require_instance(Iterable, value)
+    ]
 
 
-def _struct(struct: type, fields: Arguments, value: Any) -> Any:
+def _convert_struct(struct: type, fields: ArgumentChecker, value: Any) -> Any:
     """Check and convert the fields of a struct, because its constructor does not. Raises
     ArgumentError for a wrong field."""
-    return struct(**fields.taken((), asdict(_instance(struct, value)))[1])
+    return struct(**fields.convert_all((), asdict(_require_instance(struct, value)))[1])
 
 
-def _kind_of(hint: Any) -> _Kind:
+def _converter_for(hint: Any) -> _Converter:
     origin, args = get_origin(hint), get_args(hint)
     if hint in _SIMPLE:
         return _SIMPLE[hint]
     if hint in (NewTopic, acl.Acl, acl.AclFilter):
-        fields = Arguments(hint, hint.__name__, has_self=False)
-        return _Kind(hint.__name__, partial(_struct, hint, fields))
+        fields = ArgumentChecker(hint, hint.__name__, has_self=False)
+        return _Converter(hint.__name__, partial(_convert_struct, hint, fields))
     if origin in (Union, types.UnionType):
         # For `bytes | str`, leave out `str`: `_to_bytes` encodes strings.
-        kinds = [_kind_of(arg) for arg in args if arg is not str or bytes not in args]
+        kinds = [_converter_for(arg) for arg in args if arg is not str or bytes not in args]
         plain = frozenset[type]().union(*(kind.plain for kind in kinds))
         # Lists and dicts come last, or "or None" would seem to be about their items.
         *others, last = sorted((kind.words for kind in kinds), key=lambda words: " of " in words)
-        return _Kind(f"{', '.join(others)} or {last}", partial(_either, kinds), plain)
+        return _Converter(f"{', '.join(others)} or {last}", partial(_convert_union, kinds), plain)
     if origin is tuple:
-        items = [_kind_of(arg) for arg in args]
-        return _Kind(f"a pair ({', '.join(item.words for item in items)})", partial(_pair, items))
+        items = [_converter_for(arg) for arg in args]
+        return _Converter(
+            f"a pair ({', '.join(item.words for item in items)})", partial(_convert_tuple, items)
+        )
     if origin is collections.abc.Mapping:
-        key, value = [_kind_of(arg) for arg in args]
+        key, value = [_converter_for(arg) for arg in args]
         if args[1] is str:
-            value = value._replace(convert=_setting)
-        return _Kind(f"a dict of {key.words} to {value.words}", partial(_table, key, value))
+            value = value._replace(convert=_to_config_value)
+        return _Converter(
+            f"a dict of {key.words} to {value.words}", partial(_convert_mapping, key, value)
+        )
     if origin in (list, collections.abc.Sequence, collections.abc.Iterable):
-        item = _kind_of(args[0])
+        item = _converter_for(args[0])
         if get_origin(args[0]) is tuple:
-            return _Kind(f"a list of {item.words}, or a dict", partial(_headers, item))
+            return _Converter(f"a list of {item.words}, or a dict", partial(_convert_headers, item))
         if get_origin(args[0]) is list:
-            return _Kind(f"a list in which each item is {item.words}", partial(_lists, item))
+            return _Converter(
+                f"a list in which each item is {item.words}", partial(_convert_nested_list, item)
+            )
         kept = (list,) if origin is list else (list, tuple, set, frozenset)
-        return _Kind(f"a list of {item.words}", partial(_several, item, kept))
+        return _Converter(f"a list of {item.words}", partial(_convert_iterable, item, kept))
     expected = object if hint is Any or isinstance(hint, TypeVar) else origin or hint
     words = _NAMES.get(expected, expected.__name__)
-    return _Kind(words, partial(_instance, expected), frozenset({expected}))
+    return _Converter(words, partial(_require_instance, expected), frozenset({expected}))
 
 
 # --- functions --------------------------------------------------------------------------------
 
 
-class Arguments:
+class ArgumentChecker:
     """Checks and converts the arguments of one function (without `self`), based on its
     annotations."""
 
@@ -235,18 +248,18 @@ class Arguments:
         self.name = name
         self._function = function
         self._has_self = has_self
-        self._kinds: dict[str, _Kind] = {}
+        self._kinds: dict[str, _Converter] = {}
         self._positional: list[str] = []
         """Names of the parameters that can be given by position."""
         self._rest = ""
         """The name of the parameter that takes any number of values (`*names`), or ""."""
 
-    def taken(
+    def convert_all(
         self, args: tuple[Any, ...], given: dict[str, Any]
     ) -> tuple[tuple[Any, ...], dict[str, Any]]:
         """Return the converted positional and keyword arguments of a call. Raises ArgumentError."""
         if not self._kinds:
-            self._read()
+            self._read_signature()
         if given and not given.keys() <= self._kinds.keys():
             given = with_new_names(self.name, given, self._kinds, self._positional[: len(args)])
         count = len(self._positional)
@@ -255,14 +268,18 @@ class Arguments:
                 f"{self.name} takes {count} arguments by position, not {len(args)}:"
                 f" {', '.join(self._positional)}"
             )
-        converted = tuple(map(self._take, self._positional, args))
+        converted = tuple(map(self._convert_argument, self._positional, args))
         if len(args) > count:
             # The only value may be a list of them.
             rest = args[count:]
-            converted += tuple(self._take(self._rest, rest[0] if len(rest) == 1 else rest))
-        return converted, {name: self._take(name, value) for name, value in given.items()}
+            converted += tuple(
+                self._convert_argument(self._rest, rest[0] if len(rest) == 1 else rest)
+            )
+        return converted, {
+            name: self._convert_argument(name, value) for name, value in given.items()
+        }
 
-    def _take(self, name: str, value: Any) -> Any:
+    def _convert_argument(self, name: str, value: Any) -> Any:
         """Convert the value of the parameter `name`. Raises ArgumentError."""
         kind = self._kinds.get(name)
         if kind is None:
@@ -280,10 +297,10 @@ class Arguments:
                 f"{self.name}: {name} must be {kind.words}, not {type(value).__name__} {text}"
             ) from None
 
-    def _read(self) -> None:
+    def _read_signature(self) -> None:
         """Build a converter for each parameter. Several threads may do this at the same time, so
         the attributes are only set at the end, and all threads set the same values."""
-        kinds: dict[str, _Kind] = {}
+        kinds: dict[str, _Converter] = {}
         positional: list[str] = []
         hints = get_type_hints(self._function)
         parameters = list(inspect.signature(self._function).parameters.values())
@@ -296,7 +313,7 @@ class Arguments:
                 hint = types.GenericAlias(Iterable, (hint,))
             elif parameter.kind is not parameter.KEYWORD_ONLY:
                 positional.append(parameter.name)
-            kinds[parameter.name] = _kind_of(hint)
+            kinds[parameter.name] = _converter_for(hint)
         self._positional = positional
         self._kinds = kinds
 
@@ -305,12 +322,12 @@ def checked(method: F) -> F:
     """Decorate a method, so that its arguments are checked and converted before it runs."""
     name = method.__name__
     # Several classes may inherit one constructor, and its errors name the class that was called.
-    arguments_of = functools.cache(partial(Arguments, method, has_self=True))
+    arguments_of = functools.cache(partial(ArgumentChecker, method, has_self=True))
 
     @functools.wraps(method)
-    def call(self: Any, *args: Any, **given: Any) -> Any:
+    def check_and_call(self: Any, *args: Any, **given: Any) -> Any:
         arguments = arguments_of(type(self).__name__ if name == "__init__" else name)
-        args, given = arguments.taken(args, given)
+        args, given = arguments.convert_all(args, given)
         return method(self, *args, **given)
 
-    return typing.cast("F", call)
+    return typing.cast("F", check_and_call)

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator
 
 from kcluster.client.generated.async_share_consumer import AsyncShareConsumerMethods
 from kcluster.client.runners.driver import Transport
-from kcluster.client.runners.runner import Timeout
+from kcluster.client.runners.runner import CallTimeout
 from kcluster.client_core.share_records import AcquiredRecord
 
 
@@ -21,32 +21,32 @@ class AsyncShareConsumer(AsyncShareConsumerMethods):
     """`kcluster.client.ShareConsumer` for asyncio: the same arguments and methods. `poll`, `commit`
     and `close` are to be awaited."""
 
-    def _open(self, transport: Transport) -> None:
-        super()._open(transport)
+    def _initialize(self, transport: Transport) -> None:
+        super()._initialize(transport)
         self._send_soon()  # The first requests do not wait until the program calls a method.
 
     async def __aenter__(self) -> AsyncShareConsumer:
-        await self._connected()
+        await self._wait_until_connected()
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        await self._end(has_finished=kind is None)
+        await self._leave_and_close(has_finished=kind is None)
 
     async def __aiter__(self) -> AsyncIterator[AcquiredRecord]:
         """Yields records, and never ends. See `ShareConsumer.__iter__`."""
         while True:
-            records = await self._run(self._poll(Timeout(None), 1, for_loop=True))
+            records = await self._run(self._poll(CallTimeout(None), 1, for_loop=True))
             while records:
                 yield records[0]
                 records = self._next_in_loop()
 
     async def close(self) -> None:
         """Send the last acknowledgements, release all other records, and leave the group."""
-        await self._end(has_finished=False)
+        await self._leave_and_close(has_finished=False)
 
-    async def _end(self, *, has_finished: bool) -> None:
+    async def _leave_and_close(self, *, has_finished: bool) -> None:
         try:
             if self._failure is None:
-                await self._run(self._leave(has_finished=has_finished))
+                await self._run(self._leave_group(has_finished=has_finished))
         finally:
             self._close()

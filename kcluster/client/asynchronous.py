@@ -30,7 +30,7 @@ from kcluster.client.generated.async_producer import AsyncProducerMethods
 from kcluster.client.producer_calls import SEND
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import HELD, leave_shield, public, shielded
-from kcluster.client.transactions import AsyncTransaction, initialize, send_offsets
+from kcluster.client.transactions import AsyncTransaction, init_transactions, send_offsets
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, Operation
 from kcluster.client_core.places import ConsumerRecord
@@ -45,9 +45,9 @@ class AsyncProducer(AsyncProducerMethods):
     """`kcluster.client.Producer` for asyncio: the same arguments, and methods to be awaited."""
 
     async def __aenter__(self) -> AsyncProducer:
-        await self._connected()
+        await self._wait_until_connected()
         try:
-            await self._run(initialize(self))
+            await self._run(init_transactions(self))
         except BaseException:
             self.close()
             raise
@@ -68,7 +68,7 @@ class AsyncProducer(AsyncProducerMethods):
     async def send_offsets(self, consumer: AsyncConsumer) -> None:
         """Commit the offsets of a consumer with the open transaction. See
         `Producer.send_offsets`."""
-        await consumer._run(consumer._prepare_offsets(self._aborted_s))
+        await consumer._run(consumer._prepare_transaction_offsets(self._aborted_s))
         await self._run(send_offsets(self, consumer))
 
     @shielded
@@ -86,7 +86,7 @@ class AsyncProducer(AsyncProducerMethods):
         """Add a record to the buffer, as `Producer.send` does. Waits only when the buffer is full.
 
         `await producer.wait(delivery)` waits until the record is acknowledged."""
-        topic, value, key, headers, partition, timestamp_ms, on_delivery = SEND.taken(
+        topic, value, key, headers, partition, timestamp_ms, on_delivery = SEND.convert_all(
             (topic, value, key, headers, partition, timestamp_ms, on_delivery), {}
         )[0]
         core = self._core
@@ -108,7 +108,7 @@ class AsyncProducer(AsyncProducerMethods):
         return leave_shield(delivery) if HELD else delivery
 
     def _after_step(self) -> None:
-        self._call_back()
+        self._run_callbacks()
 
 
 class AsyncConsumer(AsyncConsumerMethods):
@@ -121,17 +121,17 @@ class AsyncConsumer(AsyncConsumerMethods):
     beginnings = AsyncConsumerMethods.beginning_offsets
     ends = AsyncConsumerMethods.end_offsets
 
-    def _open(self, transport: Transport) -> None:
-        super()._open(transport)
+    def _initialize(self, transport: Transport) -> None:
+        super()._initialize(transport)
         self._send_soon()  # The first requests do not wait until the program calls a method.
 
     async def __aenter__(self) -> AsyncConsumer:
-        await self._connected()
+        await self._wait_until_connected()
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is not None:
-            self._leave_unprocessed()
+            self._exclude_unprocessed()
         await self.close()
 
     async def __aiter__(self) -> AsyncIterator[ConsumerRecord]:
@@ -163,7 +163,7 @@ class AsyncAdmin(AsyncAdminMethods):
     """`kcluster.client.Admin` for asyncio: the same arguments, and methods to be awaited."""
 
     async def __aenter__(self) -> AsyncAdmin:
-        await self._connected()
+        await self._wait_until_connected()
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -179,7 +179,7 @@ class AsyncAdmin(AsyncAdminMethods):
         self, request: Message, broker: int | None = None, version: int | None = None
     ) -> Any:
         """Send a request of Kafka's protocol, and return the response. `broker`: None for any."""
-        return await self.do(ops.answered(ANY if broker is None else broker, request, version))
+        return await self.do(ops.send_once(ANY if broker is None else broker, request, version))
 
     async def ids(self) -> list[int]:
         """The ids of the brokers that are running."""

@@ -50,8 +50,8 @@ class Consumer(ConsumerMethods):
     beginnings = ConsumerMethods.beginning_offsets
     ends = ConsumerMethods.end_offsets
 
-    def _open(self, transport: Transport) -> None:
-        super()._open(transport)
+    def _initialize(self, transport: Transport) -> None:
+        super()._initialize(transport)
         self._needs_background = self._core.group is not None
 
     def __enter__(self) -> Consumer:
@@ -60,15 +60,15 @@ class Consumer(ConsumerMethods):
     @uninterrupted
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is not None:
-            self._leave_unprocessed()
+            self._exclude_unprocessed()
         self.close()
 
     def __iter__(self) -> Iterator[ConsumerRecord]:
         """Yields records, and never ends. After `break` or an exception, the records that the
         loop has not reached are not committed, and come with the next loop or `poll`."""
-        return self._loop(stops_at_end=False)
+        return self._iterate_records(stops_at_end=False)
 
-    def _loop(self, *, stops_at_end: bool) -> Iterator[ConsumerRecord]:
+    def _iterate_records(self, *, stops_at_end: bool) -> Iterator[ConsumerRecord]:
         self._give_back_rest()
         while not (stops_at_end and self.is_at_end):
             # The list is stored first, because KeyboardInterrupt can be raised after `iter`.
@@ -77,8 +77,8 @@ class Consumer(ConsumerMethods):
             yield from self._rest
 
     @contextmanager
-    def _using(self) -> Iterator[None]:
-        self._claim()
+    def _lock_core(self) -> Iterator[None]:
+        self._claim_for_thread()
         try:
             with self._lock:
                 yield
@@ -87,12 +87,12 @@ class Consumer(ConsumerMethods):
 
     def read_to_end(self) -> Iterator[ConsumerRecord]:
         """Yields the records that existed when the partitions were assigned, then ends."""
-        return self._loop(stops_at_end=True)
+        return self._iterate_records(stops_at_end=True)
 
     @uninterrupted
     def close(self) -> None:
         """Commit what has been processed, leave the group and close the connections."""
-        if self._is_closed or self._is_copy:
+        if self._is_closed or self._is_forked_copy:
             return
         try:
             self.leave()

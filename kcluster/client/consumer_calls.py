@@ -15,22 +15,26 @@ from typing import Any, Final, TypeVar, Unpack
 from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition
 from kcluster.client.arguments import checked
-from kcluster.client.consumer_session import ConsumerSession, member_settings, subscription
-from kcluster.client.runners.interrupts import call_program, public, uninterrupted
-from kcluster.client.runners.runner import CALLBACKS, OldNames, Runner, Timeout, Waiting
+from kcluster.client.consumer_session import (
+    ConsumerSession,
+    normalize_subscription,
+    with_group_protocol,
+)
+from kcluster.client.runners.interrupts import public, run_user_callbacks, uninterrupted
+from kcluster.client.runners.runner import CALLBACKS, CallTimeout, LegacyArguments, Runner, Waiting
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import OPERATION_MS, Operation
 from kcluster.client_core.consumer import ConsumerSettings, From
-from kcluster.client_core.consumer_settings import consumer_settings
+from kcluster.client_core.consumer_settings import with_isolation_level
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore, Revoked
 from kcluster.client_core.membership import CLASSIC, MembershipSettings
 from kcluster.client_core.pending_requests import Timeouts
 from kcluster.client_core.places import ConsumerRecord, Progress
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted
 from kcluster.wire.records.batches import Record
-from kcluster.wire.records.search import Search
+from kcluster.wire.records.search import RecordSearch
 
 BEGINNING: Final = From()
 
@@ -45,7 +49,7 @@ Callback = Callable[[list[TopicPartition]], None]
 T = TypeVar("T")
 
 
-class ConsumerCalls(Runner):
+class ConsumerBase(Runner):
     """The constructor and the methods that Consumer and AsyncConsumer share."""
 
     _core: ConsumerSession
@@ -78,7 +82,7 @@ class ConsumerCalls(Runner):
         isolation_level: str = "read_uncommitted",
         membership: MembershipSettings | None = None,
         timeouts: Timeouts | None = None,
-        **old_names: Unpack[OldNames],
+        **old_names: Unpack[LegacyArguments],
     ) -> None:
         """Connect to the Kafka cluster at `bootstrap_servers` ("host:port,host:port"), or to the
         local cluster with the name `cluster`; there, `user` can be one of its users. `security` has
@@ -102,11 +106,11 @@ class ConsumerCalls(Runner):
         partitions, and only those that move are revoked. Use the same for all members of a group.
 
         `isolation_level="read_committed"` returns no records of aborted or open transactions."""
-        names = subscription(topics)
+        names = normalize_subscription(topics)
 
         def make_core(brokers: list[int]) -> ConsumerSession:
-            reading = consumer_settings(settings, isolation_level)
-            member = member_settings(group_protocol, membership)
+            reading = with_isolation_level(settings, isolation_level)
+            member = with_group_protocol(group_protocol, membership)
             return ConsumerSession(
                 brokers, names, group, start, reading, member, timeouts, commit_ms
             )
@@ -125,7 +129,7 @@ class ConsumerCalls(Runner):
             for topic in names:
                 self._core.reader.assign(topic, None, start, self._now_ms())
 
-    def _using(self) -> AbstractContextManager[Any]:
+    def _lock_core(self) -> AbstractContextManager[Any]:
         """Return the context manager in which a method that does not wait may use the state
         machine."""
         return self._lock
@@ -146,7 +150,7 @@ class ConsumerCalls(Runner):
                 "without topics, Consumer(bootstrap_servers, group=...) reads what you assign and"
                 " can commit for the group",
             )  # fmt: skip
-        with self._using():
+        with self._lock_core():
             self._core.reader.assign(topic, partitions, start, self._now_ms())
             self._send_soon()
 
@@ -154,8 +158,8 @@ class ConsumerCalls(Runner):
     def seek(self, tp: TopicPartition, start: From) -> None:
         """Continue reading a partition at `start`. Records that were fetched and not returned by
         `poll` yet are dropped."""
-        with self._using():
-            self._check(tp)
+        with self._lock_core():
+            self._require_assigned(tp)
             self._give_back_rest()
             (self._core.group or self._core.reader).seek(tp, start)
             self._send_soon()
@@ -164,7 +168,7 @@ class ConsumerCalls(Runner):
     def rewind(self) -> None:
         """Return the records again that `poll` has returned since the last committed transaction.
         Call this after a transaction with `Producer.send_offsets` was aborted."""
-        with self._using():
+        with self._lock_core():
             self._taken_s = None
             self._give_back_rest()
             self._core.rewind()
@@ -181,9 +185,9 @@ class ConsumerCalls(Runner):
         self._set_paused(partitions, is_paused=False)
 
     def _set_paused(self, partitions: tuple[TopicPartition, ...], *, is_paused: bool) -> None:
-        with self._using():
+        with self._lock_core():
             for tp in partitions:
-                self._check(tp)
+                self._require_assigned(tp)
             self._core.reader.set_paused(partitions, is_paused=is_paused)
             self._send_soon()
 
@@ -191,10 +195,10 @@ class ConsumerCalls(Runner):
     @uninterrupted
     def paused(self) -> set[TopicPartition]:
         """The partitions for which `pause` was called, and `resume` not yet."""
-        with self._using():
+        with self._lock_core():
             return self._core.reader.paused
 
-    def _check(self, tp: TopicPartition) -> None:
+    def _require_assigned(self, tp: TopicPartition) -> None:
         if tp not in self._core.reader.assignment:
             raise InvalidInput(
                 f"{tp} is not read by this consumer",
@@ -205,7 +209,7 @@ class ConsumerCalls(Runner):
     @uninterrupted
     def positions(self) -> dict[TopicPartition, int]:
         """The offset of the next record that `poll` returns, by partition; -1 while unknown."""
-        with self._using():
+        with self._lock_core():
             return self._core.reader.next_offsets()
 
     @property
@@ -213,7 +217,7 @@ class ConsumerCalls(Runner):
     def assignment(self) -> list[TopicPartition]:
         """The partitions that this consumer reads, sorted."""
         group = self._core.group
-        with self._using():
+        with self._lock_core():
             held = group.membership.owned if group is not None else self._core.reader.assignment
             return sorted(held)
 
@@ -222,7 +226,7 @@ class ConsumerCalls(Runner):
     def is_at_end(self) -> bool:
         """Whether `poll` has returned all records that existed when the partitions were
         assigned."""
-        with self._using():
+        with self._lock_core():
             if self._core.group is not None:
                 return self._core.group.is_at_end()
             return not self._core.reader.has_records and self._core.reader.is_at_end()
@@ -230,7 +234,7 @@ class ConsumerCalls(Runner):
     @uninterrupted
     def progress(self) -> dict[TopicPartition, Progress]:
         """How far `poll` has come in each partition in which reading has begun."""
-        with self._using():
+        with self._lock_core():
             return self._core.reader.progress()
 
     @public
@@ -246,15 +250,15 @@ class ConsumerCalls(Runner):
 
         `decode` returns further contents to search, such as the JSON of an Avro value. It is called
         at least for the records that name a schema and lack the text in their stored bytes."""
-        search = Search([text], ignores_case=ignores_case, decode=decode) if text else None
-        with self._using():
+        search = RecordSearch([text], ignores_case=ignores_case, decode=decode) if text else None
+        with self._lock_core():
             self._core.reader.buffer.search = search
 
     @uninterrupted
     def take_deleted(self) -> dict[TopicPartition, int]:
         """How many records of each partition were skipped since the last call, because they were
         deleted before this consumer or its group had read them. Gaps between offsets count, too."""
-        with self._using():
+        with self._lock_core():
             reader = self._core.reader
             deleted, reader.deleted = reader.deleted, {}
             return deleted
@@ -273,14 +277,14 @@ class ConsumerCalls(Runner):
         A later `poll` commits their offsets within `commit_ms`, and `close` commits the rest. With
         `auto_commit` you need not call this: each `poll` marks the records of the previous one."""
         if self._core.group is not None:
-            with self._using():
-                self._core.group.done(taken)
+            with self._lock_core():
+                self._core.group.mark_processed(taken)
 
     @uninterrupted
     def take_events(self) -> list[Assigned | Revoked]:
         """Return the assignments and revocations of partitions since the last call."""
         group = self._core.group
-        with self._using():
+        with self._lock_core():
             if group is not None:
                 self._events += group.events
                 group.events = []
@@ -290,7 +294,7 @@ class ConsumerCalls(Runner):
     def _give_back_take_events(self, events: list[Assigned | Revoked]) -> None:
         self._events[:0] = events
 
-    def _call_back(self) -> None:
+    def _run_callbacks(self) -> None:
         """Call `on_revoked`, `on_assigned` and `on_lost`, and give up revoked partitions. The
         callbacks may call methods of this consumer."""
         group = self._core.group
@@ -298,27 +302,27 @@ class ConsumerCalls(Runner):
             return
         self._is_calling_back = True
         try:
-            self._call_back_for(group)
+            self._run_rebalance_callbacks(group)
         finally:
             self._is_calling_back = False
 
-    def _call_back_for(self, group: GroupConsumerCore) -> None:
+    def _run_rebalance_callbacks(self, group: GroupConsumerCore) -> None:
         if revoking := group.revoking:
             if self._auto_commit:
-                with self._using():
-                    group.done_all()
+                with self._lock_core():
+                    group.mark_all_processed()
             if self._on_revoked is not None:
-                call_program([(self._on_revoked, list(revoking))])
-            with self._using():
+                run_user_callbacks([(self._on_revoked, list(revoking))])
+            with self._lock_core():
                 group.revoke_now(self._now_ms(), revoking)
         while group.events:
             event = group.events.pop(0)
             self._events = [*self._events[-EVENTS_MAX:], event]
             if isinstance(event, Assigned):
                 if self._on_assigned is not None and event.partitions:
-                    call_program([(self._on_assigned, list(event.partitions))])
+                    run_user_callbacks([(self._on_assigned, list(event.partitions))])
             elif event.is_lost and self._on_lost is not None:
-                call_program([(self._on_lost, list(event.partitions))])
+                run_user_callbacks([(self._on_lost, list(event.partitions))])
 
     # --- waiting
 
@@ -331,15 +335,15 @@ class ConsumerCalls(Runner):
         Raises ApiError when the group refuses this member, and once for each topic or partition
         that cannot be read. The other partitions go on, and `seek` continues after damaged
         records."""
-        deadline = Timeout(timeout_ms)
+        deadline = CallTimeout(timeout_ms)
         core = self._core
         group, reader = core.group, core.reader
         if self._rest:
             self._give_back_rest()
         if group is not None:
             if self._auto_commit:
-                group.done_all()
-            group.polled(self._now_ms())
+                group.mark_all_processed()
+            group.record_poll(self._now_ms())
             yield CALLBACKS
             # One step in each call, so that heartbeats and rebalances are handled even when
             # fetched records are always waiting.
@@ -356,7 +360,7 @@ class ConsumerCalls(Runner):
             if deadline.is_over or (stops_at_end and self.is_at_end):
                 return []
             if group is not None:
-                group.polled(self._now_ms())
+                group.record_poll(self._now_ms())
             yield deadline.wait_ms()
             yield CALLBACKS
 
@@ -372,7 +376,7 @@ class ConsumerCalls(Runner):
         rest, self._rest = list(self._rest), ()
         self._give_back_poll(rest)
 
-    def _leave_unprocessed(self) -> None:
+    def _exclude_unprocessed(self) -> None:
         """Keep `close` from committing the records that the program was processing when an
         exception left the `with` block: the current record of a loop, or else the records of the
         last `poll`."""
@@ -381,8 +385,8 @@ class ConsumerCalls(Runner):
         else:
             self._auto_commit = False
 
-    def _ask(self, operation: Operation[T]) -> Waiting[T]:
-        return self._result(self._core.admin, operation, OPERATION_MS)
+    def _run_operation(self, operation: Operation[T]) -> Waiting[T]:
+        return self._wait_for_operation(self._core.admin, operation, OPERATION_MS)
 
     def _waiting_commit(
         self, offsets: Mapping[TopicPartition, int] | None = None, timeout_s: float = COMMIT_S
@@ -392,16 +396,16 @@ class ConsumerCalls(Runner):
         `offsets` has the next offset to read of each partition. Without it, the positions after all
         records that `poll` has returned are committed. Raises ApiError when the group refuses, for
         example because a partition now belongs to another member."""
-        group_id, group = self._group_id(), self._core.group
+        group_id, group = self._require_group_id(), self._core.group
         self._give_back_rest()
         if group is None:
             wanted = dict(self.positions() if offsets is None else offsets)
             known = {tp: offset for tp, offset in wanted.items() if offset >= 0}
-            yield from self._ask(group_operations.commit(group_id, known, share=False))
+            yield from self._run_operation(group_operations.commit(group_id, known, share=False))
             return
-        deadline = Timeout(timeout_s * 1000)
+        deadline = CallTimeout(timeout_s * 1000)
         if offsets is None:
-            group.done_all()
+            group.mark_all_processed()
         group.commit(offsets, self._now_ms())
         wanted = dict(group.offsets.uncommitted if offsets is None else offsets)
         while not deadline.is_over:
@@ -421,10 +425,10 @@ class ConsumerCalls(Runner):
             ErrorCode.REQUEST_TIMED_OUT, f"the offsets were not committed within {timeout_s:g} s"
         )
 
-    def _prepare_offsets(self, aborted_s: float) -> Waiting[None]:
+    def _prepare_transaction_offsets(self, aborted_s: float) -> Waiting[None]:
         """Make sure that a transaction can commit the offsets of this consumer. `aborted_s` is the
         time at which the last transaction of its producer was aborted."""
-        self._group_id()
+        self._require_group_id()
         self._give_back_rest()
         group, taken_s = self._core.group, self._taken_s
         if taken_s is not None and taken_s[0] < aborted_s < taken_s[1]:
@@ -441,7 +445,7 @@ class ConsumerCalls(Runner):
                 "Consumer(..., auto_commit=False)",
             )  # fmt: skip
         group.is_transactional = True
-        deadline = Timeout(COMMIT_S * 1000)
+        deadline = CallTimeout(COMMIT_S * 1000)
         while not group.offsets.is_committed(group.membership.owned):
             if group.problem is not None:
                 raise group.problem
@@ -457,10 +461,10 @@ class ConsumerCalls(Runner):
                 " its records were committed: the next owner reads them again",
             )
 
-    def _offsets_committed(self, offsets: dict[TopicPartition, int]) -> None:
+    def _on_offsets_committed(self, offsets: dict[TopicPartition, int]) -> None:
         """Record that a transaction has committed these offsets."""
         self._taken_s = None
-        self._core.settled(offsets)
+        self._core.mark_committed(offsets)
 
     def _waiting_committed(
         self, partitions: Iterable[TopicPartition] | None = None
@@ -468,10 +472,12 @@ class ConsumerCalls(Runner):
         """The offsets that the group has committed, for these partitions or for all.
 
         Each is the next offset to read. Partitions without a committed offset are left out."""
-        operation = group_operations.committed(self._group_id(), partitions, require_stable=True)
-        return (yield from self._ask(operation))
+        operation = group_operations.committed(
+            self._require_group_id(), partitions, require_stable=True
+        )
+        return (yield from self._run_operation(operation))
 
-    def _group_id(self) -> str:
+    def _require_group_id(self) -> str:
         if self._core.group_id is None:
             raise InvalidInput(
                 "this consumer belongs to no group", "offsets are committed for a group",
@@ -481,7 +487,10 @@ class ConsumerCalls(Runner):
 
     def _waiting_topics(self) -> Waiting[list[str]]:
         """The names of all topics of the cluster, including internal ones."""
-        return [topic.name for topic in (yield from self._ask(operations.topics(internal=True)))]
+        return [
+            topic.name
+            for topic in (yield from self._run_operation(operations.topics(internal=True)))
+        ]
 
     def _waiting_offsets_for_time(
         self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None
@@ -489,27 +498,27 @@ class ConsumerCalls(Runner):
         """The offset of the first record with this timestamp or a later one, by partition.
 
         `partitions`: None for the assigned ones. The offset is -1 where there is no such record."""
-        return (yield from self._offsets(timestamp_ms, partitions))
+        return (yield from self._list_offsets(timestamp_ms, partitions))
 
     def _waiting_beginning_offsets(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The log start offset of these partitions, or of the assigned ones."""
-        return (yield from self._offsets(operations.EARLIEST, partitions))
+        return (yield from self._list_offsets(operations.EARLIEST, partitions))
 
     def _waiting_end_offsets(
         self, partitions: Iterable[TopicPartition] | None = None
     ) -> Waiting[dict[TopicPartition, int]]:
         """The end offset of these partitions, or of the assigned ones: one more than that of the
         last record that consumers may read."""
-        return (yield from self._offsets(operations.LATEST, partitions))
+        return (yield from self._list_offsets(operations.LATEST, partitions))
 
-    def _offsets(
+    def _list_offsets(
         self, at: int, partitions: Iterable[TopicPartition] | None
     ) -> Waiting[dict[TopicPartition, int]]:
         wanted = self.assignment if partitions is None else list(partitions)
         isolation_level = self._core.reader.settings.isolation_level
-        offsets = yield from self._ask(operations.offsets(wanted, at, isolation_level))
+        offsets = yield from self._run_operation(operations.offsets(wanted, at, isolation_level))
         return {tp: result.offset for tp, result in offsets.items()}
 
     def _waiting_leave(self) -> Waiting[None]:
@@ -521,7 +530,7 @@ class ConsumerCalls(Runner):
             return
         self._give_back_rest()
         if self._auto_commit:
-            group.done_all()
+            group.mark_all_processed()
         group.leave(self._now_ms())
         while not group.is_out:
             yield CALLBACKS

@@ -19,7 +19,7 @@ from kcluster.client_core.transaction_offsets import GroupMember
 from kcluster.errors import ApiError, ArgumentError, InvalidInput
 
 
-def member_settings(protocol: str, settings: MembershipSettings | None) -> MembershipSettings:
+def with_group_protocol(protocol: str, settings: MembershipSettings | None) -> MembershipSettings:
     """Return the membership settings with this group protocol. Raises UsageError for an unknown
     one."""
     if protocol not in (CLASSIC, CONSUMER):
@@ -36,7 +36,9 @@ def new_member_id() -> str:
     return base64.urlsafe_b64encode(uuid.uuid4().bytes).rstrip(b"=").decode()
 
 
-def subscription(topics: str | re.Pattern[str] | Iterable[str]) -> list[str] | re.Pattern[str]:
+def normalize_subscription(
+    topics: str | re.Pattern[str] | Iterable[str],
+) -> list[str] | re.Pattern[str]:
     """Convert a consumer's argument `topics` to a list of names or a pattern."""
     if not isinstance(topics, re.Pattern):
         return [topics] if isinstance(topics, str) else list(topics)
@@ -94,7 +96,7 @@ class ConsumerSession:
     # --- for transactions, see `transactions.send_offsets`
 
     @property
-    def member(self) -> GroupMember:
+    def group_metadata(self) -> GroupMember:
         assert self.group_id is not None
         if self.group is None:
             return GroupMember(self.group_id)
@@ -103,7 +105,7 @@ class ConsumerSession:
             self.group_id, member.member_id, member.generation, member.settings.instance_id
         )
 
-    def unsettled(self) -> dict[TopicPartition, int]:
+    def uncommitted_offsets(self) -> dict[TopicPartition, int]:
         """Return the next offset of each partition from which `poll` has returned records since the
         last commit of a transaction."""
         return {
@@ -112,14 +114,14 @@ class ConsumerSession:
             if offset > self.reader.begin_offset(tp) >= 0
         }
 
-    def settled(self, offsets: dict[TopicPartition, int]) -> None:
+    def mark_committed(self, offsets: dict[TopicPartition, int]) -> None:
         """Record that a transaction has committed these offsets."""
-        self.reader.begin_at(offsets)
+        self.reader.set_begin_offsets(offsets)
         if self.group is not None:
-            self.group.committed_elsewhere(offsets)
+            self.group.on_transaction_commit(offsets)
 
     def rewind(self) -> None:
-        for tp in self.unsettled():
+        for tp in self.uncommitted_offsets():
             start = From(Place.NEAREST, self.reader.begin_offset(tp))
             (self.group or self.reader).seek(tp, start)
         if self.group is not None:

@@ -12,14 +12,14 @@ import time
 from datetime import datetime
 from typing import Final
 
-from kcluster.basics.quantities import milliseconds, whole
+from kcluster.basics.quantities import parse_duration_ms, parse_integer
 from kcluster.client_core.places import From, Place
 from kcluster.errors import InvalidInput, UsageError
 
 _CLOCK: Final = re.compile(r"\d\d:\d\d")
 
 
-def position(text: str, example: str = "kcluster consume TOPIC --from start") -> From:
+def parse_position(text: str, example: str = "kcluster consume TOPIC --from start") -> From:
     """Parse a position in a partition: start, end, an offset, -100 (100 records before the end), or
     @time. Any other text raises UsageError, which suggests `example`."""
     if text.lower() in ("start", "earliest", "beginning"):
@@ -27,31 +27,31 @@ def position(text: str, example: str = "kcluster consume TOPIC --from start") ->
     if text.lower() in ("end", "latest"):
         return From(Place.END)
     if text.startswith("@"):
-        return From(Place.TIME, _time_ms(text[1:], example))
+        return From(Place.TIME, _parse_time_ms(text[1:], example))
     try:
-        value = whole(text)
+        value = parse_integer(text)
     except ValueError:
-        raise _not_a_position(text, example) from None
+        raise _invalid_position_error(text, example) from None
     return From(Place.LAST, -value) if text.startswith("-") else From(Place.OFFSET, value)
 
 
-def _time_ms(text: str, example: str) -> int:
+def _parse_time_ms(text: str, example: str) -> int:
     """Parse a time: ms since 1970, a date, a time of today, or `-5m` for 5 minutes ago. Returns ms
     since 1970."""
     if text.isdecimal():
         return int(text)
     if text.startswith("-"):
-        return int(time.time() * 1000) - milliseconds(text[1:])
+        return int(time.time() * 1000) - parse_duration_ms(text[1:])
     if _CLOCK.match(text):
         text = f"{datetime.now().astimezone().date()}T{text}"
     try:
         # A date without a time zone is in the local one.
         return int(datetime.fromisoformat(text).astimezone().timestamp() * 1000)
     except ValueError:
-        raise _not_a_position(f"@{text}", example) from None
+        raise _invalid_position_error(f"@{text}", example) from None
 
 
-def _not_a_position(text: str, example: str) -> UsageError:
+def _invalid_position_error(text: str, example: str) -> UsageError:
     return InvalidInput(
         f"{text!r} is not a position",
         "it must be start, end, an offset, -100 (before the end), @12:00, @2026-01-31T12:00 or"

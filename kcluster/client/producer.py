@@ -21,13 +21,13 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics import clock
-from kcluster.basics.forks import HERE, not_here
+from kcluster.basics.forks import HERE, used_after_fork_error
 from kcluster.client.generated.producer import ProducerMethods
-from kcluster.client.producer_calls import SEND, ProducerCalls
+from kcluster.client.producer_calls import SEND, ProducerBase
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import HELD, leave_shield, public, shielded, uninterrupted
 from kcluster.client.runners.runner import CALLBACKS, Waiting
-from kcluster.client.transactions import Transaction, initialize, send_offsets
+from kcluster.client.transactions import Transaction, init_transactions, send_offsets
 from kcluster.client_core.producer import Delivered, Delivery, Failed
 from kcluster.errors import ArgumentError
 from kcluster.wire.records.batches import Header
@@ -63,23 +63,23 @@ class Producer(ProducerMethods):
         """Register a callback that gets the name of each topic that this producer creates."""
         self._core.exchange.on_created = call
 
-    def _open(self, transport: Transport) -> None:
-        if self._is_copy:
-            self._core.disown()
-        super()._open(transport)
+    def _initialize(self, transport: Transport) -> None:
+        if self._is_forked_copy:
+            self._core.fail_inherited_records()
+        super()._initialize(transport)
 
-    def _begin_anew(self) -> None:
+    def _reconnect_after_fork(self) -> None:
         if self._core.transactions is not None:
-            raise not_here(self)
-        super()._begin_anew()
+            raise used_after_fork_error(self)
+        super()._reconnect_after_fork()
 
-    def _is_busy(self) -> bool:
+    def _has_unfinished_work(self) -> bool:
         return not self._core.is_idle
 
     @uninterrupted
     def __enter__(self) -> Producer:
         try:
-            self._run(initialize(self))
+            self._run(init_transactions(self))
         except BaseException:
             self.close()
             raise
@@ -90,7 +90,7 @@ class Producer(ProducerMethods):
 
     @uninterrupted
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if self._is_copy or self._is_closed:
+        if self._is_forked_copy or self._is_closed:
             return  # The program has closed it, or it belongs to the parent of this process.
         try:
             if kind is None:
@@ -123,7 +123,7 @@ class Producer(ProducerMethods):
         if not isinstance(consumer, Consumer):
             kind = type(consumer).__name__
             raise ArgumentError(f"send_offsets: consumer must be Consumer, not {kind} {consumer!r}")
-        consumer._run(consumer._prepare_offsets(self._aborted_s))
+        consumer._run(consumer._prepare_transaction_offsets(self._aborted_s))
         self._run(send_offsets(self, consumer))
 
     @shielded
@@ -155,14 +155,14 @@ class Producer(ProducerMethods):
                 and (timestamp_ms is None or timestamp_ms.__class__ is int)
                 and (on_delivery is None or callable(on_delivery))
             ):
-                topic, value, key, headers, partition, timestamp_ms, on_delivery = SEND.taken(
+                topic, value, key, headers, partition, timestamp_ms, on_delivery = SEND.convert_all(
                     (topic, value, key, headers, partition, timestamp_ms, on_delivery), {}
                 )[0]
             if not (HERE[0] and self._is_usable):
                 self._ensure_usable()
             core = self._core
             if core.buffered_bytes >= core.settings.buffer_bytes:
-                self._run(self._wait_for_space())
+                self._run(self._wait_for_buffer_space())
             now_ms = clock.monotonic_ns() // 1_000_000
             with self._lock:
                 delivery = core.send(
@@ -180,18 +180,18 @@ class Producer(ProducerMethods):
             self._since_step = count = self._since_step + 1
             if count >= SENDS_PER_STEP:
                 self._since_step = 0
-                self._serve()
+                self._poll_io()
             elif now_ms < self._alone_until_ms:
-                self._look_soon()
+                self._wake_io_thread()
             if core.callbacks:
-                self._call_back()
+                self._run_callbacks()
         except BaseException:
             if HELD:
                 leave_shield(None)
             raise
         return leave_shield(delivery) if HELD else delivery
 
-    def _wait_for_space(self) -> Waiting[None]:
+    def _wait_for_buffer_space(self) -> Waiting[None]:
         while self._core.is_full:
             yield 1000
             yield CALLBACKS
@@ -210,4 +210,4 @@ class Producer(ProducerMethods):
         events, self._core.events = self._core.events, []
         return events
 
-    _give_back_poll = ProducerCalls._give_back_take
+    _give_back_poll = ProducerBase._give_back_take

@@ -11,10 +11,10 @@ from random import Random
 from typing import TYPE_CHECKING, Final, Unpack
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.arguments import Arguments, checked
+from kcluster.client.arguments import ArgumentChecker, checked
 from kcluster.client.runners.driver import Transport
-from kcluster.client.runners.interrupts import call_program, uninterrupted
-from kcluster.client.runners.runner import CALLBACKS, OldNames, Runner, Timeout, Waiting
+from kcluster.client.runners.interrupts import run_user_callbacks, uninterrupted
+from kcluster.client.runners.runner import CALLBACKS, CallTimeout, LegacyArguments, Runner, Waiting
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core.exchange import Exchange
@@ -31,7 +31,7 @@ from kcluster.wire.records.batches import Header
 from kcluster.wire.records.compression import Compression
 
 if TYPE_CHECKING:
-    from kcluster.client.consumer_calls import ConsumerCalls
+    from kcluster.client.consumer_calls import ConsumerBase
 
 CLOSE_S: Final = 60.0
 """Default timeout of `flush` and `wait`."""
@@ -40,14 +40,14 @@ DEFAULTS: Final = ProducerSettings()
 ACKS: Final = {"all": -1, "-1": -1, "1": 1, "0": 0}
 
 
-def _acks(acks: int | str) -> int:
+def _parse_acks(acks: int | str) -> int:
     """Return Kafka's number for the argument `acks`. Raises UsageError for an unknown one."""
     if str(acks) not in ACKS:
         raise InvalidInput(f"acks cannot be {acks!r}", "it must be all, 1 or 0", 'acks="all"')
     return ACKS[str(acks)]
 
 
-def _codec(compression: str | Compression) -> Compression:
+def _parse_compression(compression: str | Compression) -> Compression:
     """Return the codec for the argument `compression`. Raises UsageError for an unknown name."""
     if not isinstance(compression, str):
         return compression
@@ -61,7 +61,7 @@ def _codec(compression: str | Compression) -> Compression:
     return known[compression]
 
 
-def _record(
+def _send_signature(
     topic: str,
     value: bytes | None,
     key: bytes | None,
@@ -73,10 +73,10 @@ def _record(
     """Declare the parameters of `send`, so that `SEND` can read their names and types."""
 
 
-SEND: Final = Arguments(_record, "send", has_self=False)
+SEND: Final = ArgumentChecker(_send_signature, "send", has_self=False)
 
 
-class OldProducerNames(OldNames, total=False):
+class OldProducerNames(LegacyArguments, total=False):
     """The old names of the arguments that only a producer has."""
 
     is_idempotent: bool
@@ -84,7 +84,7 @@ class OldProducerNames(OldNames, total=False):
     creates_topics: bool
 
 
-class ProducerCalls(Runner):
+class ProducerBase(Runner):
     """The constructor and the methods that Producer and AsyncProducer share."""
 
     _core: ProducerCore
@@ -123,8 +123,8 @@ class ProducerCalls(Runner):
         producer needs an id of its own. A program that starts again uses the same id as before: its
         new producer aborts the transaction that the previous one has left open."""
         settings = settings or ProducerSettings(
-            acks=_acks(acks),
-            compression=_codec(compression),
+            acks=_parse_acks(acks),
+            compression=_parse_compression(compression),
             enable_idempotence=enable_idempotence,
             linger_ms=linger_ms,
             batch_bytes=batch_bytes,
@@ -138,15 +138,15 @@ class ProducerCalls(Runner):
             return ProducerCore(exchange, settings, Random())
 
         super().__init__(Target(bootstrap_servers, cluster, security, user), make_core)
-        self._sent_offsets: list[tuple[ConsumerCalls, dict[TopicPartition, int]]] = []
+        self._sent_offsets: list[tuple[ConsumerBase, dict[TopicPartition, int]]] = []
         """The offsets that the open transaction commits."""
 
-    def _open(self, transport: Transport) -> None:
-        super()._open(transport)
+    def _initialize(self, transport: Transport) -> None:
+        super()._initialize(transport)
         self._calls_back = threading.Lock()
         """Held by the thread that calls callbacks."""
 
-    def _call_back(self) -> None:
+    def _run_callbacks(self) -> None:
         """Run the pending delivery callbacks, in one thread at a time, so that the program gets the
         results in order."""
         core = self._core
@@ -154,7 +154,7 @@ class ProducerCalls(Runner):
             with self._lock:
                 rest, core.callbacks = iter(core.callbacks), []
             try:
-                call_program(rest)
+                run_user_callbacks(rest)
             except BaseException:
                 with self._lock:
                     core.callbacks[:0] = rest
@@ -203,10 +203,10 @@ class ProducerCalls(Runner):
         """Send all buffered records, and wait until each is acknowledged or has failed.
 
         Returns False when `timeout_s` was over first."""
-        deadline = Timeout(timeout_s * 1000)
+        deadline = CallTimeout(timeout_s * 1000)
         core = self._core
         core.flush(self._now_ms())
-        unfinished = core.unfinished()
+        unfinished = core.unfinished_deliveries()
         while True:
             # Other threads may go on to send, so this does not wait until the buffer is empty.
             while unfinished and unfinished[-1].is_done:
@@ -224,7 +224,7 @@ class ProducerCalls(Runner):
 
         Raises ApiError when it failed, and REQUEST_TIMED_OUT after `timeout_s`: the record may then
         have been written or not."""
-        deadline = Timeout(timeout_s * 1000)
+        deadline = CallTimeout(timeout_s * 1000)
         self._core.flush(self._now_ms())
         while not delivery.is_done:
             if deadline.is_over:

@@ -17,7 +17,7 @@ READING: Final = re.compile(
 acknowledges records (KIP-932)."""
 
 
-def refuse_change(request: Message) -> None:
+def require_read_only(request: Message) -> None:
     """Raise UsageError unless the request is known to change nothing."""
     api = type(request).__name__.removesuffix("Request")
     if not READING.fullmatch(api):

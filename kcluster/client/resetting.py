@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from kcluster.basics.model import TopicPartition, counted
+from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.client.admin import Admin
 from kcluster.client.trimming import offsets_at
 from kcluster.client_core.places import From, Place
@@ -15,18 +15,18 @@ from kcluster.client_core.results import Group
 from kcluster.errors import UsageError
 
 
-def refuse_active(group: Group, hint: str) -> None:
+def require_inactive_group(group: Group, hint: str) -> None:
     """Raise UsageError if the group has members."""
     if group.is_active:
         raise UsageError(
             f"group {group.group} is active, and its members commit the offsets",
-            f"its state is {group.state}, with {counted(len(group.members), 'member')};"
+            f"its state is {group.state}, with {pluralize(len(group.members), 'member')};"
             " stop them first",
             hint,
         )
 
 
-def new_offsets(
+def compute_reset_offsets(
     admin: Admin,
     partitions: Iterable[TopicPartition],
     committed: Mapping[TopicPartition, int | None],

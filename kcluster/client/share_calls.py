@@ -11,19 +11,19 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final, Unpack
 
-from kcluster.basics.forks import not_here
+from kcluster.basics.forks import used_after_fork_error
 from kcluster.basics.model import TopicPartition
 from kcluster.client.arguments import checked
-from kcluster.client.consumer_session import new_member_id, subscription
+from kcluster.client.consumer_session import new_member_id, normalize_subscription
 from kcluster.client.runners.driver import STEP_MS_MAX
 from kcluster.client.runners.interrupts import (
     HELD,
-    call_program,
     leave_shield,
+    run_user_callbacks,
     shielded,
     uninterrupted,
 )
-from kcluster.client.runners.runner import CALLBACKS, OldNames, Runner, Timeout, Waiting
+from kcluster.client.runners.runner import CALLBACKS, CallTimeout, LegacyArguments, Runner, Waiting
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core.exchange import Exchange
@@ -40,7 +40,7 @@ COMMIT_S: Final = 30.0
 """Default timeout of `commit`."""
 
 
-class ShareCalls(Runner):
+class ShareConsumerBase(Runner):
     """The constructor and the methods that ShareConsumer and AsyncShareConsumer share."""
 
     _core: ShareConsumerCore
@@ -60,7 +60,7 @@ class ShareCalls(Runner):
         max_records: int | None = None,
         on_acknowledged: Callable[[Acknowledged], None] | None = None,
         timeouts: Timeouts | None = None,
-        **old_names: Unpack[OldNames],
+        **old_names: Unpack[LegacyArguments],
     ) -> None:
         """Join the share group `group`, and read `topics`. These and `bootstrap_servers`,
         `cluster`, `user` and `security` are as for `Consumer`. The setting
@@ -77,7 +77,7 @@ class ShareCalls(Runner):
 
         `on_acknowledged` is called with the result of each range of acknowledged offsets, during
         `poll`, `commit` and `close`."""
-        names = subscription(topics)
+        names = normalize_subscription(topics)
         if not (group and names):
             raise ArgumentError(
                 f"{type(self).__name__} needs {'topics' if group else 'a group'}",
@@ -150,7 +150,7 @@ class ShareCalls(Runner):
                 name, actual = kind.name.lower(), type(record).__name__
                 raise ArgumentError(f"{name}: record must be a record of `poll`, not {actual}")
             with self._lock:
-                core = self._usable()
+                core = self._require_open_core()
                 had_unsent = core.has_unsent
                 core.acknowledge(record, kind, self._now_ms())
                 if not had_unsent:
@@ -159,9 +159,9 @@ class ShareCalls(Runner):
             if HELD:
                 leave_shield(None)
 
-    def _usable(self) -> ShareConsumerCore:
-        if self._is_copy:
-            raise not_here(self)
+    def _require_open_core(self) -> ShareConsumerCore:
+        if self._is_forked_copy:
+            raise used_after_fork_error(self)
         if self._core.is_closing:
             kind = type(self).__name__
             raise UsageError(
@@ -169,15 +169,15 @@ class ShareCalls(Runner):
             )
         return self._core
 
-    def _finish_last(self) -> None:
+    def _acknowledge_implicitly(self) -> None:
         """In implicit mode, accept the records that were returned last. The record at which a loop
         was left is released instead, because the program may not have processed it."""
         if self._is_implicit:
             kind = AcknowledgeType.RELEASE if self._is_in_loop else AcknowledgeType.ACCEPT
-            self._core.acknowledge_rest(kind, self._now_ms())
+            self._core.acknowledge_remaining(kind, self._now_ms())
         self._is_in_loop = False
 
-    def _collect(self) -> None:
+    def _collect_results(self) -> None:
         results = self._core.results
         for result in results:
             self._errors[result.tp] = self._errors.get(result.tp) or result.error
@@ -185,9 +185,9 @@ class ShareCalls(Runner):
             self._results += results
         results.clear()
 
-    def _call_back(self) -> None:
+    def _run_callbacks(self) -> None:
         while self._results and self._on_acknowledged is not None:
-            call_program([(self._on_acknowledged, self._results.popleft())])
+            run_user_callbacks([(self._on_acknowledged, self._results.popleft())])
 
     # --- waiting
 
@@ -201,7 +201,7 @@ class ShareCalls(Runner):
         raises UsageError while a record of the last `poll` has no acknowledgement."""
         if limit is not None and limit < 0:
             raise ArgumentError(f"poll: limit must be at least 0, not {limit}")
-        return (yield from self._poll(Timeout(timeout_ms), limit))
+        return (yield from self._poll(CallTimeout(timeout_ms), limit))
 
     def _give_back_poll(self, taken: list[AcquiredRecord]) -> None:
         """Put back the records of an interrupted `poll`, so that the next `poll` returns them."""
@@ -209,14 +209,14 @@ class ShareCalls(Runner):
             self._core.give_back(taken)
 
     def _poll(
-        self, deadline: Timeout, limit: int | None, *, for_loop: bool = False
+        self, deadline: CallTimeout, limit: int | None, *, for_loop: bool = False
     ) -> Waiting[list[AcquiredRecord]]:
-        core = self._usable()
-        self._finish_last()
+        core = self._require_open_core()
+        self._acknowledge_implicitly()
         while True:
             # Callbacks and errors come first. After an exception, the next call would accept
             # records that the program has never seen.
-            self._collect()
+            self._collect_results()
             yield CALLBACKS
             if core.problems:
                 raise core.problems.pop(0)
@@ -237,9 +237,9 @@ class ShareCalls(Runner):
         """Finish the current record of a `for` loop, and return the next one if one is buffered."""
         try:
             with self._lock:
-                core = self._usable()
+                core = self._require_open_core()
                 had_unsent, self._is_in_loop = core.has_unsent, False
-                self._finish_last()
+                self._acknowledge_implicitly()
                 records = core.take(self._now_ms(), 1)
                 self._is_in_loop = bool(records)
                 if records and not had_unsent:
@@ -258,16 +258,16 @@ class ShareCalls(Runner):
 
         The result has each partition with acknowledgements since the last `commit`: None if all are
         confirmed, otherwise the first error. Records with an error may be delivered again."""
-        deadline, core = Timeout(timeout_s * 1000), self._usable()
+        deadline, core = CallTimeout(timeout_s * 1000), self._require_open_core()
         self._is_in_loop = False
-        self._finish_last()
+        self._acknowledge_implicitly()
         core.commit(self._now_ms())
-        while core.unsettled and not deadline.is_over:
+        while core.unconfirmed_partitions and not deadline.is_over:
             yield deadline.wait_ms()
-        self._collect()
+        self._collect_results()
         late = {
             tp: ApiError(ErrorCode.REQUEST_TIMED_OUT, f"{tp}: no response within {timeout_s:g} s")
-            for tp in core.unsettled
+            for tp in core.unconfirmed_partitions
         }
         yield CALLBACKS
         errors, self._errors = self._errors, {}
@@ -276,14 +276,14 @@ class ShareCalls(Runner):
     def _give_back_commit(self, errors: dict[TopicPartition, ApiError | None]) -> None:
         self._errors = errors
 
-    def _leave(self, *, has_finished: bool) -> Waiting[None]:
+    def _leave_group(self, *, has_finished: bool) -> Waiting[None]:
         """Close the state machine. `has_finished` says that the program has processed the last
         records."""
         core = self._core
         if has_finished:
-            self._finish_last()
+            self._acknowledge_implicitly()
         core.close(self._now_ms())
         while not core.is_closed:
             yield STEP_MS_MAX
-        self._collect()
+        self._collect_results()
         yield CALLBACKS

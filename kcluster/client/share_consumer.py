@@ -16,8 +16,8 @@ from collections.abc import Iterator
 
 from kcluster.client.generated.share_consumer import ShareConsumerMethods
 from kcluster.client.runners.interrupts import uninterrupted
-from kcluster.client.runners.runner import Timeout
-from kcluster.client.share_calls import ShareCalls
+from kcluster.client.runners.runner import CallTimeout
+from kcluster.client.share_calls import ShareConsumerBase
 from kcluster.client_core.share_records import AcquiredRecord
 
 
@@ -39,7 +39,7 @@ class ShareConsumer(ShareConsumerMethods):
 
     @uninterrupted
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._end(has_finished=kind is None)
+        self._leave_and_close(has_finished=kind is None)
 
     def __iter__(self) -> Iterator[AcquiredRecord]:
         """Yields records, and never ends. In implicit mode, a record is accepted when the loop asks
@@ -50,20 +50,20 @@ class ShareConsumer(ShareConsumerMethods):
 
     @uninterrupted
     def _poll_in_loop(self) -> list[AcquiredRecord]:
-        return self._run(self._poll(Timeout(None), 1, for_loop=True))
+        return self._run(self._poll(CallTimeout(None), 1, for_loop=True))
 
-    _give_back_poll_in_loop = ShareCalls._give_back_poll
+    _give_back_poll_in_loop = ShareConsumerBase._give_back_poll
 
     @uninterrupted
     def close(self) -> None:
         """Send the last acknowledgements, release all other records, and leave the group. As in
         Java, this does not accept the records of the last `poll`: call `commit` before."""
-        self._end(has_finished=False)
+        self._leave_and_close(has_finished=False)
 
-    def _end(self, *, has_finished: bool) -> None:
-        if self._is_closed or self._is_copy:
+    def _leave_and_close(self, *, has_finished: bool) -> None:
+        if self._is_closed or self._is_forked_copy:
             return
         try:
-            self._run(self._leave(has_finished=has_finished))
+            self._run(self._leave_group(has_finished=has_finished))
         finally:
             self._close()

@@ -13,32 +13,32 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from kcluster.basics import clock
-from kcluster.client.producer_calls import ProducerCalls
+from kcluster.client.producer_calls import ProducerBase
 from kcluster.client.runners.interrupts import uninterrupted
-from kcluster.client.runners.runner import CALLBACKS, Timeout, Waiting
-from kcluster.client_core.producer_transactions import State
+from kcluster.client.runners.runner import CALLBACKS, CallTimeout, Waiting
+from kcluster.client_core.producer_transactions import TransactionPhase
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted, UsageError
 
 if TYPE_CHECKING:
-    from kcluster.client.consumer_calls import ConsumerCalls
+    from kcluster.client.consumer_calls import ConsumerBase
 
 ABORT_MS: Final = 5_000
 """How long a block that has raised an exception waits until its transaction is aborted. After that,
 the next calls of the producer complete the abort."""
 
 
-def begin(producer: ProducerCalls) -> Waiting[None]:
+def begin_transaction(producer: ProducerBase) -> Waiting[None]:
     core = producer._core
     transactions = core.transactions
     if transactions is None:
-        raise _no_transactions()
-    if transactions.state is State.OPEN and transactions.problem is None:
+        raise _not_transactional_error()
+    if transactions.state is TransactionPhase.OPEN and transactions.problem is None:
         raise InvalidInput(
             "a transaction of this producer is open already", "a producer has one at a time",
             "end the `with` block of the first transaction before the next one",
         )  # fmt: skip
     try:
-        yield from initialize(producer)
+        yield from init_transactions(producer)
     except ApiError:
         producer._aborted_s = clock.monotonic()
         raise
@@ -46,7 +46,7 @@ def begin(producer: ProducerCalls) -> Waiting[None]:
     transactions.begin(producer._now_ms())
 
 
-def initialize(producer: ProducerCalls) -> Waiting[None]:
+def init_transactions(producer: ProducerBase) -> Waiting[None]:
     """Wait until a transaction can begin. The first time, this aborts the transaction that an
     earlier producer with the same id has left open. Does nothing for a producer without
     transactions."""
@@ -54,7 +54,7 @@ def initialize(producer: ProducerCalls) -> Waiting[None]:
     transactions = core.transactions
     if transactions is None:
         return
-    deadline = Timeout(core.settings.delivery_timeout_ms)
+    deadline = CallTimeout(core.settings.delivery_timeout_ms)
     core.tick(producer._now_ms())
     while not transactions.is_ready:
         if transactions.problem is not None:
@@ -69,21 +69,21 @@ def initialize(producer: ProducerCalls) -> Waiting[None]:
         yield CALLBACKS
 
 
-def send_offsets(producer: ProducerCalls, consumer: ConsumerCalls) -> Waiting[None]:
+def send_offsets(producer: ProducerBase, consumer: ConsumerBase) -> Waiting[None]:
     """Commit the offsets of a consumer with the open transaction. The consumer's
     `_prepare_transaction_offsets` must have run before."""
     core, session = producer._core, consumer._core
     transactions = core.transactions
     if transactions is None:
-        raise _no_transactions()
+        raise _not_transactional_error()
     transactions.check_open()
-    offsets = session.unsettled()
+    offsets = session.uncommitted_offsets()
     if not offsets:
         return
-    transactions.send_offsets(session.member, offsets)
+    transactions.send_offsets(session.group_metadata, offsets)
     producer._sent_offsets.append((consumer, offsets))
     core.flush(producer._now_ms())
-    deadline = Timeout(core.settings.delivery_timeout_ms)
+    deadline = CallTimeout(core.settings.delivery_timeout_ms)
     while not transactions.has_sent_offsets:
         if deadline.is_over:
             why = "the group coordinator has not responded in time"
@@ -94,19 +94,19 @@ def send_offsets(producer: ProducerCalls, consumer: ConsumerCalls) -> Waiting[No
     transactions.check_open()
 
 
-def end(producer: ProducerCalls, *, commits: bool) -> Waiting[None]:
+def end_transaction(producer: ProducerBase, *, commits: bool) -> Waiting[None]:
     """Commit or abort the open transaction, if there is one. If a commit turns into an abort, raise
     the error that caused it."""
     core = producer._core
     transactions = core.transactions
-    if transactions is None or transactions.state is not State.OPEN:
+    if transactions is None or transactions.state is not TransactionPhase.OPEN:
         return
     if commits:
         transactions.commit(producer._now_ms())
     else:
         transactions.abort()
     core.flush(producer._now_ms())
-    deadline = Timeout(None if commits else ABORT_MS)
+    deadline = CallTimeout(None if commits else ABORT_MS)
     while not transactions.has_ended:
         if deadline.is_over:
             return
@@ -119,10 +119,10 @@ def end(producer: ProducerCalls, *, commits: bool) -> Waiting[None]:
         if error is not None:
             raise error
         for consumer, offsets in producer._sent_offsets:
-            consumer._offsets_committed(offsets)
+            consumer._on_offsets_committed(offsets)
 
 
-def _no_transactions() -> UsageError:
+def _not_transactional_error() -> UsageError:
     return InvalidInput(
         "this producer has no transactions", "it was created without a transactional id",
         'Producer(..., transactional_id="...")',
@@ -133,52 +133,52 @@ class Transaction:
     """A transaction of a `Producer`. It is committed at the end of its `with` block, and aborted
     when the block raises an exception."""
 
-    def __init__(self, producer: ProducerCalls, run: Callable[[Waiting[None]], None]) -> None:
+    def __init__(self, producer: ProducerBase, run: Callable[[Waiting[None]], None]) -> None:
         self._producer = producer
         self._run = run
 
     @uninterrupted
     def __enter__(self) -> Transaction:
-        self._run(begin(self._producer))
+        self._run(begin_transaction(self._producer))
         return self
 
     def _give_back_enter(self, _: Transaction) -> None:
         """Abort the transaction after an interrupted `__enter__`. The `with` block does not run, so
         nothing else would end it."""
         with self._producer._lock:
-            next(end(self._producer, commits=False), None)
+            next(end_transaction(self._producer, commits=False), None)
         self._producer._send_soon()
 
     @uninterrupted
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if self._producer._is_copy:
+        if self._producer._is_forked_copy:
             return  # The transaction belongs to the parent of this process.
-        self._run(end(self._producer, commits=kind is None))
+        self._run(end_transaction(self._producer, commits=kind is None))
 
     @uninterrupted
     def abort(self) -> None:
         """Abort the transaction now. The rest of the block cannot send records."""
-        self._run(end(self._producer, commits=False))
+        self._run(end_transaction(self._producer, commits=False))
 
 
 class AsyncTransaction:
     """A transaction of an `AsyncProducer`, for `async with`. See `Transaction`."""
 
     def __init__(
-        self, producer: ProducerCalls, run: Callable[[Waiting[None]], Coroutine[Any, Any, None]]
+        self, producer: ProducerBase, run: Callable[[Waiting[None]], Coroutine[Any, Any, None]]
     ) -> None:
         self._producer = producer
         self._run = run
 
     async def __aenter__(self) -> AsyncTransaction:
-        await self._run(begin(self._producer))
+        await self._run(begin_transaction(self._producer))
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if self._producer._is_copy:
+        if self._producer._is_forked_copy:
             return  # The transaction belongs to the parent of this process.
-        await self._run(end(self._producer, commits=kind is None))
+        await self._run(end_transaction(self._producer, commits=kind is None))
 
     async def abort(self) -> None:
         """Abort the transaction now. The rest of the block cannot send records."""
-        await self._run(end(self._producer, commits=False))
+        await self._run(end_transaction(self._producer, commits=False))

@@ -30,25 +30,25 @@ def offsets_at(
     """Look up the offset of a position in each partition. It may be outside the log. Raises
     ApiError when a leader does not respond."""
 
-    def look_up(at: int) -> dict[TopicPartition, int]:
+    def list_offsets(at: int) -> dict[TopicPartition, int]:
         return {tp: result.offset for tp, result in admin.offsets(partitions, at).items()}
 
     match position.place:
         case Place.OFFSET:
             return dict.fromkeys(partitions, position.value)
         case Place.START:
-            return look_up(EARLIEST)
+            return list_offsets(EARLIEST)
         case Place.END:
-            return look_up(LATEST)
+            return list_offsets(LATEST)
         case Place.LAST:
-            return {tp: end - position.value for tp, end in look_up(LATEST).items()}
+            return {tp: end - position.value for tp, end in list_offsets(LATEST).items()}
     # The ends come first, so that a record that arrives meanwhile is not before the position.
-    ends = look_up(LATEST)
+    ends = list_offsets(LATEST)
     # An offset below 0 means that all records of the partition are older than that time.
-    return {tp: at if at >= 0 else ends[tp] for tp, at in look_up(position.value).items()}
+    return {tp: at if at >= 0 else ends[tp] for tp, at in list_offsets(position.value).items()}
 
 
-def trim(
+def trim_partitions(
     admin: Admin, before: Mapping[TopicPartition, int], timeout_ms: int
 ) -> dict[TopicPartition, int | ApiError]:
     """Delete the records before these offsets. Returns for each partition its new log start offset,

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
-from kcluster.client_core.exchange import Exchange, Outgoing, second_connection
+from kcluster.client_core.exchange import Exchange, OutgoingRequest, second_connection
 from kcluster.errors import ApiError, ErrorCode, KclusterError
 from kcluster.wire.apis import api_of
 from kcluster.wire.codec.message import Message
@@ -77,7 +77,7 @@ class Start:
     operation: Operation[Any]
 
 
-class Stopped(KclusterError):
+class OperationStopped(KclusterError):
     """An operation cannot continue, for a reason that has no Kafka error code."""
 
     def __init__(self, text: str, hint: str = "") -> None:
@@ -141,39 +141,41 @@ class AdminCore:
         self, operation: Operation[T], now_ms: int, timeout_ms: int | None = OPERATION_MS
     ) -> Running[T]:
         """Run an operation up to its first step. With `timeout_ms=None`, it has no deadline."""
-        running = self._add(operation, None if timeout_ms is None else now_ms + timeout_ms)
-        self._advance(running, None, now_ms)
+        running = self._register_operation(
+            operation, None if timeout_ms is None else now_ms + timeout_ms
+        )
+        self._run_next_step(running, None, now_ms)
         return running
 
-    def _add(self, operation: Operation[T], deadline_ms: int | None) -> Running[T]:
+    def _register_operation(self, operation: Operation[T], deadline_ms: int | None) -> Running[T]:
         running = Running(operation, deadline_ms, self.exchange.timeouts.quota_ms)
         if deadline_ms is not None:
             self._deadlines[running] = None
         return running
 
-    def forget(self, running: Running[Any]) -> None:
+    def cancel(self, running: Running[Any]) -> None:
         """End an operation whose result is no longer needed."""
         if not running.is_done:
-            self._end(running, None, None)
+            self._finish_operation(running, None, None)
 
-    def unsupported(self, outgoing: Outgoing, error: ApiError) -> None:
+    def unsupported(self, outgoing: OutgoingRequest, error: ApiError) -> None:
         """Fail a request that the broker does not support. The error takes the place of the
         response, so it reaches only the operation that has sent the request."""
         outcome: Any = error
-        self.exchange.later(0, partial(self.exchange.arrived, outgoing.correlation, outcome))
+        self.exchange.call_at(0, partial(self.exchange.on_response, outgoing.correlation, outcome))
 
     def tick(self, now_ms: int) -> None:
         self.exchange.tick(now_ms)
         while self._ready:
             running, result, error = self._ready.popleft()
             if not running.is_done:
-                self._advance(running, result, now_ms, error)
+                self._run_next_step(running, result, now_ms, error)
         for running in [
             pending for pending in self._deadlines if (pending.deadline_ms or 0) <= now_ms
         ]:
             why = self.exchange.why_unreachable()
             message = f"no broker responded in time{': ' if why else ''}{why}"
-            self._throw(running, ApiError(ErrorCode.REQUEST_TIMED_OUT, message))
+            self._time_out(running, ApiError(ErrorCode.REQUEST_TIMED_OUT, message))
 
     def next_deadline(self) -> int | None:
         if self._ready:
@@ -186,42 +188,42 @@ class AdminCore:
 
     # --- steps
 
-    def _advance(
+    def _run_next_step(
         self, running: Running[Any], result: Any, now_ms: int, failure: BaseException | None = None
     ) -> None:
         try:
             operation = running.operation
             step = operation.send(result) if failure is None else operation.throw(failure)
         except StopIteration as end:
-            self._end(running, end.value, None)
+            self._finish_operation(running, end.value, None)
             return
         except ApiError as error:
-            self._end(running, None, error)
+            self._finish_operation(running, None, error)
             return
-        except Stopped as stopped:
+        except OperationStopped as stopped:
             # The frames of the traceback would keep their records in memory.
-            self._end(running, None, stopped.with_traceback(None))
+            self._finish_operation(running, None, stopped.with_traceback(None))
             return
         running.step += 1
         match step:
             case Future():
-                self._await(running, step)
+                self._await_future(running, step)
             case Start():
-                started = self._add(step.operation, running.deadline_ms)
+                started = self._register_operation(step.operation, running.deadline_ms)
                 self._ready += (started, None, None), (running, started, None)
             case Pause():
                 self._pause(running, step, now_ms)
             case Ask():
                 running.responses, running.missing = [None], 1
-                self._ask(running, 0, step, now_ms, is_one=True)
+                self._send_request(running, 0, step, now_ms, is_one=True)
             case _:
                 running.responses, running.missing = [None] * len(step), len(step)
                 for index, ask in enumerate(step):
-                    self._ask(running, index, ask, now_ms, is_one=False)
+                    self._send_request(running, index, ask, now_ms, is_one=False)
                 if not step:
-                    self._advance(running, [], now_ms)
+                    self._run_next_step(running, [], now_ms)
 
-    def _await(self, running: Running[Any], future: Future[Any]) -> None:
+    def _await_future(self, running: Running[Any], future: Future[Any]) -> None:
         def resume() -> None:
             self._ready.append((running, future.result, future.error))
 
@@ -233,23 +235,23 @@ class AdminCore:
     def _pause(self, running: Running[Any], pause: Pause, now_ms: int) -> None:
         pause_ms = self.exchange.timeouts.backoff_ms if pause.ms is None else pause.ms
         number = running.step
-        self.exchange.waits.note(OPERATION, now_ms, why=pause.why)
+        self.exchange.waits.record_failure(OPERATION, now_ms, why=pause.why)
         if pause.is_for_quota and running.deadline_ms is not None:
             granted_ms = min(pause_ms, running.quota_ms)
             running.quota_ms -= granted_ms
             running.deadline_ms += granted_ms
             if now_ms + pause_ms >= running.deadline_ms:
-                self._throw(running, ApiError(ErrorCode.REQUEST_TIMED_OUT, pause.why))
+                self._time_out(running, ApiError(ErrorCode.REQUEST_TIMED_OUT, pause.why))
                 return
             self.exchange.waits.extend(OPERATION, now_ms + pause_ms)
 
         def resume(now_ms: int) -> None:
             if not running.is_done and running.step == number:
-                self._advance(running, None, now_ms)
+                self._run_next_step(running, None, now_ms)
 
-        self.exchange.later(now_ms + pause_ms, resume)
+        self.exchange.call_at(now_ms + pause_ms, resume)
 
-    def _ask(
+    def _send_request(
         self, running: Running[Any], index: int, ask: Ask, now_ms: int, *, is_one: bool
     ) -> None:
         number = running.step
@@ -261,45 +263,47 @@ class AdminCore:
             # Two brokers must not both carry it out.
             del brokers[1:]
 
-        def done(response: Any, now_ms: int) -> None:
+        def on_response(response: Any, now_ms: int) -> None:
             if response is None and is_any:
-                self.exchange.try_another()
+                self.exchange.try_another_broker()
             if isinstance(response, MetadataResponse):
                 self.exchange.learn_brokers(response)
             if running.is_done or running.step != number:
                 return
             if isinstance(response, ApiError):
-                self._advance(running, None, now_ms, response)
+                self._run_next_step(running, None, now_ms, response)
                 return
             running.responses[index] = response
             running.missing -= 1
             if not running.missing:
-                self._advance(
+                self._run_next_step(
                     running, running.responses[0] if is_one else running.responses, now_ms
                 )
 
-        self.exchange.ask_any(
+        self.exchange.send_to_any(
             ask.request,
             api_of(ask.request).versions.high if ask.version is None else ask.version,
-            done,
+            on_response,
             now_ms=now_ms,
             timeout_ms=ask.timeout_ms,
             brokers=brokers,
         )
 
-    def _throw(self, running: Running[Any], error: ApiError) -> None:
+    def _time_out(self, running: Running[Any], error: ApiError) -> None:
         """End an operation that has timed out. It may raise a more precise error itself (see
-        `operations.Reason`)."""
+        `operations.RetryReason`)."""
         try:
             running.operation.throw(error)
         except StopIteration as end:
-            self._end(running, end.value, None)
-        except (ApiError, Stopped) as raised:
-            self._end(running, None, raised)
+            self._finish_operation(running, end.value, None)
+        except (ApiError, OperationStopped) as raised:
+            self._finish_operation(running, None, raised)
         else:
-            self._end(running, None, error)
+            self._finish_operation(running, None, error)
 
-    def _end(self, running: Running[Any], result: Any, error: BaseException | None) -> None:
+    def _finish_operation(
+        self, running: Running[Any], result: Any, error: BaseException | None
+    ) -> None:
         self.exchange.waits.end(OPERATION)
         running.operation.close()
         self._deadlines.pop(running, None)

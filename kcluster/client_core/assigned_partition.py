@@ -31,14 +31,14 @@ class ReadEpochs:
         self._begins: list[tuple[int, int]] = []
         """(first offset, leader epoch), one for each change of the epoch."""
 
-    def note(self, offset: int, epoch: int) -> None:
+    def record_batch(self, offset: int, epoch: int) -> None:
         """Record the leader epoch of the batch at this offset, which follows all batches recorded
         so far."""
         if not self._begins or self._begins[-1][1] != epoch:
             self._begins.append((offset, epoch))
             del self._begins[:-EPOCHS_MAX]
 
-    def before(self, offset: int) -> int:
+    def epoch_before(self, offset: int) -> int:
         """The leader epoch of the record before this offset; -1 if it was not read."""
         return next((epoch for first, epoch in reversed(self._begins) if first < offset), -1)
 
@@ -85,19 +85,19 @@ class AssignedPartition:
     """The offsets that ListOffsets has returned, by the timestamp in the request."""
 
     @property
-    def is_silent(self) -> bool:
+    def is_suspended(self) -> bool:
         """Whether its records are neither fetched nor returned by `take`."""
         return self.is_paused or self.is_withheld
 
     @property
-    def next_lookup(self) -> int:
+    def next_lookup_timestamp(self) -> int:
         """The timestamp for the next ListOffsets request: first that for the log start, then that
         for the end, then the one in `start`."""
         if EARLIEST not in self.lookup:
             return EARLIEST
         return self.start.value if LATEST in self.lookup else LATEST
 
-    def place(self) -> str:
+    def resolve_position(self) -> str:
         """Set the position from `start`, once `lookup` has the offsets that are needed. Return an
         error message if the log has no such position, and otherwise ""."""
         if LATEST not in self.lookup:
@@ -131,22 +131,22 @@ class AssignedPartition:
                 )
         return ""
 
-    def go_back(self, offset: int) -> None:
+    def rewind_to(self, offset: int) -> None:
         """Move the position back to this offset, because the fetched records from there on were
         dropped."""
         if self.position < 0:
             # The position is being looked up, because the log no longer has it.
             self.start = From(Place.NEAREST, offset)
         else:
-            self.position, self.last_epoch = offset, self.epochs.before(offset)
+            self.position, self.last_epoch = offset, self.epochs.epoch_before(offset)
         self.epochs.forget_from(offset)
 
-    def diverged(self, epoch: int, end_offset: int) -> None:
+    def on_log_diverged(self, epoch: int, end_offset: int) -> None:
         """Move the position back after a truncation: in the leader's log, `epoch` ends at
         `end_offset`, and the records after it differ from those that were read."""
         if self.position >= end_offset:
             self.position, self.last_epoch = end_offset, epoch
         else:
-            self.last_epoch = self.epochs.before(self.position)
+            self.last_epoch = self.epochs.epoch_before(self.position)
         self.begin_offset = min(self.begin_offset, self.position)
         self.epochs.forget_from(self.position)

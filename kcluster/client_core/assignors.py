@@ -42,7 +42,7 @@ NO_GENERATION: Final = -1
 _GENERATION: Final = struct.Struct(">i")
 
 
-def user_data(assignor: str, generation: int) -> bytes | None:
+def subscription_user_data(assignor: str, generation: int) -> bytes | None:
     """Return the user data in the subscription of a member whose last assignment is from
     `generation`."""
     return _GENERATION.pack(generation) if assignor == COOPERATIVE_STICKY else None
@@ -52,7 +52,7 @@ def assign_ranges(members: Members, counts: Mapping[str, int]) -> Assignment:
     """Give each member a range of the partitions of each topic, like Java's RangeAssignor. `counts`
     has the number of partitions of each existing topic."""
     assignment: Assignment = {member: [] for member in members}
-    for topic, readers in _readers(members).items():
+    for topic, readers in _subscribers_by_topic(members).items():
         share, more = divmod(counts.get(topic, 0), len(readers))
         first = 0
         for number, member in enumerate(readers):
@@ -68,15 +68,15 @@ def assign_sticky(members: Members, counts: Mapping[str, int]) -> Assignment:
 
     `counts` has the number of partitions of each existing topic.
     """
-    claimants = _claimants(members)
-    wanted = _balanced(members, counts, claimants)
+    claimants = _current_owners(members)
+    wanted = _balance_partitions(members, counts, claimants)
     return {
         member: sorted(tp for tp in partitions if claimants.get(tp, {member}) == {member})
         for member, partitions in wanted.items()
     }
 
 
-def _readers(members: Members) -> dict[str, list[str]]:
+def _subscribers_by_topic(members: Members) -> dict[str, list[str]]:
     """Return the members that subscribe to each topic, in their order. The topics are sorted."""
     readers: dict[str, list[str]] = {}
     for member, subscription in members.items():
@@ -85,12 +85,12 @@ def _readers(members: Members) -> dict[str, list[str]]:
     return dict(sorted(readers.items()))
 
 
-def _claimants(members: Members) -> dict[TopicPartition, set[str]]:
+def _current_owners(members: Members) -> dict[TopicPartition, set[str]]:
     """Return the members that own each partition: those that claim it for the newest generation.
     There is more than one only if something went wrong. Then all of them have to give it up."""
     claims: dict[TopicPartition, list[tuple[int, str]]] = {}
     for member, subscription in members.items():
-        generation = _generation(subscription)
+        generation = _owned_generation(subscription)
         for tp in subscription.owned:
             claims.setdefault(tp, []).append((generation, member))
     return {
@@ -99,7 +99,7 @@ def _claimants(members: Members) -> dict[TopicPartition, set[str]]:
     }
 
 
-def _generation(subscription: Subscription) -> int:
+def _owned_generation(subscription: Subscription) -> int:
     """Return the generation in which a member had the partitions that it claims."""
     data = subscription.user_data
     if subscription.generation >= 0 or data is None or len(data) < _GENERATION.size:
@@ -108,12 +108,12 @@ def _generation(subscription: Subscription) -> int:
     return int(generation)
 
 
-def _balanced(
+def _balance_partitions(
     members: Members, counts: Mapping[str, int], claimants: Mapping[TopicPartition, set[str]]
 ) -> dict[str, set[TopicPartition]]:
     """Assign every partition, first to its owner. Then move partitions from the members with the
     most to those with the fewest that subscribe to the topic, while that makes them more even."""
-    readers = {topic: frozenset(ids) for topic, ids in _readers(members).items()}
+    readers = {topic: frozenset(ids) for topic, ids in _subscribers_by_topic(members).items()}
     placed: dict[str, set[TopicPartition]] = {member: set() for member in sorted(members)}
     unowned = []
     for topic, subscribers in readers.items():
@@ -127,7 +127,7 @@ def _balanced(
     # Topics with the same subscribers share one heap of these members, ordered by `load`.
     heaps: dict[frozenset[str], list[tuple[int, str]]] = {}
 
-    def load(member: str) -> tuple[int, str]:
+    def member_load(member: str) -> tuple[int, str]:
         return len(placed[member]), member
 
     def least_loaded(topic: str) -> str:
@@ -135,9 +135,9 @@ def _balanced(
         refreshed when they reach the top."""
         heap = heaps.get(readers[topic])
         if heap is None:
-            heap = heaps[readers[topic]] = sorted(map(load, readers[topic]))
-        while heap[0] != load(heap[0][1]):
-            heapq.heapreplace(heap, load(heap[0][1]))
+            heap = heaps[readers[topic]] = sorted(map(member_load, readers[topic]))
+        while heap[0] != member_load(heap[0][1]):
+            heapq.heapreplace(heap, member_load(heap[0][1]))
         return heap[0][1]
 
     for tp in unowned:
@@ -146,7 +146,7 @@ def _balanced(
     moved = True
     while moved:
         moved = False
-        for giver in sorted(members, key=load, reverse=True):
+        for giver in sorted(members, key=member_load, reverse=True):
             before = len(placed[giver])
             for tp in sorted(placed[giver], reverse=True):
                 taker = least_loaded(tp.topic)

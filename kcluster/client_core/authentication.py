@@ -18,7 +18,7 @@ import struct
 from typing import Final, TypeVar
 
 from kcluster.client_core.credentials import PLAIN, WITH_PASSWORD, Credentials
-from kcluster.client_core.mechanisms import Refused, Tokens, tokens
+from kcluster.client_core.mechanisms import SaslRefused, Tokens, sasl_tokens
 from kcluster.errors import ErrorCode, RemoteProtocolError, error_name
 from kcluster.wire.codec.frame import SIZE
 from kcluster.wire.codec.message import Message, decode, encode
@@ -46,7 +46,7 @@ encoding."""
 NO_SASL: Final = "nobody can authenticate at this port"
 
 
-class OtherMechanism(Refused):
+class UnsupportedMechanism(SaslRefused):
     """The broker does not support the client's SASL mechanism, and closes the connection."""
 
     def __init__(self, wanted: str, offered: list[str]) -> None:
@@ -61,7 +61,7 @@ class SaslExchange:
         """`nonce` is a random string that must be new for each authentication."""
         self._credentials = credentials
         self._client_id = client_id.encode()
-        self._tokens: Tokens = tokens(credentials, nonce)
+        self._tokens: Tokens = sasl_tokens(credentials, nonce)
         self._request: type[Message] = ApiVersionsRequest
         """The kind of the last request."""
         self._version = AUTHENTICATE_VERSION
@@ -69,12 +69,12 @@ class SaslExchange:
         """The client has to authenticate again after this time; 0 if it never has to."""
 
     def begin(self) -> bytes:
-        return self._frame(ApiVersionsRequest(), 0)
+        return self._encode_request(ApiVersionsRequest(), 0)
 
-    def begin_again(self) -> bytes:
+    def handshake_frame(self) -> bytes:
         """Return the SaslHandshake request. It is the first frame when a connection authenticates
         again."""
-        return self._frame(
+        return self._encode_request(
             SaslHandshakeRequest(mechanism=self._credentials.mechanism), HANDSHAKE_VERSION
         )
 
@@ -83,34 +83,34 @@ class SaslExchange:
         authentication is complete. Raises SaslRefused, UnsupportedMechanism or
         RemoteProtocolError."""
         if self._request is ApiVersionsRequest:
-            versions = _read(ApiVersionsResponse, frame, 0)
+            versions = _decode_response(ApiVersionsResponse, frame, 0)
             served = {api.api_key: api.max_version for api in versions.api_keys}
             if SaslAuthenticateRequest.KEY not in served:
-                raise Refused(NO_SASL)
+                raise SaslRefused(NO_SASL)
             self._version = min(served[SaslAuthenticateRequest.KEY], AUTHENTICATE_VERSION)
-            return self.begin_again()
+            return self.handshake_frame()
         if self._request is SaslHandshakeRequest:
-            chosen = _read(SaslHandshakeResponse, frame, HANDSHAKE_VERSION)
+            chosen = _decode_response(SaslHandshakeResponse, frame, HANDSHAKE_VERSION)
             if chosen.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM:
-                raise OtherMechanism(self._credentials.mechanism, chosen.mechanisms)
+                raise UnsupportedMechanism(self._credentials.mechanism, chosen.mechanisms)
             if chosen.error_code:
                 # A listener without SASL responds with ILLEGAL_SASL_STATE.
                 is_without = chosen.error_code == ErrorCode.ILLEGAL_SASL_STATE
-                raise Refused(NO_SASL if is_without else error_name(chosen.error_code))
-            return self._authenticate(next(self._tokens))
-        reply = _read(SaslAuthenticateResponse, frame, self._version)
+                raise SaslRefused(NO_SASL if is_without else error_name(chosen.error_code))
+            return self._authenticate_frame(next(self._tokens))
+        reply = _decode_response(SaslAuthenticateResponse, frame, self._version)
         if reply.error_code:
-            raise Refused(reply.error_message or error_name(reply.error_code))
+            raise SaslRefused(reply.error_message or error_name(reply.error_code))
         try:
-            return self._authenticate(self._tokens.send(reply.auth_bytes))
+            return self._authenticate_frame(self._tokens.send(reply.auth_bytes))
         except StopIteration:
             self.lifetime_ms = reply.session_lifetime_ms
             return None
 
-    def _authenticate(self, token: bytes) -> bytes:
-        return self._frame(SaslAuthenticateRequest(auth_bytes=token), self._version)
+    def _authenticate_frame(self, token: bytes) -> bytes:
+        return self._encode_request(SaslAuthenticateRequest(auth_bytes=token), self._version)
 
-    def _frame(self, request: Message, version: int) -> bytes:
+    def _encode_request(self, request: Message, version: int) -> bytes:
         self._request = type(request)
         body = encode(request, version)
         name = self._client_id
@@ -118,14 +118,14 @@ class SaslExchange:
         return SIZE.pack(len(head) + len(body)) + head + body
 
 
-def choose(offered: list[str], *, is_encrypted: bool) -> str:
+def choose_mechanism(offered: list[str], *, is_encrypted: bool) -> str:
     """Choose one of the offered SASL mechanisms for a user with a password, or return "" if none
     fits. PLAIN sends the password itself, so it is only chosen when the connection is encrypted."""
     wanted = [name for name in WITH_PASSWORD if name != PLAIN or is_encrypted]
     return next((name for name in wanted if name in offered), "")
 
 
-def _read(response: type[M], frame: bytes | memoryview, version: int) -> M:
+def _decode_response(response: type[M], frame: bytes | memoryview, version: int) -> M:
     if frame[:4] != CORRELATION_BYTES:
         raise RemoteProtocolError("the response belongs to another request")
     return decode(response, frame, version, len(CORRELATION_BYTES))

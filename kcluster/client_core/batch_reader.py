@@ -19,15 +19,15 @@ from kcluster.client_core.admin import Ask, Operation
 from kcluster.client_core.exchange import ASK_AGAIN
 from kcluster.client_core.fetch_requests import (
     FETCH_VERSION,
-    Batch,
     FetchPosition,
-    batches_in,
+    ResponseBatch,
+    extract_batches,
     fetch_request,
 )
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.fetch import FetchResponse, PartitionData
 
-__all__ = ["Batch", "BatchReader", "FetchPosition", "Fetched", "PartitionFetch", "fetch"]
+__all__ = ["BatchReader", "FetchPosition", "Fetched", "PartitionFetch", "ResponseBatch", "fetch"]
 
 
 class PartitionFetch(NamedTuple):
@@ -45,7 +45,7 @@ class PartitionFetch(NamedTuple):
 class Fetched:
     """What a broker has returned for one partition."""
 
-    batches: Sequence[Batch] = ()
+    batches: Sequence[ResponseBatch] = ()
     """The batches that end at or after the position, also markers and aborted ones. The first one
     may begin before the position."""
     error: ErrorCode = ErrorCode.NONE
@@ -58,9 +58,9 @@ class Fetched:
     """Whether the log lacks the batch that `FetchPosition.last_epoch` describes."""
 
     @staticmethod
-    def of(data: PartitionData, offset: int) -> Fetched:
+    def from_partition_data(data: PartitionData, offset: int) -> Fetched:
         """Convert one partition of a Fetch response. `offset` is the offset that was requested."""
-        batches, unreadable = batches_in(data)
+        batches, unreadable = extract_batches(data)
         return Fetched(
             [batch for batch in batches if batch.header.last_offset >= offset],
             ErrorCode(data.error_code),
@@ -79,21 +79,26 @@ def fetch(
     for broker, position, is_committed in wanted:
         requests.setdefault((broker, is_committed), []).append(position)
     responses = yield [
-        Ask(broker, fetch_request(positions, int(is_committed)), _version(positions), timeout_ms)
+        Ask(
+            broker,
+            fetch_request(positions, int(is_committed)),
+            _fetch_version(positions),
+            timeout_ms,
+        )
         for (broker, is_committed), positions in requests.items()
     ]
     results: dict[TopicPartition, Fetched] = {}
     for positions, response in zip(requests.values(), responses, strict=True):
-        results |= _results(positions, response)
+        results |= _results_by_partition(positions, response)
     return [results[item.position.tp] for item in wanted]
 
 
-def _version(positions: list[FetchPosition]) -> int:
+def _fetch_version(positions: list[FetchPosition]) -> int:
     has_ids = all(position.topic_id != ZERO_TOPIC_ID for position in positions)
     return FETCH_VERSION + 1 if has_ids else FETCH_VERSION
 
 
-def _results(
+def _results_by_partition(
     positions: list[FetchPosition], response: FetchResponse | None
 ) -> dict[TopicPartition, Fetched]:
     parts = {
@@ -105,7 +110,9 @@ def _results(
     results = {}
     for at in positions:
         data = parts.get(at.tp) or parts.get((at.topic_id, at.tp.partition))
-        results[at.tp] = Fetched.of(data, at.offset) if data else Fetched(error=code)
+        results[at.tp] = (
+            Fetched.from_partition_data(data, at.offset) if data else Fetched(error=code)
+        )
     return results
 
 
@@ -129,13 +136,13 @@ class BatchReader:
         The only errors in the result are UNKNOWN_TOPIC_OR_PARTITION for a topic that does not
         exist, INCONSISTENT_TOPIC_ID for one with another id than `position` has, and
         OFFSET_OUT_OF_RANGE. Other refusals raise ApiError; so does a timeout, with its reason."""
-        with ops.Reason() as reason:
+        with ops.RetryReason() as reason:
             while True:
                 if (fetched := (yield from self._fetch_from_leader(position, reason))) is not None:
                     return fetched
 
     def _fetch_from_leader(
-        self, position: FetchPosition, reason: ops.Reason
+        self, position: FetchPosition, reason: ops.RetryReason
     ) -> Operation[Fetched | None]:
         if self.leader == NO_LEADER:
             yield from self._find_leader(position.tp, reason)
@@ -152,20 +159,20 @@ class BatchReader:
                 yield from reason.wait(code)
             return None
         if code is not ErrorCode.OFFSET_OUT_OF_RANGE:
-            ops.refuse(code)
+            ops.raise_for_error(code)
         if not (code or fetched.has_diverged):
             self.leader = leader
         return fetched
 
-    def _find_leader(self, tp: TopicPartition, reason: ops.Reason) -> Operation[None]:
+    def _find_leader(self, tp: TopicPartition, reason: ops.RetryReason) -> Operation[None]:
         isolation_level = "read_committed" if self._is_committed else "read_uncommitted"
         while True:
-            [topic] = (yield from ops.described([tp.topic])).topics
+            [topic] = (yield from ops.fetch_metadata([tp.topic])).topics
             if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 self.topic_id = None
                 return
             if topic.error_code not in ASK_AGAIN:
-                ops.refuse(topic.error_code)
+                ops.raise_for_error(topic.error_code)
             try:
                 # A new leader responds only when it knows all that is committed (KIP-207).
                 end = (yield from ops.offsets([tp], ops.LATEST, isolation_level))[tp]

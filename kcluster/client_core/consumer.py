@@ -30,13 +30,13 @@ from typing import Final
 
 from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.assigned_partition import AssignedPartition, ReadEpochs
-from kcluster.client_core.consumer_settings import ConsumerSettings, isolation_number
+from kcluster.client_core.consumer_settings import ConsumerSettings, isolation_level_code
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, second_connection
 from kcluster.client_core.fetch_buffer import FetchBuffer
 from kcluster.client_core.fetch_requests import (
     FETCH_VERSION,
     FetchPosition,
-    batches_in,
+    extract_batches,
     fetch_request,
 )
 from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT, FetchedBatch
@@ -92,32 +92,32 @@ class ConsumerCore:
         """Read these partitions, or all of the topic, beginning at `start`. Partitions that are
         added to a whole topic later are read from their start."""
         self._wanted[topic] = (partitions, start)
-        self.exchange.follow(topic, now_ms)
-        self._resolve(topic, now_ms)
+        self.exchange.track_topic(topic, now_ms)
+        self._resolve_topic(topic, now_ms)
         self._pump_at_ms = 0
 
     def assign_matching(self, pattern: re.Pattern[str], start: From, now_ms: int) -> None:
         """Read all topics that match, beginning at `start`. Topics that are created later are read
         from their start."""
 
-        def listed(topics: list[str], now_ms: int) -> None:
+        def on_topics_listed(topics: list[str], now_ms: int) -> None:
             before, self._matching = self._matching or set(), set(topics)
             if deleted := before - self._matching:
                 self.remove([tp for tp in self._partitions if tp.topic in deleted])
             for topic in sorted(deleted):
                 self._wanted.pop(topic, None)
                 self._whole.pop(topic, None)
-                self.exchange.forget(topic)
+                self.exchange.untrack_topic(topic)
             for topic in sorted(self._matching - before):
                 self.assign(topic, None, start, now_ms)
 
-        TopicPattern(self.exchange, pattern, listed).list_topics(now_ms)
+        TopicPattern(self.exchange, pattern, on_topics_listed).list_topics(now_ms)
 
-    def start_of(self, tp: TopicPartition, start: From) -> From:
+    def start_position_for(self, tp: TopicPartition, start: From) -> From:
         """Return where to begin in this partition. A consumer that begins at the end of its topic
         reads partitions that are created later from their start, so that it misses no record."""
         view = self.exchange.topics.get(tp.topic)
-        is_newer = view is not None and view.is_newer(tp.partition)
+        is_newer = view is not None and view.is_added_later(tp.partition)
         return From(Place.START) if start.place is Place.END and is_newer else start
 
     def add(
@@ -126,14 +126,14 @@ class ConsumerCore:
         """Read one more partition, which must exist. `start_epoch`: the leader epoch of the record
         before `start`, if it is known."""
         assert tp not in self._partitions, tp
-        self.exchange.follow(tp.topic, now_ms)
+        self.exchange.track_topic(tp.topic, now_ms)
         state = self._partitions[tp] = AssignedPartition(tp, start, start_epoch)
         self._pump_at_ms = 0
         return state.epochs
 
     def remove(self, partitions: Iterable[TopicPartition]) -> None:
         """Stop reading these partitions. Their records that were not taken are dropped."""
-        removed = {state.tp: state for state in self._states(partitions)}
+        removed = {state.tp: state for state in self._assigned_states(partitions)}
         for tp, state in removed.items():
             del self._partitions[tp]
             state.generation += 1  # so that responses to requests in flight are ignored
@@ -143,7 +143,7 @@ class ConsumerCore:
         self.problems = [problem for problem in self.problems if problem[0] not in removed]
         self._pump_at_ms = 0
 
-    def _states(self, partitions: Iterable[TopicPartition]) -> list[AssignedPartition]:
+    def _assigned_states(self, partitions: Iterable[TopicPartition]) -> list[AssignedPartition]:
         """Return the states of those of these partitions that are assigned."""
         return [self._partitions[tp] for tp in partitions if tp in self._partitions]
 
@@ -155,7 +155,7 @@ class ConsumerCore:
         """The offset at which reading a partition began; -1 while it is not known."""
         return self._partitions[tp].begin_offset
 
-    def begin_at(self, offsets: Mapping[TopicPartition, int]) -> None:
+    def set_begin_offsets(self, offsets: Mapping[TopicPartition, int]) -> None:
         """Set the offsets that `begin_offset` returns. All records before them count as
         processed."""
         for tp, offset in offsets.items():
@@ -177,17 +177,17 @@ class ConsumerCore:
     def set_paused(self, partitions: Iterable[TopicPartition], *, is_paused: bool) -> None:
         """Pause or resume these partitions. Records of paused partitions are neither fetched nor
         returned. Partitions that are not assigned are ignored."""
-        for state in self._states(partitions):
+        for state in self._assigned_states(partitions):
             state.is_paused = is_paused
-            self.buffer.update(state)
+            self.buffer.update_readiness(state)
         self._pump_at_ms = 0
 
     def withhold(self, partitions: list[TopicPartition]) -> None:
         """Return no more records of these partitions, which are going to be removed. This is
         independent of `set_paused`, which belongs to the program."""
-        for state in self._states(partitions):
+        for state in self._assigned_states(partitions):
             state.is_withheld = True
-            self.buffer.update(state)
+            self.buffer.update_readiness(state)
         self._pump_at_ms = 0
 
     @property
@@ -203,7 +203,7 @@ class ConsumerCore:
             # return the same.
             state, why = buffer.damaged.pop(0)
             message = f"{state.tp}: the records from offset {state.position} on are damaged: {why}"
-            self._give_up(state, ApiError(ErrorCode.CORRUPT_MESSAGE, message))
+            self._mark_unreadable(state, ApiError(ErrorCode.CORRUPT_MESSAGE, message))
             self._pump_at_ms = 0
         if buffer.has_made_room:
             buffer.has_made_room, self._pump_at_ms = False, 0
@@ -283,17 +283,17 @@ class ConsumerCore:
             return
         self._descriptions = self.exchange.descriptions
         for topic in list(self._wanted):
-            self._resolve(topic, now_ms)
+            self._resolve_topic(topic, now_ms)
         self._add_new_partitions()
         unplaced: dict[int, list[AssignedPartition]] = {}
         wanted: dict[int, list[AssignedPartition]] = {}
         waiting_until_ms: set[int] = set()
         incomplete: set[int] = set()  # the leaders of partitions that are left out for now
         for state in self._partitions.values():
-            if state.is_unreadable or (state.is_silent and state.position >= 0):
+            if state.is_unreadable or (state.is_suspended and state.position >= 0):
                 continue
             leader = self.exchange.leader(state.tp)
-            if state.is_asking or (state.position >= 0 and not self.buffer.wants(state)):
+            if state.is_asking or (state.position >= 0 and not self.buffer.should_fetch(state)):
                 incomplete.add(leader)
                 continue
             if leader == NO_LEADER and now_ms >= state.waits_until_ms:
@@ -312,7 +312,7 @@ class ConsumerCore:
                 del wanted[leader]
         self._pump_at_ms = min(waiting_until_ms, default=None)
         for leader, states in unplaced.items():
-            self._look_up(leader, states, now_ms)
+            self._send_list_offsets(leader, states, now_ms)
         if wanted and self.buffer.is_full:
             # Only paused partitions have records. They must not hold up the others.
             for state in self._partitions.values():
@@ -321,13 +321,13 @@ class ConsumerCore:
                     state.is_unreadable = False
         for leader, states in wanted.items():
             wait_ms = 0 if leader in incomplete else self.settings.max_wait_ms
-            self._fetch(leader, states, wait_ms, now_ms)
+            self._send_fetch(leader, states, wait_ms, now_ms)
 
     def _pump_now(self, now_ms: int) -> None:
         self._pump_at_ms = 0
         self.pump(now_ms)
 
-    def _resolve(self, topic: str, now_ms: int) -> None:
+    def _resolve_topic(self, topic: str, now_ms: int) -> None:
         """Begin to read an assigned topic if its partitions are known, or report that it is
         missing. Partitions that are read already start over."""
         (partitions, start), view = self._wanted[topic], self.exchange.topics[topic]
@@ -340,7 +340,7 @@ class ConsumerCore:
             self.remove(assigned)
             for tp in assigned:
                 if tp.partition in view.leaders:
-                    self.add(tp, self.start_of(tp, start), now_ms)
+                    self.add(tp, self.start_position_for(tp, start), now_ms)
                     continue
                 message = f"topic {topic} has partitions 0 to {len(view.leaders) - 1}"
                 self.problems.append((tp, ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)))
@@ -349,7 +349,7 @@ class ConsumerCore:
             error = ApiError(view.error, f"there is no topic {topic} ({view.error.name})")
             self.problems.append((None, error))
         elif self.exchange.descriptions:
-            self.exchange.waits.note(f"topic {topic}", now_ms, view.error)
+            self.exchange.waits.record_failure(f"topic {topic}", now_ms, view.error)
 
     def _add_new_partitions(self) -> None:
         for topic, count in self._whole.items():
@@ -364,27 +364,27 @@ class ConsumerCore:
     def _retry_later(
         self, state: AssignedPartition, now_ms: int, code: ErrorCode = ErrorCode.NONE
     ) -> None:
-        self.exchange.waits.note(state.tp, now_ms, code)
+        self.exchange.waits.record_failure(state.tp, now_ms, code)
         state.waits_until_ms = now_ms + self.exchange.timeouts.backoff_ms
         self.exchange.refresh_soon(now_ms)
 
-    def _give_up(self, state: AssignedPartition, error: ApiError) -> None:
+    def _mark_unreadable(self, state: AssignedPartition, error: ApiError) -> None:
         state.is_unreadable = True
         self.exchange.waits.end(state.tp)
         self.problems.append((state.tp, error))
 
     # --- finding the first position
 
-    def _look_up(self, leader: int, states: list[AssignedPartition], now_ms: int) -> None:
+    def _send_list_offsets(self, leader: int, states: list[AssignedPartition], now_ms: int) -> None:
         """Send one ListOffsets request, for the next offset that each of these partitions needs."""
         asked = [(state, state.generation) for state in states]
-        timestamps = {state.tp: state.next_lookup for state in states}
+        timestamps = {state.tp: state.next_lookup_timestamp for state in states}
         for state in states:
             state.is_asking = True
 
-        def done(response: ListOffsetsResponse | None, now_ms: int) -> None:
+        def on_offsets_listed(response: ListOffsetsResponse | None, now_ms: int) -> None:
             if response is None:
-                self.exchange.avoid(leader)
+                self.exchange.avoid_broker(leader)
             parts = {
                 (topic.name, part.partition_index): part
                 for topic in (response.topics if response is not None else ())
@@ -393,20 +393,22 @@ class ConsumerCore:
             for state, generation in asked:
                 if generation == state.generation:
                     state.is_asking = False
-                    self._looked_up(state, timestamps[state.tp], parts.get(state.tp), now_ms)
+                    self._handle_listed_offset(
+                        state, timestamps[state.tp], parts.get(state.tp), now_ms
+                    )
             self._pump_now(now_ms)
 
-        self.exchange.ask_leader(
+        self.exchange.send_to_leader(
             # On the same connection, the response would wait behind that of the Fetch.
             second_connection(leader) if leader in self._fetching else leader,
             list(timestamps),
-            list_offsets_request(timestamps, isolation_number(self.settings.isolation_level)),
+            list_offsets_request(timestamps, isolation_level_code(self.settings.isolation_level)),
             LIST_OFFSETS_VERSION,
-            done,
+            on_offsets_listed,
             now_ms=now_ms,
         )
 
-    def _looked_up(
+    def _handle_listed_offset(
         self,
         state: AssignedPartition,
         timestamp: int,
@@ -421,12 +423,12 @@ class ConsumerCore:
             self._retry_later(state, now_ms, code)
             return
         if code:
-            self._give_up(state, ApiError(code, f"{state.tp}: {code.name}"))
+            self._mark_unreadable(state, ApiError(code, f"{state.tp}: {code.name}"))
             return
         self.exchange.waits.end(state.tp)
         state.lookup[timestamp] = part.offset
-        if problem := state.place():
-            self._give_up(state, ApiError(ErrorCode.OFFSET_OUT_OF_RANGE, problem))
+        if problem := state.resolve_position():
+            self._mark_unreadable(state, ApiError(ErrorCode.OFFSET_OUT_OF_RANGE, problem))
         if state.start.place is Place.NEAREST and state.position > state.start.value:
             skipped = state.position - state.start.value
             self.deleted[state.tp] = self.deleted.get(state.tp, 0) + skipped
@@ -435,18 +437,18 @@ class ConsumerCore:
 
     # --- fetching
 
-    def _fetch(
+    def _send_fetch(
         self, leader: int, states: list[AssignedPartition], wait_ms: int, now_ms: int
     ) -> None:
         asked = {state.tp: (state, state.generation, state.position) for state in states}
         self._fetching.add(leader)
 
-        def done(response: FetchResponse | None, now_ms: int) -> None:
+        def on_fetch_done(response: FetchResponse | None, now_ms: int) -> None:
             self._fetching.discard(leader)
             if response is None:
-                self.exchange.avoid(leader)
+                self.exchange.avoid_broker(leader)
             size_bytes = self.buffer.size_bytes
-            self._fetched(asked, response, now_ms)
+            self._handle_fetch_response(asked, response, now_ms)
             if not wait_ms and self.buffer.size_bytes == size_bytes:
                 self._rests_until_ms[leader] = now_ms + min(REST_MS, self.settings.max_wait_ms)
             self._pump_now(now_ms)
@@ -460,24 +462,24 @@ class ConsumerCore:
         ]
         request = fetch_request(
             positions,
-            isolation_number(self.settings.isolation_level),
+            isolation_level_code(self.settings.isolation_level),
             wait_ms,
             self.settings.min_bytes,
-            self.buffer.fetch_bytes(len(self.exchange.brokers)),
+            self.buffer.fetch_bytes_per_broker(len(self.exchange.brokers)),
             self.settings.partition_max_bytes,
         )
-        self.exchange.ask_leader(
+        self.exchange.send_to_leader(
             leader,
             list(asked),
             request,
             FETCH_VERSION,
-            done,
+            on_fetch_done,
             now_ms=now_ms,
             timeout_ms=wait_ms + self.exchange.timeouts.request_ms,
             wait_ms=wait_ms,
         )
 
-    def _fetched(
+    def _handle_fetch_response(
         self,
         asked: dict[TopicPartition, tuple[AssignedPartition, int, int]],
         response: FetchResponse | None,
@@ -497,9 +499,11 @@ class ConsumerCore:
                 # Ignore the response if the position has changed since the request.
                 if (state.generation, state.position) != (generation, position):
                     continue
-                self._handle_partition(state, data, now_ms)
+                self._handle_partition_data(state, data, now_ms)
 
-    def _handle_partition(self, state: AssignedPartition, data: PartitionData, now_ms: int) -> None:
+    def _handle_partition_data(
+        self, state: AssignedPartition, data: PartitionData, now_ms: int
+    ) -> None:
         code = ErrorCode(data.error_code)
         if code == ErrorCode.OFFSET_OUT_OF_RANGE:
             # The record at the position was deleted by retention, or the log was truncated. Look up
@@ -512,37 +516,37 @@ class ConsumerCore:
             if not (code in NOT_THE_LEADER and is_new):
                 self._retry_later(state, now_ms, code)
         elif code:
-            self._give_up(state, ApiError(code, f"{state.tp}: {code.name}"))
+            self._mark_unreadable(state, ApiError(code, f"{state.tp}: {code.name}"))
         elif data.diverging_epoch.end_offset >= 0:
             # Records that were not taken yet may not exist any more. Fetch them again.
             self.buffer.drop(state)
-            state.diverged(data.diverging_epoch.epoch, data.diverging_epoch.end_offset)
+            state.on_log_diverged(data.diverging_epoch.epoch, data.diverging_epoch.end_offset)
             self.on_diverged(state.tp)
         else:
             if self.exchange.waits.open:
                 self.exchange.waits.end(state.tp)
             if data.records:
                 state.passed_over = 0
-                self._read(state, data)
+                self._buffer_batches(state, data)
             elif data.high_watermark > state.position:
                 state.passed_over += 1
 
-    def _read(self, state: AssignedPartition, data: PartitionData) -> None:
-        batches, code = batches_in(data)
+    def _buffer_batches(self, state: AssignedPartition, data: PartitionData) -> None:
+        batches, code = extract_batches(data)
         for batch in batches:
             header = batch.header
             if not batch.is_intact:
                 message = f"{state.tp}: the batch at offset {header.base_offset} is damaged"
-                self._give_up(state, ApiError(ErrorCode.CORRUPT_MESSAGE, message))
+                self._mark_unreadable(state, ApiError(ErrorCode.CORRUPT_MESSAGE, message))
                 return
             if batch.has_records:
                 fetched = FetchedBatch(batch.data, header, state.position, self.buffer.search)
                 self.buffer.add(state, fetched)
             # Compaction may have removed the last records of the batch, but `last_offset` stays.
             state.position = max(state.position, header.last_offset + 1)
-            state.epochs.note(header.base_offset, header.leader_epoch)
+            state.epochs.record_batch(header.base_offset, header.leader_epoch)
             state.last_epoch = header.leader_epoch
         if code:
             why = f"have {OLD_FORMAT_TEXT}" if code is OLD_FORMAT else "are damaged"
             message = f"{state.tp}: the records at offset {state.position} {why}"
-            self._give_up(state, ApiError(code, message))
+            self._mark_unreadable(state, ApiError(code, message))

@@ -33,9 +33,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from kcluster.basics.model import TopicId, TopicPartition, by_topic
-from kcluster.client_core.coordination import NOT_YET, Coordination
-from kcluster.client_core.member import Member, MembershipSettings, Owner, State
+from kcluster.basics.model import TopicId, TopicPartition, partitions_by_topic
+from kcluster.client_core.coordination import NOT_YET, CoordinatorConnection
+from kcluster.client_core.member import Member, MembershipSettings, MemberState, RebalanceListener
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.consumer_group_heartbeat import (
@@ -73,9 +73,9 @@ class ConsumerMembership(Member):
 
     def __init__(
         self,
-        coordination: Coordination,
+        coordination: CoordinatorConnection,
         topics: list[str],
-        owner: Owner,
+        owner: RebalanceListener,
         settings: MembershipSettings | None = None,
         member_id: str = "",
     ) -> None:
@@ -98,38 +98,38 @@ class ConsumerMembership(Member):
         """Read these topics from now on. The next heartbeat tells the coordinator of a change."""
         if sorted(topics) != self.topics:
             self.topics, self._sends_all_fields = sorted(topics), True
-            if self.state is State.STABLE:
+            if self.state is MemberState.STABLE:
                 self._at_ms = now_ms
 
-    def go_away(self, now_ms: int) -> None:
+    def leave_until_next_poll(self, now_ms: int) -> None:
         """Lose all partitions and leave the group until `rejoin_if_away` is called. As in Java's
         client, the member does not wait for the response."""
-        if self._leaves or self.state in (State.OUT, State.AWAY):
+        if self._leaves or self.state in (MemberState.OUT, MemberState.AWAY):
             return
         is_unknown = self.generation == JOINS and not self._is_asking
-        self.state, self.generation = State.LEAVING, self._leave_epoch
+        self.state, self.generation = MemberState.LEAVING, self._leave_epoch
         if self.coordination.is_known and not is_unknown:
             self._send_heartbeat(now_ms)
-        self._end_membership(State.AWAY, now_ms)
+        self._end_membership(MemberState.AWAY, now_ms)
 
-    def refused(self, code: ErrorCode, now_ms: int) -> None:
+    def on_commit_error(self, code: ErrorCode, now_ms: int) -> None:
         """Handle the error with which the coordinator refused a commit of the current epoch."""
         if code is ErrorCode.STALE_MEMBER_EPOCH:
             self._at_ms = now_ms  # The response to the next heartbeat has the new epoch.
-        elif self.state in (State.STABLE, State.GIVING_UP):
-            self._refused(code, None, now_ms)
+        elif self.state in (MemberState.STABLE, MemberState.GIVING_UP):
+            self._handle_heartbeat_error(code, None, now_ms)
 
     def pump(self, now_ms: int) -> None:
-        self.runs(now_ms)
-        if self.state is State.OUT:
+        self.check_for_stall(now_ms)
+        if self.state is MemberState.OUT:
             return
         if self.coordination.problem is not None:
-            self._end(self.coordination.problem, now_ms)
+            self._fail_permanently(self.coordination.problem, now_ms)
             return
-        if self.state is State.LEAVING and now_ms >= self._leave_by_ms:
-            self._left(now_ms)
+        if self.state is MemberState.LEAVING and now_ms >= self._leave_by_ms:
+            self._finish_leaving(now_ms)
             return
-        if self.state is State.STABLE and self._assignment is not None:
+        if self.state is MemberState.STABLE and self._assignment is not None:
             self._reconcile(now_ms)
         if self._is_asking or self._at_ms is None or now_ms < self._at_ms:
             return
@@ -138,7 +138,7 @@ class ConsumerMembership(Member):
             return
         self._send_heartbeat(now_ms)
 
-    def _absence_ms(self) -> int:
+    def _stall_limit_ms(self) -> int:
         # The coordinator does not say how long a session is. It is at least three heartbeats.
         return 2 * self._heartbeat_ms
 
@@ -148,15 +148,15 @@ class ConsumerMembership(Member):
         self.generation, self._assignment, self._sends_all_fields = JOINS, None, True
         super()._join(now_ms)
 
-    def _begin_to_give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
-        self.state = State.GIVING_UP
-        self._give_up(partitions, now_ms)
+    def _begin_revocation(self, partitions: list[TopicPartition], now_ms: int) -> None:
+        self.state = MemberState.GIVING_UP
+        self._revoke_partitions(partitions, now_ms)
 
-    def _given_up(self, now_ms: int) -> None:
+    def _on_partitions_revoked(self, now_ms: int) -> None:
         if self._leaves:
             self._begin_to_leave(now_ms)
             return
-        self.state = State.STABLE
+        self.state = MemberState.STABLE
         self._sends_owned = True
         self._at_ms = now_ms
         self.pump(now_ms)
@@ -167,23 +167,23 @@ class ConsumerMembership(Member):
 
     def _begin_to_leave(self, now_ms: int) -> None:
         if self.generation == JOINS and not self._is_asking:
-            self._left(now_ms)  # The coordinator does not know this member yet.
+            self._finish_leaving(now_ms)  # The coordinator does not know this member yet.
             return
         self.generation = self._leave_epoch
-        self._enter(State.LEAVING, now_ms)
+        self._enter_state(MemberState.LEAVING, now_ms)
         self.pump(now_ms)
 
     def _reconcile(self, now_ms: int) -> None:
         """Carry out the assignment: give up partitions that are not in it, then take new ones."""
         assert self._assignment is not None
-        wanted, is_whole = self._named(self._assignment)
+        wanted, is_whole = self._resolve_topic_names(self._assignment)
         if not is_whole:
             # The other topics do not wait for the Metadata of this one.
             self.exchange.refresh_soon(now_ms)
             if wanted == self.owned:
                 return
         if removed := sorted(self.owned - wanted):
-            self._begin_to_give_up(removed, now_ms)
+            self._begin_revocation(removed, now_ms)
             return
         if is_whole:
             self._assignment = None
@@ -194,7 +194,7 @@ class ConsumerMembership(Member):
         if added or (is_whole and not wanted):
             self._owner.assigned(added, now_ms)
 
-    def _named(self, assignment: Assignment) -> tuple[set[TopicPartition], bool]:
+    def _resolve_topic_names(self, assignment: Assignment) -> tuple[set[TopicPartition], bool]:
         """Return the assigned partitions of topics whose name is known, and whether these are
         all."""
         by_id = {view.topic_id: name for name, view in self.exchange.topics.items()}
@@ -204,13 +204,13 @@ class ConsumerMembership(Member):
                 partitions.update(TopicPartition(name, index) for index in topic.partitions)
         return partitions, all(topic.topic_id in by_id for topic in assignment.topic_partitions)
 
-    def _left(self, now_ms: int) -> None:
-        self._end_membership(State.OUT, now_ms)
+    def _finish_leaving(self, now_ms: int) -> None:
+        self._end_membership(MemberState.OUT, now_ms)
 
-    def _end_membership(self, state: State, now_ms: int) -> None:
-        self._enter(state, None)
+    def _end_membership(self, state: MemberState, now_ms: int) -> None:
+        self._enter_state(state, None)
         self.generation, self._assignment, self._leaves = JOINS, None, False
-        self._lose(now_ms)
+        self._lose_partitions(now_ms)
 
     # --- heartbeats
 
@@ -218,14 +218,14 @@ class ConsumerMembership(Member):
         self._at_ms = now_ms + self._heartbeat_ms
         says_all, says_owned = self._sends_all_fields, self._sends_all_fields or self._sends_owned
         self._sends_all_fields = self._sends_owned = False
-        is_leaving = self.state is State.LEAVING
-        request = self._heartbeat(
+        is_leaving = self.state is MemberState.LEAVING
+        request = self._build_heartbeat(
             says_all=says_all and not is_leaving, says_owned=says_owned and not is_leaving
         )
         timeout_ms = self.settings.leave_ms if is_leaving else None
-        self._ask(request, HEARTBEAT_VERSION, self._on_response, now_ms, timeout_ms)
+        self._send_request(request, HEARTBEAT_VERSION, self._on_response, now_ms, timeout_ms)
 
-    def _heartbeat(self, *, says_all: bool, says_owned: bool) -> Message:
+    def _build_heartbeat(self, *, says_all: bool, says_owned: bool) -> Message:
         settings = self.settings
         request = ConsumerGroupHeartbeatRequest(
             group_id=self.coordination.key,
@@ -238,19 +238,21 @@ class ConsumerMembership(Member):
             request.subscribed_topic_names = self.topics
             request.server_assignor = settings.server_assignor
         if says_owned:
-            request.topic_partitions = self._by_id(self.owned)
+            request.topic_partitions = self._partitions_by_topic_id(self.owned)
         return request
 
-    def _pause_ms(self) -> int:
+    def _heartbeat_delay_ms(self) -> int:
         """The time from a response until the next heartbeat."""
         return self._heartbeat_ms
 
-    def _by_id(self, partitions: Iterable[TopicPartition]) -> list[TopicPartitions]:
+    def _partitions_by_topic_id(
+        self, partitions: Iterable[TopicPartition]
+    ) -> list[TopicPartitions]:
         return [
             TopicPartitions(
                 topic_id=TopicId(self.exchange.topics[name].topic_id), partitions=indexes
             )
-            for name, indexes in by_topic(partitions).items()
+            for name, indexes in partitions_by_topic(partitions).items()
         ]
 
     def _on_response(self, response: ConsumerGroupHeartbeatResponse | None, now_ms: int) -> None:
@@ -260,10 +262,12 @@ class ConsumerMembership(Member):
             self._at_ms = now_ms
             return
         if response.error_code:
-            self._refused(ErrorCode(response.error_code), response.error_message, now_ms)
+            self._handle_heartbeat_error(
+                ErrorCode(response.error_code), response.error_message, now_ms
+            )
             return
-        if self.state is State.LEAVING:
-            self._left(now_ms)
+        if self.state is MemberState.LEAVING:
+            self._finish_leaving(now_ms)
             return
         if response.member_id:
             self.member_id = response.member_id
@@ -271,25 +275,25 @@ class ConsumerMembership(Member):
         if response.heartbeat_interval_ms > 0:
             self._heartbeat_ms = response.heartbeat_interval_ms
         if self.presence.is_sure and not (self._sends_owned or self._sends_all_fields):
-            self._at_ms = now_ms + self._pause_ms()
+            self._at_ms = now_ms + self._heartbeat_delay_ms()
         if response.assignment is not None:
             self._assignment = response.assignment
-        if self.state is State.JOINING:
-            self.state = State.STABLE
+        if self.state is MemberState.JOINING:
+            self.state = MemberState.STABLE
         self.pump(now_ms)
 
-    def _refused(self, code: ErrorCode, message: str | None, now_ms: int) -> None:
+    def _handle_heartbeat_error(self, code: ErrorCode, message: str | None, now_ms: int) -> None:
         is_joining = self.generation == JOINS
         if code in FENCED and not (is_joining and code is ErrorCode.GROUP_ID_NOT_FOUND):
-            self._lose(now_ms)
+            self._lose_partitions(now_ms)
             if self._leaves:
-                self._left(now_ms)
+                self._finish_leaving(now_ms)
             else:
                 self._join(now_ms)
         elif code in NOT_YET:
-            self.coordination.refused(code, now_ms)
+            self.coordination.on_error(code, now_ms)
             self._sends_all_fields = True
             self._at_ms = now_ms + self.exchange.timeouts.backoff_ms
         else:
             why = message or code.name
-            self._end(ApiError(code, f"{self.coordination.name}: {why}"), now_ms)
+            self._fail_permanently(ApiError(code, f"{self.coordination.name}: {why}"), now_ms)

@@ -34,10 +34,12 @@ class ConsumerSettings:
     still read (`queued.max.messages.kbytes` of librdkafka)."""
 
     def __post_init__(self) -> None:
-        isolation_number(self.isolation_level)
+        isolation_level_code(self.isolation_level)
 
 
-def consumer_settings(settings: ConsumerSettings | None, isolation_level: str) -> ConsumerSettings:
+def with_isolation_level(
+    settings: ConsumerSettings | None, isolation_level: str
+) -> ConsumerSettings:
     """Return these settings or the defaults, with this isolation level unless it is the default
     level."""
     settings = settings or ConsumerSettings()
@@ -46,7 +48,7 @@ def consumer_settings(settings: ConsumerSettings | None, isolation_level: str) -
     return replace(settings, isolation_level=isolation_level)
 
 
-def isolation_number(name: str) -> int:
+def isolation_level_code(name: str) -> int:
     """Return Kafka's number for this isolation level. Raises UsageError for an unknown name."""
     if name not in ISOLATION_LEVELS:
         raise InvalidInput(

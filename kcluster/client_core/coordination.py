@@ -39,7 +39,7 @@ NOT_YET: Final = TRANSIENT
 """Errors of a coordinator that may be temporary."""
 
 
-class Coordination:
+class CoordinatorConnection:
     def __init__(
         self, exchange: Exchange, key: str, kind: int = GROUP, *, has_fetches: bool = True
     ) -> None:
@@ -83,24 +83,27 @@ class Coordination:
 
         def on_response(response: Any, now_ms: int) -> None:
             if response is None:
-                self.lost(broker, now_ms)
+                self.on_coordinator_lost(broker, now_ms)
             done(response, now_ms)
 
-        to, response = broker if overtakes else self._connection(broker), api_of(request).response
-        self.exchange.ask(
+        to, response = (
+            broker if overtakes else self._connection_id(broker),
+            api_of(request).response,
+        )
+        self.exchange.send_request(
             to, request, version, response, on_response, now_ms=now_ms, timeout_ms=timeout_ms
         )
 
-    def _connection(self, broker: int) -> int:
+    def _connection_id(self, broker: int) -> int:
         return second_connection(broker) if self._has_fetches else broker
 
-    def refused(self, code: ErrorCode, now_ms: int) -> None:
+    def on_error(self, code: ErrorCode, now_ms: int) -> None:
         """Handle an error response of the coordinator: look the coordinator up again if that may
         help."""
         if code in ELSEWHERE and self.broker is not None:
-            self.lost(self.broker, now_ms)
+            self.on_coordinator_lost(self.broker, now_ms)
 
-    def lost(self, broker: int, now_ms: int) -> None:
+    def on_coordinator_lost(self, broker: int, now_ms: int) -> None:
         """Look up the coordinator again, because this broker no longer is it or does not
         respond."""
         if self.broker != broker:
@@ -111,28 +114,28 @@ class Coordination:
             self.find(now_ms)
         else:
             # It was found only just now. An immediate FindCoordinator would return it again.
-            self.exchange.later(now_ms + pause_ms, self.find)
+            self.exchange.call_at(now_ms + pause_ms, self.find)
 
     def find(self, now_ms: int) -> None:
         """Look up the coordinator, unless it is known or being looked up."""
         if self.broker is None and self.problem is None:
-            self.check(now_ms)
+            self.send_find_coordinator(now_ms)
 
-    def check(self, now_ms: int) -> None:
+    def send_find_coordinator(self, now_ms: int) -> None:
         """Look up the coordinator even if it is known. `broker` changes if it is another one."""
         if self._is_finding:
             return
         self._is_finding = True
-        self.exchange.ask_any(
+        self.exchange.send_to_any(
             # Versions below 4 use `key`, later ones `coordinator_keys` (KIP-699).
             FindCoordinatorRequest(key=self.key, key_type=self._kind, coordinator_keys=[self.key]),
             FIND_COORDINATOR_VERSION,
-            self._found,
+            self._handle_find_response,
             now_ms=now_ms,
-            brokers=map(self._connection, self.exchange.all_brokers()),
+            brokers=map(self._connection_id, self.exchange.all_brokers()),
         )
 
-    def _found(self, response: FindCoordinatorResponse | None, now_ms: int) -> None:
+    def _handle_find_response(self, response: FindCoordinatorResponse | None, now_ms: int) -> None:
         self._is_finding = False
         result: Coordinator | FindCoordinatorResponse | None = response
         if response is not None and response.coordinators:
@@ -152,6 +155,6 @@ class Coordination:
         if code is ErrorCode.COORDINATOR_NOT_AVAILABLE:
             topic = TOPICS[self._kind]
             reason = f"{self.name} has no coordinator: its partition of {topic} has no leader"
-        waited_ms = self.exchange.waits.note(self.name, now_ms, code, reason)
-        self.exchange.try_another()
-        self.exchange.later(now_ms + self.exchange.timeouts.pause_ms(waited_ms), self.find)
+        waited_ms = self.exchange.waits.record_failure(self.name, now_ms, code, reason)
+        self.exchange.try_another_broker()
+        self.exchange.call_at(now_ms + self.exchange.timeouts.pause_ms(waited_ms), self.find)

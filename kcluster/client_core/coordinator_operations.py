@@ -14,7 +14,13 @@ from kcluster.basics.model import NO_LEADER, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, 
 from kcluster.client_core.admin import ANY, Ask, Operation
 from kcluster.client_core.coordination import NOT_YET
 from kcluster.client_core.exchange import METADATA_VERSION
-from kcluster.client_core.operations import Reason, answered, described, metadata_request, refuse
+from kcluster.client_core.operations import (
+    RetryReason,
+    fetch_metadata,
+    metadata_request,
+    raise_for_error,
+    send_once,
+)
 from kcluster.client_core.results import GroupListing
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message
@@ -42,7 +48,7 @@ names more by seconds (`ordinary_objects` in `kcluster/basics/limits.py`)."""
 T = TypeVar("T")
 
 
-class Kind(NamedTuple):
+class CoordinatorType(NamedTuple):
     """A type of coordinator: that of groups, or that of transactions."""
 
     key_type: int
@@ -52,8 +58,8 @@ class Kind(NamedTuple):
     """The internal topic whose leaders are the coordinators."""
 
 
-GROUPS: Final = Kind(0, "group", OFFSETS_TOPIC)
-TRANSACTIONS: Final = Kind(1, "transactional id", TRANSACTIONS_TOPIC)
+GROUPS: Final = CoordinatorType(0, "group", OFFSETS_TOPIC)
+TRANSACTIONS: Final = CoordinatorType(1, "transactional id", TRANSACTIONS_TOPIC)
 
 Leaders = dict[TopicPartition, tuple[int, int]]
 """The leader's broker id and the leader epoch of each partition."""
@@ -73,24 +79,24 @@ def if_supported(operation: Operation[T]) -> Operation[T | None]:
 # --- one coordinator ----------------------------------------------------------------------
 
 
-def find_coordinator(kind: Kind, key: str) -> Operation[int]:
+def find_coordinator(kind: CoordinatorType, key: str) -> Operation[int]:
     """Return the id of the broker that coordinates this group or transactional id, which need not
     exist."""
-    with Reason() as reason:
+    with RetryReason() as reason:
         while True:
             request = fc.FindCoordinatorRequest(
                 key=key, key_type=kind.key_type, coordinator_keys=[key]
             )
-            response = yield from answered(ANY, request, FIND_COORDINATOR_VERSION)
+            response = yield from send_once(ANY, request, FIND_COORDINATOR_VERSION)
             result = response.coordinators[0] if response.coordinators else response
             if result.error_code not in NOT_YET:
-                refuse(result.error_code, result.error_message, f"{kind.name} {key}")
+                raise_for_error(result.error_code, result.error_message, f"{kind.name} {key}")
                 return int(result.node_id)
             yield from reason.wait(result.error_code, result.error_message)
 
 
-def at_coordinator(
-    kind: Kind,
+def send_to_coordinator(
+    kind: CoordinatorType,
     key: str,
     request: Message,
     code_of: Callable[[Any], int],
@@ -104,7 +110,7 @@ def at_coordinator(
     request that changes nothing (`is_read_only`) has a short timeout, so that it soon reaches the
     next coordinator when this one hangs."""
     timeout_ms = FIRST_TIMEOUT_MS
-    with Reason() as reason:
+    with RetryReason() as reason:
         while True:
             broker = yield from find_coordinator(kind, key)
             response = yield Ask(broker, request, version, timeout_ms if is_read_only else None)
@@ -118,7 +124,7 @@ def at_coordinator(
 # --- several coordinators -----------------------------------------------------------------
 
 
-def in_parts(keys: Mapping[T, Sequence[str]]) -> list[tuple[T, list[str]]]:
+def split_keys(keys: Mapping[T, Sequence[str]]) -> list[tuple[T, list[str]]]:
     """Return the items of `keys`, with each list split into chunks of at most KEYS_PER_REQUEST."""
     return [
         (receiver, list(all[at : at + KEYS_PER_REQUEST]))
@@ -135,18 +141,20 @@ def names_by_coordinator(listed: Iterable[GroupListing]) -> dict[int, list[str]]
     return names
 
 
-def by_coordinator(kind: Kind, keys: Sequence[str]) -> Operation[dict[int, list[str]]]:
+def keys_by_coordinator(
+    kind: CoordinatorType, keys: Sequence[str]
+) -> Operation[dict[int, list[str]]]:
     """Look up the coordinators of these groups or transactional ids, and group the keys by broker
     id.
 
     Keys without a coordinator are left out. All are, if the broker cannot look up several keys with
     one request (KIP-699)."""
     by_broker: dict[int, list[str]] = {}
-    for broker, some in in_parts({ANY: keys}):
+    for broker, some in split_keys({ANY: keys}):
         request = fc.FindCoordinatorRequest(
             key=some[0], key_type=kind.key_type, coordinator_keys=some
         )
-        response = yield from if_supported(answered(broker, request, FIND_COORDINATOR_VERSION))
+        response = yield from if_supported(send_once(broker, request, FIND_COORDINATOR_VERSION))
         if response is None:
             break
         for result in response.coordinators:
@@ -158,7 +166,9 @@ def by_coordinator(kind: Kind, keys: Sequence[str]) -> Operation[dict[int, list[
 # --- all coordinators ---------------------------------------------------------------------
 
 
-def at_all_coordinators(kind: Kind, request: Message) -> Operation[list[tuple[int, Any]]]:
+def send_to_all_coordinators(
+    kind: CoordinatorType, request: Message
+) -> Operation[list[tuple[int, Any]]]:
     """Send a request that lists something to all coordinators. Returns (broker id, response) of
     each.
 
@@ -167,44 +177,47 @@ def at_all_coordinators(kind: Kind, request: Message) -> Operation[list[tuple[in
     # The responses are used only if no coordinator has changed while they were collected; otherwise
     # everything is repeated.
     timeout_ms = FIRST_TIMEOUT_MS
-    with Reason() as reason:
+    with RetryReason() as reason:
         while True:
-            before, brokers = yield from _coordinators(kind)
+            before, brokers = yield from _possible_coordinators(kind)
             if lost := [tp for tp, (leader, _) in before.items() if leader == NO_LEADER]:
                 yield from reason.wait(
                     ErrorCode.COORDINATOR_NOT_AVAILABLE, f"{min(lost)} has no leader"
                 )
                 continue
             code = int(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-            if brokers and (yield from _know_that_they_lead(kind, brokers, before, timeout_ms)):
+            if brokers and (yield from _leaders_are_up_to_date(kind, brokers, before, timeout_ms)):
                 responses = yield [
                     Ask(broker, request, timeout_ms=timeout_ms) for broker in brokers
                 ]
                 codes = [code if reply is None else reply.error_code for reply in responses]
                 refused = next((error for error in codes if error in NOT_YET), None)
-                if refused is None and (yield from _coordinators(kind)) == (before, brokers):
+                if refused is None and (yield from _possible_coordinators(kind)) == (
+                    before,
+                    brokers,
+                ):
                     break
                 code = refused or code
             timeout_ms = min(2 * timeout_ms, LAST_TIMEOUT_MS)
             yield from reason.wait(code)
     for response in responses:
-        refuse(response.error_code)
+        raise_for_error(response.error_code)
     return list(zip(brokers, responses, strict=True))
 
 
-def _coordinators(kind: Kind) -> Operation[tuple[Leaders, list[int]]]:
+def _possible_coordinators(kind: CoordinatorType) -> Operation[tuple[Leaders, list[int]]]:
     """Return the leaders of the internal topic, and the ids of the brokers that may be
     coordinators.
 
     Without the topic, these are all brokers. Few users may describe it, and some cloud services
     hide it by saying that it does not exist."""
-    response = yield from described([kind.topic])
-    leaders = _leaders(kind, response)
+    response = yield from fetch_metadata([kind.topic])
+    leaders = _partition_leaders(kind, response)
     ids = {leader for leader, _ in leaders.values()} or {node.node_id for node in response.brokers}
     return leaders, sorted(ids)
 
 
-def _leaders(kind: Kind, response: MetadataResponse) -> Leaders:
+def _partition_leaders(kind: CoordinatorType, response: MetadataResponse) -> Leaders:
     return {
         TopicPartition(kind.topic, part.partition_index): (part.leader_id, part.leader_epoch)
         for topic in response.topics
@@ -212,8 +225,8 @@ def _leaders(kind: Kind, response: MetadataResponse) -> Leaders:
     }
 
 
-def _know_that_they_lead(
-    kind: Kind, brokers: list[int], leaders: Leaders, timeout_ms: int
+def _leaders_are_up_to_date(
+    kind: CoordinatorType, brokers: list[int], leaders: Leaders, timeout_ms: int
 ) -> Operation[bool]:
     """Whether each broker knows all partitions that it leads. A broker that does not know one yet
     would leave its groups or transactional ids out of the list."""
@@ -222,7 +235,7 @@ def _know_that_they_lead(
     request = metadata_request([kind.topic])
     responses = yield [Ask(broker, request, METADATA_VERSION, timeout_ms) for broker in brokers]
     known = {
-        broker: {} if response is None else _leaders(kind, response)
+        broker: {} if response is None else _partition_leaders(kind, response)
         for broker, response in zip(brokers, responses, strict=True)
     }
     return all(

@@ -43,7 +43,7 @@ class Failed:
     """Whether the program has read this error."""
 
 
-class Batch:
+class ProducerBatch:
     """Records of one partition that are sent together."""
 
     __slots__ = (
@@ -64,7 +64,7 @@ class Batch:
         self.producer = NO_PRODUCER
         self.outcome: Delivered | Failed | None = None
         self.callbacks: list[tuple[Callable[[Delivery], None], Delivery]] = []
-        self.parts: tuple[Batch, Batch] | None = None
+        self.parts: tuple[ProducerBatch, ProducerBatch] | None = None
         """The batches that have replaced this one."""
         self.is_part = False
 
@@ -76,12 +76,12 @@ class Batch:
             self.builder.append(record.timestamp, record.key, record.value, record.headers)
         self.payload = None
 
-    def split(self, now_ms: int) -> tuple[Batch, Batch]:
+    def split(self, now_ms: int) -> tuple[ProducerBatch, ProducerBatch]:
         """Replace this batch, which was encoded, by two that have about half its size each."""
         assert self.payload is not None and self.count > 1
         first, second = parts = (
-            Batch(self.tp, now_ms, self.deadline_ms),
-            Batch(self.tp, now_ms, self.deadline_ms),
+            ProducerBatch(self.tp, now_ms, self.deadline_ms),
+            ProducerBatch(self.tp, now_ms, self.deadline_ms),
         )
         for part in parts:
             part.is_part = True
@@ -100,14 +100,14 @@ class Batch:
             part.count += 1
         second.buffered = self.buffered - first.buffered
         for callback, delivery in self.callbacks:
-            part = first if delivery._place()[1] < first.count else second
+            part = first if delivery._outcome_and_index()[1] < first.count else second
             part.callbacks.append((callback, delivery))
         self.parts = parts
         self.builder = self.payload = None
         self.callbacks = []
         return parts
 
-    def end(self, outcome: Delivered | Failed) -> None:
+    def complete(self, outcome: Delivered | Failed) -> None:
         self.outcome = outcome
         # A program may keep a Delivery, and with it this batch. Free the memory of the records.
         self.builder = self.payload = None
@@ -118,7 +118,7 @@ class Delivery:
 
     __slots__ = ("_batch", "_index")
 
-    def __init__(self, batch: Batch | None, index: int) -> None:
+    def __init__(self, batch: ProducerBatch | None, index: int) -> None:
         self._batch = batch
         """The first batch of this record; None until the partitions of the topic are known."""
         self._index = index
@@ -126,12 +126,12 @@ class Delivery:
     @property
     def is_done(self) -> bool:
         """Whether the record was acknowledged or has failed."""
-        return self._place()[0] is not None
+        return self._outcome_and_index()[0] is not None
 
     @property
     def error(self) -> ApiError | None:
         """Why the record was not written; None if it was acknowledged or is still being sent."""
-        outcome, _ = self._place()
+        outcome, _ = self._outcome_and_index()
         if not isinstance(outcome, Failed):
             return None
         outcome.is_told = True
@@ -145,18 +145,18 @@ class Delivery:
     @property
     def offset(self) -> int:
         """The offset of the record; -1 until it is acknowledged, and always with acks=0."""
-        outcome, index = self._place()
+        outcome, index = self._outcome_and_index()
         if not isinstance(outcome, Delivered) or outcome.base_offset < 0:
             return -1
         return outcome.base_offset + index
 
-    def _placed(self, batch: Batch, index: int) -> None:
+    def _placed(self, batch: ProducerBatch, index: int) -> None:
         """Record that this record is now at position `index` of this batch."""
         self._batch, self._index = batch, index
 
     placed = _placed  # This name was released, although only the producer needs it.
 
-    def _place(self) -> tuple[Delivered | Failed | None, int]:
+    def _outcome_and_index(self) -> tuple[Delivered | Failed | None, int]:
         """Return the outcome of the batch that has this record now, and the record's position in
         it."""
         batch, index = self._batch, self._index

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from kcluster.basics.model import NO_LEADER, TopicPartition
-from kcluster.client_core.deliveries import Batch, Delivery
+from kcluster.client_core.deliveries import Delivery, ProducerBatch
 from kcluster.client_core.producer_id import NO_PRODUCER, ProducerId
 from kcluster.client_core.topic_view import TopicView
 from kcluster.errors import ErrorCode
@@ -24,7 +24,7 @@ SEQUENCE_MAX: Final = 0x7FFFFFFF
 
 
 @dataclass(slots=True)
-class Waiting:
+class UnroutedRecord:
     """A record that belongs to no batch yet, because the partitions of its topic are not known."""
 
     partition: int | None
@@ -41,7 +41,7 @@ class Waiting:
 @dataclass(slots=True)
 class PartitionState:
     tp: TopicPartition
-    batches: deque[Batch] = field(default_factory=deque)
+    batches: deque[ProducerBatch] = field(default_factory=deque)
     """The unacknowledged batches, oldest first. The last may still be open, and only the first can
     have sequence numbers."""
     in_flight: bool = False
@@ -52,7 +52,9 @@ class PartitionState:
     """The producer id and epoch that `next_sequence` belongs to."""
     next_sequence: int = 0
 
-    def seal(self, producer: ProducerId, compression: Compression, attributes: int) -> int:
+    def encode_oldest_batch(
+        self, producer: ProducerId, compression: Compression, attributes: int
+    ) -> int:
         """Encode the oldest batch, with the next sequence numbers. Returns its size.
 
         `producer` is NO_PRODUCER if the batches have no sequence numbers."""
@@ -74,7 +76,7 @@ class PartitionState:
         batch.builder = None
         return len(batch.payload)
 
-    def split(self, now_ms: int) -> None:
+    def split_oldest_batch(self, now_ms: int) -> None:
         """Replace the oldest batch, which is too large, by two."""
         batch = self.batches.popleft()
         # The broker has not taken its sequence numbers.
@@ -93,7 +95,7 @@ class TopicState:
     used_ms: int
     """When the last batch was begun."""
     partitions: dict[int, PartitionState] = field(default_factory=dict)
-    waiting: list[Waiting] = field(default_factory=list)
+    waiting: list[UnroutedRecord] = field(default_factory=list)
     is_flushed: bool = False
     """Whether `flush` was called for the waiting records, so that their batches do not linger."""
 
@@ -101,16 +103,16 @@ class TopicState:
     def has_records(self) -> bool:
         return bool(self.waiting) or any(state.batches for state in self.partitions.values())
 
-    def check_current(self) -> None:
+    def recheck_sticky_partition(self) -> None:
         """Switch to another partition for records without a key, if new metadata shows that the
         current one has no leader."""
         leaders = self.view.leaders
         known = leaders.get(self.current)
         if leaders and (known is None or known.broker_id == NO_LEADER):
             self.current %= len(leaders)
-            self.move_on(self.current)
+            self.switch_sticky_partition(self.current)
 
-    def move_on(self, partition: int) -> None:
+    def switch_sticky_partition(self, partition: int) -> None:
         """If `partition` is the current one for records without a key, switch to the next one that
         has a leader and the fewest batches. Call this when its batch is closed or it has no leader.
 
@@ -133,7 +135,7 @@ class TopicState:
                 return
 
 
-def why_no_topic(topic: str, code: ErrorCode) -> str:
+def topic_error_message(topic: str, code: ErrorCode) -> str:
     match code:
         case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             return f"there is no topic {topic}"

@@ -20,15 +20,15 @@ from typing import Any, Final
 
 from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.pending_requests import (
-    Outgoing,
+    OutgoingRequest,
     Patience,
-    Pending,
+    PendingRequest,
     PendingRequests,
     Timeouts,
     broker_of_connection,
     second_connection,
 )
-from kcluster.client_core.topic_view import Leader, TopicView
+from kcluster.client_core.topic_view import PartitionLeader, TopicView
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
 from kcluster.wire.apis import api_of
 from kcluster.wire.codec.message import Message
@@ -36,9 +36,9 @@ from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopi
 
 __all__ = [
     "Exchange",
-    "Outgoing",
+    "OutgoingRequest",
     "Patience",
-    "Pending",
+    "PendingRequest",
     "Timeouts",
     "broker_of_connection",
     "second_connection",
@@ -111,14 +111,14 @@ class Exchange(PendingRequests):
         """The number of Metadata responses so far."""
         self.cluster_id = ""
 
-    def lost(self, broker_id: int, now_ms: int, why: str = "") -> None:
-        super().lost(broker_id, now_ms, why)
+    def on_connection_lost(self, broker_id: int, now_ms: int, why: str = "") -> None:
+        super().on_connection_lost(broker_id, now_ms, why)
         if self.topics or self._is_cut_off:
             self.refresh_soon(now_ms)
 
     def tick(self, now_ms: int) -> None:
         if self._refresh_at_ms is not None and now_ms >= self._refresh_at_ms:
-            self._describe(now_ms)
+            self._request_metadata(now_ms)
         super().tick(now_ms)
 
     def next_deadline(self) -> int | None:
@@ -129,7 +129,7 @@ class Exchange(PendingRequests):
 
     # --- requests to any broker, or to a leader
 
-    def ask_any(
+    def send_to_any(
         self,
         request: Message,
         version: int,
@@ -156,13 +156,13 @@ class Exchange(PendingRequests):
         in_flight: dict[int, int] = {}
         """Correlation ids of the requests that may still get a response, by broker."""
 
-        def ask_next(now_ms: int) -> None:
+        def send_to_next(now_ms: int) -> None:
             broker = left.pop(0)
             asked.append(broker)
 
-            def is_late(now_ms: int) -> None:
+            def on_response_late(now_ms: int) -> None:
                 if left and broker == asked[-1]:
-                    ask_next(now_ms)
+                    send_to_next(now_ms)
 
             def on_response(result: Any, now_ms: int) -> None:
                 if in_flight.pop(broker, None) is None:
@@ -172,21 +172,21 @@ class Exchange(PendingRequests):
                         self._pending.pop(correlation, None)
                     in_flight.clear()
                     if broker != asked[0]:
-                        self.prefer(broker)
+                        self.prefer_broker(broker)
                 elif in_flight:
                     if left and now_ms < until_ms:
-                        ask_next(now_ms)
+                        send_to_next(now_ms)
                     return
                 done(result, now_ms)
 
-            in_flight[broker] = self.ask(
+            in_flight[broker] = self.send_request(
                 broker, request, version, response, on_response, now_ms=now_ms,
-                timeout_ms=until_ms - now_ms, on_late=is_late if left else None,
+                timeout_ms=until_ms - now_ms, on_late=on_response_late if left else None,
             )  # fmt: skip
 
-        ask_next(now_ms)
+        send_to_next(now_ms)
 
-    def ask_leader(
+    def send_to_leader(
         self,
         broker_id: int,
         partitions: Sequence[TopicPartition],
@@ -200,9 +200,10 @@ class Exchange(PendingRequests):
     ) -> None:
         """Send a request to the leader of these partitions. `wait_ms`: how long the leader may wait
         on purpose before it responds."""
-        self.ask(
+        self.send_request(
             broker_id, request, version, api_of(request).response, done, now_ms=now_ms,
-            timeout_ms=timeout_ms, on_late=self.refresh, late_ms=wait_ms, partitions=partitions,
+            timeout_ms=timeout_ms, on_late=self.refresh_metadata, late_ms=wait_ms,
+            partitions=partitions,
         )  # fmt: skip
 
     def any_broker(self) -> int:
@@ -220,18 +221,18 @@ class Exchange(PendingRequests):
         if response.brokers:
             responsive = self.any_broker()
             self.brokers = [broker.node_id for broker in response.brokers]
-            self.prefer(responsive)
+            self.prefer_broker(responsive)
 
-    def try_another(self) -> None:
+    def try_another_broker(self) -> None:
         """Have `any_broker` return the next broker, because this one did not respond."""
         self._turn += 1
 
-    def avoid(self, broker_id: int) -> None:
+    def avoid_broker(self, broker_id: int) -> None:
         """Make `any_broker` return another broker than this one, which did not respond."""
         if self.any_broker() == broker_of_connection(broker_id):
             self._turn += 1
 
-    def prefer(self, broker_id: int) -> None:
+    def prefer_broker(self, broker_id: int) -> None:
         """Have `any_broker` return this broker, because it responds."""
         broker_id = broker_of_connection(broker_id)
         if broker_id in self.brokers:
@@ -239,15 +240,15 @@ class Exchange(PendingRequests):
 
     # --- leaders
 
-    def follow(self, topic: str, now_ms: int) -> TopicView:
+    def track_topic(self, topic: str, now_ms: int) -> TopicView:
         """Include this topic in all Metadata requests from now on."""
         view = self.topics.get(topic)
         if view is None:
             view = self.topics[topic] = TopicView()
-            self.refresh(now_ms)
+            self.refresh_metadata(now_ms)
         return view
 
-    def forget(self, topic: str) -> None:
+    def untrack_topic(self, topic: str) -> None:
         """Leave this topic out of Metadata requests from now on."""
         self.topics.pop(topic, None)
 
@@ -256,7 +257,9 @@ class Exchange(PendingRequests):
         since_ms = view.missing_since_ms
         return since_ms is not None and now_ms - since_ms >= self.timeouts.topic_ms
 
-    def newly_missing(self, topics: list[str], reported: set[str], now_ms: int) -> list[ApiError]:
+    def missing_topic_errors(
+        self, topics: list[str], reported: set[str], now_ms: int
+    ) -> list[ApiError]:
         """Return an error for each of these topics that cannot be read and is not in `reported`.
         This adds them to `reported`, and removes the topics that exist."""
         errors = []
@@ -283,19 +286,19 @@ class Exchange(PendingRequests):
     def leader_epoch(self, tp: TopicPartition) -> int:
         return self.topics[tp.topic].leaders[tp.partition].leader_epoch
 
-    def refresh(self, now_ms: int) -> None:
+    def refresh_metadata(self, now_ms: int) -> None:
         """Request Metadata about the topics, unless a request is in flight."""
         if self.topics:
-            self._describe(now_ms)
+            self._request_metadata(now_ms)
 
-    def _describe(self, now_ms: int) -> None:
+    def _request_metadata(self, now_ms: int) -> None:
         """Send a Metadata request. Without topics, the response still has the addresses of the
         brokers."""
         if self._refreshing:
             return
         self._refreshing = True
         self._refresh_at_ms = None
-        self.ask_any(
+        self.send_to_any(
             MetadataRequest(
                 topics=[MetadataRequestTopic(name=name) for name in sorted(self.topics)],
                 # A regular refresh must not create a topic again that was deleted on purpose.
@@ -306,12 +309,12 @@ class Exchange(PendingRequests):
                 ),
             ),
             METADATA_VERSION,
-            self._described,
+            self._handle_metadata_response,
             now_ms=now_ms,
-            brokers=self._next_to_describe(),
+            brokers=self._metadata_brokers(),
         )
 
-    def _next_to_describe(self) -> list[int]:
+    def _metadata_brokers(self) -> list[int]:
         """Return the brokers for the next Metadata request, in order. After a failure, the first
         place rotates through all brokers, including the bootstrap brokers."""
         if not self._has_no_response:
@@ -331,9 +334,9 @@ class Exchange(PendingRequests):
         """Request Metadata after a pause of at least `pause_ms`. The pause grows while Metadata
         remains incomplete."""
         since_ms = now_ms if self._incomplete_since_ms is None else self._incomplete_since_ms
-        self._refresh_by(now_ms + max(pause_ms, self.timeouts.pause_ms(now_ms - since_ms)))
+        self._schedule_refresh(now_ms + max(pause_ms, self.timeouts.pause_ms(now_ms - since_ms)))
 
-    def _refresh_by(self, at_ms: int) -> None:
+    def _schedule_refresh(self, at_ms: int) -> None:
         if not self._refreshing and (self._refresh_at_ms is None or at_ms < self._refresh_at_ms):
             self._refresh_at_ms = at_ms
 
@@ -347,12 +350,12 @@ class Exchange(PendingRequests):
         known.broker_id, known.leader_epoch, known.lost_ms = leader, leader_epoch, None
         return True
 
-    def _described(self, response: MetadataResponse | None, now_ms: int) -> None:
+    def _handle_metadata_response(self, response: MetadataResponse | None, now_ms: int) -> None:
         self._refreshing = False
         if response is None:
             self._has_no_response = True
-            self._incomplete_since_ms = now_ms - self.waits.note(CLUSTER, now_ms)
-            self.try_another()
+            self._incomplete_since_ms = now_ms - self.waits.record_failure(CLUSTER, now_ms)
+            self.try_another_broker()
             self.refresh_soon(now_ms)
             return
         self.waits.end(CLUSTER)
@@ -386,7 +389,7 @@ class Exchange(PendingRequests):
                 view.described.clear()
             for partition in topic.partitions:
                 view.described[partition.partition_index] = partition
-                known = view.leaders.setdefault(partition.partition_index, Leader())
+                known = view.leaders.setdefault(partition.partition_index, PartitionLeader())
                 # This broker may not know the latest leader yet; keep the newer one.
                 if partition.leader_epoch >= known.leader_epoch:
                     known.broker_id = partition.leader_id
@@ -397,18 +400,18 @@ class Exchange(PendingRequests):
                 if known.lost_ms is None:
                     known.lost_ms = now_ms
                 faults_ms.append(known.lost_ms)
-        self._give_up_old_leaders(now_ms)
+        self._fail_requests_to_old_leaders(now_ms)
         self._incomplete_since_ms = max(faults_ms, default=None)
         if self.topics.keys() - {topic.name for topic in response.topics}:
             # Topics were added by `track_topic` after this request was sent.
-            self.refresh(now_ms)
+            self.refresh_metadata(now_ms)
         elif faults_ms:
             self.refresh_soon(now_ms)
         if self.topics:
-            self._refresh_by(now_ms + self.timeouts.metadata_ms)
+            self._schedule_refresh(now_ms + self.timeouts.metadata_ms)
         self.on_metadata(now_ms)
 
-    def _give_up_old_leaders(self, now_ms: int) -> None:
+    def _fail_requests_to_old_leaders(self, now_ms: int) -> None:
         """End the requests to leaders that have not responded, and have been replaced."""
         for correlation, pending in list(self._pending.items()):
             if (

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from kcluster.basics.model import NO_LEADER, TopicPartition, counted
-from kcluster.client_core.exchange import Exchange, Pending
-from kcluster.client_core.waits import Subject, Wait
+from kcluster.basics.model import NO_LEADER, TopicPartition, pluralize
+from kcluster.client_core.exchange import Exchange, PendingRequest
+from kcluster.client_core.waits import RetryWait, Subject
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import api_of
 from kcluster.wire.messages.describe_configs import (
@@ -51,7 +51,7 @@ WORDS: Final = {
 partition."""
 
 
-class Explanation:
+class WaitExplainer:
     """Explains why a client is waiting, in sentences for the log."""
 
     def __init__(self, exchange: Exchange) -> None:
@@ -59,41 +59,43 @@ class Explanation:
         self._min_isr: dict[str, int | None] = {}
         """`min.insync.replicas` by topic. None until the response arrives, 0 if that fails."""
 
-    def reason(self, now_ms: int) -> str | None:
+    def wait_reason(self, now_ms: int) -> str | None:
         """Return why this client has been waiting for longer than TOLD_AFTER_MS, or None if it has
         not."""
-        waiting = self._exchange.waits.longer_than(TOLD_AFTER_MS, now_ms)
+        waiting = self._exchange.waits.first_longer_than(TOLD_AFTER_MS, now_ms)
         if waiting is not None:
-            return self._explained(*waiting, now_ms)
+            return self._explain_wait(*waiting, now_ms)
         for pending in self._exchange.pending():
-            if now_ms - pending.asked_ms >= TOLD_AFTER_MS + _wanted_ms(pending):
-                return self._silence(pending)
+            if now_ms - pending.asked_ms >= TOLD_AFTER_MS + _max_wait_ms(pending):
+                return self._explain_missing_response(pending)
         return None
 
     # --- in words
 
-    def _explained(self, subject: Subject, wait: Wait, now_ms: int) -> str | None:
+    def _explain_wait(self, subject: Subject, wait: RetryWait, now_ms: int) -> str | None:
         if isinstance(subject, TopicPartition):
-            return self._partition(subject, wait, now_ms)
+            return self._explain_partition_wait(subject, wait, now_ms)
         if wait.why:
             return wait.why
         if wait.code:
             return WORDS.get(wait.code, "{} is not available: " + wait.code.name).format(subject)
         return f"no broker can be reached: {self._exchange.why_unreachable() or 'none responds'}"
 
-    def _partition(self, tp: TopicPartition, wait: Wait, now_ms: int) -> str | None:
+    def _explain_partition_wait(
+        self, tp: TopicPartition, wait: RetryWait, now_ms: int
+    ) -> str | None:
         exchange = self._exchange
         leader, lost = exchange.leader(tp), exchange.lost_because
         described = exchange.topics[tp.topic].described.get(tp.partition)
         if wait.code in TOO_FEW:
             # Request the current ISR and the setting. Until they are known, return no reason.
-            exchange.refresh(now_ms)
-            wanted = self._wanted_isr(tp.topic, now_ms)
+            exchange.refresh_metadata(now_ms)
+            wanted = self._look_up_min_isr(tp.topic, now_ms)
             if wanted is None or described is None:
                 return None
             isr = described.isr_nodes
             return (
-                f"{tp} has {counted(len(isr), 'replica')} in sync ({_brokers(isr)}), and"
+                f"{tp} has {pluralize(len(isr), 'replica')} in sync ({_format_brokers(isr)}), and"
                 f" {MIN_ISR} is {wanted or 'higher'}"
             )
         if leader == NO_LEADER:
@@ -104,7 +106,7 @@ class Explanation:
                 return f"{tp} has no leader: an election is due"
             are = "is" if len(down) == 1 else "are"
             also = "" if len(down) == len(replicas) else ", and the other replicas may lack records"
-            return f"{tp} has no leader: {_brokers(down)} {are} down{also}"
+            return f"{tp} has no leader: {_format_brokers(down)} {are} down{also}"
         if leader in lost:
             return f"broker {leader}, the leader of {tp}, cannot be reached: {lost[leader]}"
         if wait.code is ErrorCode.LEADER_NOT_AVAILABLE:
@@ -113,12 +115,12 @@ class Explanation:
             return f"{tp}: broker {leader} responds with {wait.code.name}"
         return f"broker {leader}, the leader of {tp}, does not respond"
 
-    def _silence(self, pending: Pending) -> str:
+    def _explain_missing_response(self, pending: PendingRequest) -> str:
         request = pending.request
         if isinstance(request, JoinGroupRequest | SyncGroupRequest):
             return f"group {request.group_id} waits for its other members: it is rebalancing"
         name = api_of(request).name
-        broker = self._exchange.name_of(pending.broker_id)
+        broker = self._exchange.broker_label(pending.broker_id)
         state = self._exchange.state_of(pending.broker_id)
         state = f": it is {state}" if state else ""
         if isinstance(request, ProduceRequest) and not state:
@@ -132,7 +134,7 @@ class Explanation:
 
     # --- requests for the explanation alone
 
-    def _wanted_isr(self, topic: str, now_ms: int) -> int | None:
+    def _look_up_min_isr(self, topic: str, now_ms: int) -> int | None:
         if topic not in self._min_isr:
             self._min_isr[topic] = None
 
@@ -144,7 +146,7 @@ class Explanation:
             resource = DescribeConfigsResource(
                 resource_type=TOPIC, resource_name=topic, configuration_keys=[MIN_ISR]
             )
-            self._exchange.ask(
+            self._exchange.send_request(
                 self._exchange.any_broker(),
                 DescribeConfigsRequest(resources=[resource]),
                 DESCRIBE_CONFIGS_VERSION,
@@ -156,13 +158,13 @@ class Explanation:
         return self._min_isr[topic]
 
 
-def _wanted_ms(pending: Pending) -> int:
+def _max_wait_ms(pending: PendingRequest) -> int:
     """Return how long the broker may hold this request on purpose. Only Fetch and ShareFetch allow
     that."""
     return getattr(pending.request, "max_wait_ms", 0)
 
 
-def _brokers(ids: Sequence[int]) -> str:
+def _format_brokers(ids: Sequence[int]) -> str:
     if not ids:
         return "none"
     return f"broker{'' if len(ids) == 1 else 's'} {', '.join(map(str, sorted(ids)))}"

@@ -17,10 +17,10 @@ from kcluster.client_core.consumer_settings import ConsumerSettings
 from kcluster.client_core.fetched_batch import FetchedBatch
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.wire.records.batches import Record
-from kcluster.wire.records.search import Search
+from kcluster.wire.records.search import RecordSearch
 
 
-class _GivenBack(FetchedBatch):
+class _PutBackRecords(FetchedBatch):
     """Records that were put back into the buffer, because they never reached the program."""
 
     def __init__(self, records: list[Record]) -> None:
@@ -39,7 +39,7 @@ class FetchBuffer:
         self.damaged: list[tuple[AssignedPartition, str]] = []
         """Partitions in which `take` has found records that cannot be decoded, with the reason.
         Their position is that of these records. The caller removes them."""
-        self.search: Search | None = None
+        self.search: RecordSearch | None = None
         """With a search, `take` returns only its matches, and only `buffer_bytes` is a bound,
         because a search takes thousands of records at once."""
         self._settings = settings
@@ -55,36 +55,36 @@ class FetchBuffer:
     def is_full(self) -> bool:
         return self.size_bytes >= self._half_bytes
 
-    def wants(self, state: AssignedPartition) -> bool:
+    def should_fetch(self, state: AssignedPartition) -> bool:
         """Whether more records of this partition should be fetched. This is also so when only
         records of paused partitions fill the buffer: the caller then drops them."""
         return (
-            not state.is_silent
+            not state.is_suspended
             and (state.buffered < self._settings.buffer_records or self.search is not None)
             and not (self._ready and self.size_bytes >= self._half_bytes)
         )
 
-    def fetch_bytes(self, brokers: int) -> int:
+    def fetch_bytes_per_broker(self, brokers: int) -> int:
         """Return how many bytes to request from each broker, given the number of brokers."""
         return min(self._settings.max_bytes, max(1, self._half_bytes // brokers))
 
     def add(self, state: AssignedPartition, batch: FetchedBatch) -> None:
         state.batches.append(batch)
-        state.buffered += batch.left
+        state.buffered += batch.records_left
         self.size_bytes += batch.encoded_bytes
-        self.update(state)
+        self.update_readiness(state)
 
     def give_back(self, state: AssignedPartition, records: list[Record]) -> None:
         """Put back the records last taken from this partition, so that the next `take` returns
         them."""
-        state.batches.appendleft(_GivenBack(records))
+        state.batches.appendleft(_PutBackRecords(records))
         state.buffered += len(records)
-        self.update(state)
+        self.update_readiness(state)
 
-    def update(self, state: AssignedPartition) -> None:
+    def update_readiness(self, state: AssignedPartition) -> None:
         """Update whether `take` can return records of this partition, after it was paused or
         resumed or its batches changed."""
-        if state.batches and not state.is_silent:
+        if state.batches and not state.is_suspended:
             self._ready[state.tp] = state
         else:
             self._ready.pop(state.tp, None)
@@ -92,13 +92,13 @@ class FetchBuffer:
     def drop(self, state: AssignedPartition) -> None:
         """Drop the records of a partition, and set its position back to the first of them."""
         if state.batches:
-            state.go_back(state.batches[0].next_offset)
+            state.rewind_to(state.batches[0].next_offset)
             self.size_bytes -= sum(
                 batch.encoded_bytes + batch.decoded_bytes for batch in state.batches
             )
             state.batches.clear()
             state.buffered = 0
-            self.update(state)
+            self.update_readiness(state)
 
     def take(self, limit: int | None) -> list[ConsumerRecord]:
         """Return records in order within each partition: at most `limit`, and no further batch
@@ -109,24 +109,24 @@ class FetchBuffer:
         while ready and (limit is None or len(taken) < limit) and decoded_bytes < self._half_bytes:
             tp, state = next(iter(ready.items()))
             batch = state.batches[0]
-            left, buffered = batch.left, state.buffered
+            left, buffered = batch.records_left, state.buffered
             self.size_bytes -= batch.decoded_bytes
             if records := batch.take(None if limit is None else limit - len(taken)):
                 taken += [ConsumerRecord(tp, record) for record in records]
                 self.last_taken[tp] = records[-1].offset
             self.size_bytes += batch.decoded_bytes
             decoded_bytes += batch.decoded_bytes
-            state.buffered -= left - batch.left
+            state.buffered -= left - batch.records_left
             if buffered >= self._settings.buffer_records > state.buffered:
                 self.has_made_room = True
             if batch.problem:
                 self.drop(state)
                 self.damaged.append((state, batch.problem))
-            elif not batch.left:
+            elif not batch.records_left:
                 state.batches.popleft()
                 self.size_bytes -= batch.encoded_bytes + batch.decoded_bytes
                 ready.move_to_end(tp)
-                self.update(state)
+                self.update_readiness(state)
         # Decoding can fill the buffer, too, so this compares with the state before the call.
         if was_full and not (ready and self.is_full):
             self.has_made_room = True

@@ -12,7 +12,7 @@ from kcluster.basics.model import ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.client_core.fetched_batch import OLD_FORMAT
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
-from kcluster.wire.records.batches import MAGIC, BatchHeader, batches, check_crc
+from kcluster.wire.records.batches import MAGIC, BatchHeader, check_crc, iter_batches
 
 FETCH_VERSION: Final = 12
 """The last version that names topics. Later ones have topic ids in their place (KIP-516)."""
@@ -41,7 +41,7 @@ class FetchPosition(NamedTuple):
     """With an id, the Fetch cannot read from a topic that was deleted and created again."""
 
 
-class Batch(msgspec.Struct, frozen=True, gc=False):
+class ResponseBatch(msgspec.Struct, frozen=True, gc=False):
     """A record batch in a Fetch response."""
 
     header: BatchHeader
@@ -97,7 +97,7 @@ def fetch_request(
     )
 
 
-def batches_in(data: PartitionData) -> tuple[list[Batch], ErrorCode]:
+def extract_batches(data: PartitionData) -> tuple[list[ResponseBatch], ErrorCode]:
     """Return the complete batches in one partition of a response, and why the bytes after them
     cannot be read: OLD_FORMAT, CORRUPT_MESSAGE, or NONE if they are only cut short.
 
@@ -111,14 +111,14 @@ def batches_in(data: PartitionData) -> tuple[list[Batch], ErrorCode]:
     aborting: set[int] = set()
     complete, code, end = [], ErrorCode.NONE, 0
     try:
-        for start, header in batches(records):
+        for start, header in iter_batches(records):
             while later and later[-1][0] <= header.last_offset:
                 aborting.add(later.pop()[1])
             if aborting and header.is_control:
                 aborting.discard(header.producer_id)
             is_aborted = header.producer_id in aborting and header.is_transactional
             end = start + header.size
-            complete.append(Batch(header, records[start:end], is_aborted))
+            complete.append(ResponseBatch(header, records[start:end], is_aborted))
     except RemoteProtocolError:
         code = ErrorCode.CORRUPT_MESSAGE
     # A broker returns messages of magic 0 and 1 as they are stored. One of those can be shorter

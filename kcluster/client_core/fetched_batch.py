@@ -10,7 +10,7 @@ from typing import Final
 
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.records.batches import BatchHeader, Record, read_sized_parts
-from kcluster.wire.records.search import Search
+from kcluster.wire.records.search import RecordSearch
 
 BATCH_OVERHEAD_BYTES: Final = 500
 RECORD_OVERHEAD_BYTES: Final = 200
@@ -30,7 +30,11 @@ class FetchedBatch:
     )  # fmt: skip
 
     def __init__(
-        self, batch: memoryview, header: BatchHeader, wanted: int, search: Search | None = None
+        self,
+        batch: memoryview,
+        header: BatchHeader,
+        wanted: int,
+        search: RecordSearch | None = None,
     ) -> None:
         """The batch is copied, so that it does not keep the whole response in memory."""
         self.problem = ""
@@ -47,7 +51,7 @@ class FetchedBatch:
         self._records: list[Record] = []
 
     @property
-    def left(self) -> int:
+    def records_left(self) -> int:
         """How many records are left; 0 when all have been taken. Parts that are not decoded yet may
         have records below `wanted`, or records that do not match. They are counted here but never
         returned."""
@@ -55,7 +59,7 @@ class FetchedBatch:
 
     def take(self, limit: int | None) -> list[Record]:
         """Return the next records: at most `limit`, and at most one decoded part of the batch."""
-        self._load()
+        self._decode_next_part()
         first = self._first
         if limit is None or limit >= len(self._records) - first:
             taken = self._records[first:] if first else self._records
@@ -67,7 +71,7 @@ class FetchedBatch:
             self.next_offset = taken[-1].offset + 1
         return taken
 
-    def _load(self) -> None:
+    def _decode_next_part(self) -> None:
         """Decode parts until there is a record at or after `next_offset`, or the batch ends."""
         while self._unread and not self._records:
             try:

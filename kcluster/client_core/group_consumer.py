@@ -33,9 +33,14 @@ from typing import Final
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
 from kcluster.client_core.consumer_membership import ConsumerMembership
-from kcluster.client_core.coordination import Coordination
+from kcluster.client_core.coordination import CoordinatorConnection
 from kcluster.client_core.exchange import Exchange
-from kcluster.client_core.membership import CONSUMER, Membership, MembershipSettings, State
+from kcluster.client_core.membership import (
+    CONSUMER,
+    ClassicMembership,
+    MembershipSettings,
+    MemberState,
+)
 from kcluster.client_core.offsets import GroupOffsets
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.client_core.topic_pattern import TopicPattern
@@ -52,7 +57,7 @@ program that needs more than `rebalance_ms` for them leaves the group, and gets 
 GAPS_MS: Final = 100
 """How often all partitions are checked for offsets without records; see `_skip_trailing_gaps`."""
 
-COMMITTING: Final = frozenset({State.STABLE, State.GIVING_UP})
+COMMITTING: Final = frozenset({MemberState.STABLE, MemberState.GIVING_UP})
 """The states in which the group accepts commits of this member."""
 
 
@@ -107,21 +112,21 @@ class GroupConsumerCore:
         but at most for `rebalance_ms`. The program may still process their records, and can commit
         their offsets before."""
         self.consumer = ConsumerCore(exchange, consumer)
-        self.coordination = Coordination(exchange, group)
+        self.coordination = CoordinatorConnection(exchange, group)
         self._pattern: TopicPattern | None = None
         if isinstance(topics, re.Pattern):
-            self._pattern, topics = TopicPattern(exchange, topics, self._listed), []
+            self._pattern, topics = TopicPattern(exchange, topics, self._on_topics_listed), []
         self._awaits_topics = False
         """Whether this member joins as soon as it knows which topics match its pattern."""
-        self.membership: Membership | ConsumerMembership
+        self.membership: ClassicMembership | ConsumerMembership
         if membership is not None and membership.protocol == CONSUMER:
             self.membership = ConsumerMembership(
                 self.coordination, topics, self, membership, member_id
             )
         else:
-            self.membership = Membership(self.coordination, topics, self, membership)
-        self.offsets = GroupOffsets(self.coordination, self.membership, self._begin)
-        self.consumer.on_diverged = self._went_back
+            self.membership = ClassicMembership(self.coordination, topics, self, membership)
+        self.offsets = GroupOffsets(self.coordination, self.membership, self._start_reading)
+        self.consumer.on_diverged = self._on_position_reset
         self._start = start
         self._commit_ms = commit_ms
         self._commit_at_ms = 0
@@ -153,7 +158,7 @@ class GroupConsumerCore:
 
     def join(self, now_ms: int) -> None:
         for topic in self.membership.topics:
-            self.exchange.follow(topic, now_ms)
+            self.exchange.track_topic(topic, now_ms)
         self._poll_by_ms = now_ms + self.membership.settings.rebalance_ms
         if self._pattern is None:
             self.membership.join(now_ms)
@@ -161,7 +166,7 @@ class GroupConsumerCore:
             self._awaits_topics = True
             self._pattern.list_topics(now_ms)
 
-    def polled(self, now_ms: int) -> None:
+    def record_poll(self, now_ms: int) -> None:
         """Record that the program is polling. Call this when a poll begins, and before each of its
         waits.
 
@@ -169,8 +174,8 @@ class GroupConsumerCore:
         `rebalance_ms` leaves the group and loses its partitions, and joins again with this call."""
         if not self.is_out:
             self._poll_by_ms = now_ms + self.membership.settings.rebalance_ms
-            self.membership.runs(now_ms)
-            self.membership.come_back(now_ms)
+            self.membership.check_for_stall(now_ms)
+            self.membership.rejoin_if_away(now_ms)
 
     def leave(self, now_ms: int) -> None:
         self._poll_by_ms, self._awaits_topics = None, False
@@ -192,10 +197,10 @@ class GroupConsumerCore:
             if tp in self._undone:
                 self._undone[tp] = offset - 1
 
-    def done_all(self) -> None:
+    def mark_all_processed(self) -> None:
         """Mark all records that were taken as processed."""
         for tp, offset in self._undone.items():
-            self.offsets.done(tp, offset + 1)
+            self.offsets.mark_processed(tp, offset + 1)
         self._moved.difference_update(self._undone)
         self._undone.clear()
 
@@ -204,25 +209,25 @@ class GroupConsumerCore:
         to be over. Partitions that are not assigned to this member are ignored."""
         for tp, offset in (offsets or {}).items():
             if tp in self.membership.owned:
-                self.offsets.move(tp, offset)
+                self.offsets.set_next_commit(tp, offset)
                 self._moved.add(tp)
-        self._pass_gaps(list(self.offsets.uncommitted))
+        self._skip_trailing_gaps(list(self.offsets.uncommitted))
         self._commit_at_ms = now_ms
         self.pump(now_ms)
 
-    def committed_elsewhere(self, offsets: Mapping[TopicPartition, int]) -> None:
+    def on_transaction_commit(self, offsets: Mapping[TopicPartition, int]) -> None:
         """Record that a transaction has committed these offsets."""
         for tp, offset in offsets.items():
             if tp in self.membership.owned:
-                self.offsets.move(tp, offset)
-                self.offsets.note_committed(tp, offset)
+                self.offsets.set_next_commit(tp, offset)
+                self.offsets.record_committed(tp, offset)
                 if self._undone.get(tp, offset) < offset:
                     del self._undone[tp]
 
     def seek(self, tp: TopicPartition, start: From) -> None:
         """Continue reading at `start`. Later commits follow the new position, even if it is lower
         than the committed offset."""
-        self._went_back(tp)
+        self._on_position_reset(tp)
         self.consumer.seek(tp, start)
 
     @property
@@ -247,7 +252,7 @@ class GroupConsumerCore:
             self._stop_reading(revocation.partitions)
             self._continue_revocation(now_ms)
 
-    def done(self, taken: Iterable[ConsumerRecord]) -> None:
+    def mark_processed(self, taken: Iterable[ConsumerRecord]) -> None:
         """Mark these records, and all before them in their partitions, as processed."""
         reading = self.consumer.assignment
         for consumed in taken:
@@ -255,14 +260,14 @@ class GroupConsumerCore:
             # Ignore records that were taken in an earlier generation: the member that had the
             # partition in between may have committed a higher offset.
             if tp in reading and offset >= self.consumer.begin_offset(tp) >= 0:
-                self.offsets.done(tp, offset + 1)
+                self.offsets.mark_processed(tp, offset + 1)
                 self._moved.discard(tp)
                 if self._undone.get(tp, offset) <= offset:
                     self._undone.pop(tp, None)
 
     @property
     def is_out(self) -> bool:
-        return self.membership.state is State.OUT and not self._awaits_topics
+        return self.membership.state is MemberState.OUT and not self._awaits_topics
 
     @property
     def problem(self) -> ApiError | None:
@@ -274,7 +279,7 @@ class GroupConsumerCore:
         """Whether all records that existed when reading began have been taken, in all partitions
         that are assigned to this member."""
         membership = self.membership
-        if membership.state is not State.STABLE or self.consumer.has_records:
+        if membership.state is not MemberState.STABLE or self.consumer.has_records:
             return False
         if membership.owned:
             return membership.owned == self.consumer.assignment and self.consumer.is_at_end()
@@ -284,7 +289,7 @@ class GroupConsumerCore:
         deadlines = [
             self.consumer.next_deadline(),
             self.membership.next_deadline(),
-            self.offsets.read_deadline(),
+            self.offsets.fetch_deadline(),
             self._poll_by_ms,
         ]
         commit_ms = self.offsets.commit_deadline()
@@ -303,18 +308,18 @@ class GroupConsumerCore:
     def pump(self, now_ms: int) -> None:
         if self._poll_by_ms is not None and now_ms >= self._poll_by_ms:
             self._poll_by_ms = None
-            self.membership.go_away(now_ms)
+            self.membership.leave_until_next_poll(now_ms)
         self._report_missing_topics(now_ms)
         self.membership.pump(now_ms)
-        self.offsets.read(now_ms)
+        self.offsets.fetch_committed(now_ms)
         self.consumer.pump(now_ms)
         for tp in [tp for tp in self._unplaced if self.consumer.begin_offset(tp) >= 0]:
             self._unplaced.discard(tp)
-            self.offsets.done(tp, self.consumer.begin_offset(tp))
+            self.offsets.mark_processed(tp, self.consumer.begin_offset(tp))
             self._commit_at_ms = now_ms
         if now_ms >= self._gaps_at_ms:
             self._gaps_at_ms = now_ms + GAPS_MS
-            self._pass_gaps(self.consumer.assignment)
+            self._skip_trailing_gaps(self.consumer.assignment)
         if now_ms >= self._commit_at_ms and self._may_commit() and self.offsets.commit(now_ms):
             self._commit_at_ms = now_ms + self._commit_ms
         self._continue_revocation(now_ms)
@@ -323,8 +328,8 @@ class GroupConsumerCore:
 
     def assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
         self.events.append(Assigned(self.membership.generation, tuple(partitions)))
-        self.offsets.follow(partitions)
-        self.offsets.read(now_ms)
+        self.offsets.add_partitions(partitions)
+        self.offsets.fetch_committed(now_ms)
 
     def revoke(
         self, partitions: list[TopicPartition], now_ms: int, then: Callable[[int], None]
@@ -340,13 +345,13 @@ class GroupConsumerCore:
 
     def lost(self, partitions: list[TopicPartition], now_ms: int) -> None:
         self._stop_reading(partitions)
-        self.offsets.forget(partitions)
+        self.offsets.remove_partitions(partitions)
         self._revocation = None
         self.events.append(Revoked(tuple(partitions), is_lost=True))
 
     # --- steps
 
-    def _listed(self, topics: list[str], now_ms: int) -> None:
+    def _on_topics_listed(self, topics: list[str], now_ms: int) -> None:
         """Subscribe to the topics that match the pattern now."""
         assert self._pattern is not None
         self.membership.subscribe(topics, now_ms)
@@ -358,13 +363,13 @@ class GroupConsumerCore:
     def _may_commit(self) -> bool:
         return self.membership.state in COMMITTING and self.coordination.is_known
 
-    def _went_back(self, tp: TopicPartition) -> None:
+    def _on_position_reset(self, tp: TopicPartition) -> None:
         """Forget the progress in a partition, because records that are read from now on may have
         lower offsets than those that were taken."""
         self._undone.pop(tp, None)
-        self.offsets.rewind(tp)
+        self.offsets.reset_progress(tp)
 
-    def _begin(self, tp: TopicPartition, committed: int, epoch: int, now_ms: int) -> None:
+    def _start_reading(self, tp: TopicPartition, committed: int, epoch: int, now_ms: int) -> None:
         """Start reading a partition at its committed offset, or at `start` if that is -1."""
         if tp not in self.membership.owned:
             return
@@ -372,10 +377,10 @@ class GroupConsumerCore:
             start = From(Place.NEAREST, committed)
         else:
             self._unplaced.add(tp)
-            start = self.consumer.start_of(tp, self._start)
+            start = self.consumer.start_position_for(tp, self._start)
         self.offsets.epochs[tp] = self.consumer.add(tp, start, now_ms, epoch)
 
-    def _pass_gaps(self, partitions: Iterable[TopicPartition]) -> None:
+    def _skip_trailing_gaps(self, partitions: Iterable[TopicPartition]) -> None:
         """Commit the end of the log when all records are processed. After the last record there may
         be offsets without one, because of compaction or the marker of a transaction; without this,
         the group would have a lag."""
@@ -385,10 +390,10 @@ class GroupConsumerCore:
             if tp not in self._undone and tp not in self._moved:
                 at, position = self.offsets.position(tp), self.consumer.drained_position(tp)
                 if at is not None and at < position:
-                    self.offsets.done(tp, position)
+                    self.offsets.mark_processed(tp, position)
 
     def _stop_reading(self, partitions: list[TopicPartition]) -> None:
-        self._pass_gaps(partitions)
+        self._skip_trailing_gaps(partitions)
         self.consumer.remove(partitions)
         for tp in partitions:
             self._unplaced.discard(tp)
@@ -407,7 +412,7 @@ class GroupConsumerCore:
         self._revocation = None
         if not revocation.has_stopped:
             self._stop_reading(revocation.partitions)
-        self.offsets.forget(revocation.partitions)
+        self.offsets.remove_partitions(revocation.partitions)
         self.events.append(Revoked(tuple(revocation.partitions), is_lost=False))
         revocation.then(now_ms)
 
@@ -417,5 +422,5 @@ class GroupConsumerCore:
         if self._pattern is not None or self._descriptions == self.exchange.descriptions:
             return
         self._descriptions = self.exchange.descriptions
-        missing = self.exchange.newly_missing(self.membership.topics, self._missing, now_ms)
+        missing = self.exchange.missing_topic_errors(self.membership.topics, self._missing, now_ms)
         self.consumer.problems += [(None, error) for error in missing]

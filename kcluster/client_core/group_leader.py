@@ -13,7 +13,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable
 
-from kcluster.basics.model import TopicPartition, by_topic
+from kcluster.basics.model import TopicPartition, partitions_by_topic
 from kcluster.client_core.assignors import ASSIGNORS
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.member import MembershipSettings
@@ -48,16 +48,16 @@ class GroupLeader:
 
         Returns when to assign at the latest, in ms."""
         self._members = [
-            (member.member_id, _subscription(member))
-            for member in sorted(response.members, key=_order)
+            (member.member_id, _parse_subscription(member))
+            for member in sorted(response.members, key=_member_sort_key)
         ]
         self._protocol = response.protocol_name or self._settings.assignor
         self._skips_assignment = response.skip_assignment
         self._topics = {topic for _, subscription in self._members for topic in subscription.topics}
         for topic in sorted(self._topics):
-            self._exchange.follow(topic, now_ms)
+            self._exchange.track_topic(topic, now_ms)
         self._described_before = self._exchange.descriptions
-        self._exchange.refresh(now_ms)
+        self._exchange.refresh_metadata(now_ms)
         self._until_ms = now_ms + self._settings.assign_ms
         return self._until_ms
 
@@ -66,10 +66,10 @@ class GroupLeader:
         if now_ms >= self._until_ms:
             return True
         has_metadata = not self._topics or self._exchange.descriptions > self._described_before
-        return has_metadata and all(map(self._is_known, self._topics))
+        return has_metadata and all(map(self._has_topic_metadata, self._topics))
 
     def assign(self, now_ms: int) -> list[SyncGroupRequestAssignment]:
-        self._counts = self._count(self._topics)
+        self._counts = self._count_partitions(self._topics)
         self._recount_at_ms = now_ms + self._settings.recount_ms
         if self._skips_assignment:
             return []
@@ -79,30 +79,30 @@ class GroupLeader:
             for member, partitions in assignment.items()
         ]
 
-    def was_assigned(self, partitions: Iterable[TopicPartition]) -> None:
+    def on_assignment_kept(self, partitions: Iterable[TopicPartition]) -> None:
         """Record the partitions that this member has after it skipped the assignment.
 
         If it is alone in its group, they show how many partitions there were at the last
         assignment. More were perhaps added since, or it comes back with more topics."""
         if self._skips_assignment and len(self._members) == 1:
-            indexes = by_topic(partitions)
+            indexes = partitions_by_topic(partitions)
             self._counts = {topic: len(indexes.get(topic, ())) for topic in self._topics}
 
-    def has_news(self, now_ms: int) -> bool:
+    def partition_counts_changed(self, now_ms: int) -> bool:
         """Whether the number of partitions has changed since the last assignment. Also requests
         Metadata every `recount_ms`."""
         if now_ms >= self._recount_at_ms:
             self._recount_at_ms = now_ms + self._settings.recount_ms
-            self._exchange.refresh(now_ms)
-        return self._count(self._counts) != self._counts
+            self._exchange.refresh_metadata(now_ms)
+        return self._count_partitions(self._counts) != self._counts
 
-    def _is_known(self, topic: str) -> bool:
+    def _has_topic_metadata(self, topic: str) -> bool:
         view = self._exchange.topics.get(topic)
         return view is not None and (
             bool(view.leaders) or view.error is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         )
 
-    def _count(self, topics: Iterable[str]) -> dict[str, int]:
+    def _count_partitions(self, topics: Iterable[str]) -> dict[str, int]:
         counts = {}
         for topic in topics:
             view = self._exchange.topics.get(topic)
@@ -111,7 +111,7 @@ class GroupLeader:
         return counts
 
 
-def _subscription(member: JoinGroupResponseMember) -> Subscription:
+def _parse_subscription(member: JoinGroupResponseMember) -> Subscription:
     with contextlib.suppress(RemoteProtocolError):
         return decode_subscription(member.metadata)
     with contextlib.suppress(RemoteProtocolError):
@@ -119,7 +119,7 @@ def _subscription(member: JoinGroupResponseMember) -> Subscription:
     return Subscription([], [])  # This member gets no partitions; the others still do.
 
 
-def _order(member: JoinGroupResponseMember) -> tuple[bool, str]:
+def _member_sort_key(member: JoinGroupResponseMember) -> tuple[bool, str]:
     """Sort key: static members first, by instance id, as in Java's range assignor."""
     instance_id = member.group_instance_id
     return instance_id is None, instance_id or member.member_id

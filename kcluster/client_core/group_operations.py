@@ -19,36 +19,36 @@ from kcluster.client_core.coordinator_operations import (
     FIRST_TIMEOUT_MS,
     GROUPS,
     LAST_TIMEOUT_MS,
-    at_all_coordinators,
-    at_coordinator,
-    by_coordinator,
     find_coordinator,
     if_supported,
-    in_parts,
+    keys_by_coordinator,
     names_by_coordinator,
+    send_to_all_coordinators,
+    send_to_coordinator,
+    split_keys,
 )
 from kcluster.client_core.group_types import (
     KNOWN_TYPES,
-    as_described,
-    as_listed,
     describe_request,
-    listings,
+    group_from_description,
+    group_from_listing,
+    parse_listings,
 )
 from kcluster.client_core.offsets import (
     OFFSET_COMMIT_VERSION,
     OFFSET_FETCH_VERSION,
-    commit_request,
-    fetch_request,
+    offset_commit_request,
+    offset_fetch_request,
     only_group,
 )
 from kcluster.client_core.operations import (
     EARLIEST,
     LATEST,
+    build_request_topics,
     led,
     offsets,
     partition_results,
-    per_topic,
-    refuse,
+    raise_for_error,
 )
 from kcluster.client_core.results import SHARE
 from kcluster.errors import ApiError, ErrorCode
@@ -87,8 +87,10 @@ def groups() -> Operation[list[r.GroupListing]]:
 
     Raises ApiError when the list would be incomplete, because some groups have no coordinator or a
     broker does not respond until the operation times out."""
-    responses = yield from at_all_coordinators(GROUPS, ls.ListGroupsRequest())
-    by_name = {group.group: group for id, response in responses for group in listings(id, response)}
+    responses = yield from send_to_all_coordinators(GROUPS, ls.ListGroupsRequest())
+    by_name = {
+        group.group: group for id, response in responses for group in parse_listings(id, response)
+    }
     return sorted(by_name.values(), key=lambda group: group.group)
 
 
@@ -96,31 +98,31 @@ def describe_group(group: str) -> Operation[r.Group]:
     """The state and members of a group. A group that does not exist has the state Dead, as in
     Kafka."""
     while True:
-        listed, broker = yield from _listing(group, [])
+        listed, broker = yield from _find_listing(group, [])
         if listed is None:
             return r.Group(group, DEAD, "", "", broker, [])
-        described = yield from _described(listed)
+        described = yield from _describe_one(listed)
         if described is not None:
             return described
-        yield _wait_for(group)
+        yield _pause_for_group(group)
 
 
-def _listing(group: str, types: list[str]) -> Operation[tuple[r.GroupListing | None, int]]:
+def _find_listing(group: str, types: list[str]) -> Operation[tuple[r.GroupListing | None, int]]:
     """Return the group as its coordinator lists it, and the id of the coordinator. `types` lets the
     broker leave out groups of other types."""
     request = ls.ListGroupsRequest(types_filter=types)
-    response, broker = yield from at_coordinator(
+    response, broker = yield from send_to_coordinator(
         GROUPS, group, request, lambda reply: reply.error_code, is_read_only=True
     )
-    refuse(response.error_code)
+    raise_for_error(response.error_code)
     return next(
-        (entry for entry in listings(broker, response) if entry.group == group), None
+        (entry for entry in parse_listings(broker, response) if entry.group == group), None
     ), broker
 
 
 def _is_share_group(group: str) -> Operation[bool]:
     # A broker that cannot filter by type has no share groups.
-    listed, _ = (yield from if_supported(_listing(group, [SHARE]))) or (None, None)
+    listed, _ = (yield from if_supported(_find_listing(group, [SHARE]))) or (None, None)
     return listed is not None and listed.type == SHARE
 
 
@@ -139,40 +141,40 @@ def describe_groups(
         results: list[r.Group] = []
         for listing in chosen:
             # A request of its own shows why a group was left out.
-            group = described.get(listing.group) or (yield from _described(listing))
+            group = described.get(listing.group) or (yield from _describe_one(listing))
             if group is None:
-                yield _wait_for(listing.group)
+                yield _pause_for_group(listing.group)
                 break
             results.append(group)
         else:
-            return (yield from _with_offsets(results, chosen)) if with_offsets else results
+            return (yield from _add_offsets_and_lag(results, chosen)) if with_offsets else results
 
 
-def _wait_for(group: str) -> Pause:
+def _pause_for_group(group: str) -> Pause:
     return Pause(why=f"the coordinator of group {group} has not described it yet")
 
 
-def _described(listed: r.GroupListing) -> Operation[r.Group | None]:
+def _describe_one(listed: r.GroupListing) -> Operation[r.Group | None]:
     """Describe one listed group. Return None if it has moved, changed or been deleted since."""
     if listed.type not in KNOWN_TYPES:
-        return as_listed(listed)
+        return group_from_listing(listed)
     for _ in range(DESCRIBE_ATTEMPTS):
-        responses = yield from if_supported(_describe([listed]))
+        responses = yield from if_supported(_send_describe_requests([listed]))
         if responses is None:
             break
         if not responses or responses[0].error_code in NOT_YET:
             return None
         [group] = responses
         if group.error_code != ErrorCode.GROUP_ID_NOT_FOUND and group.group_state != DEAD:
-            refuse(group.error_code, group.error_message)
-            return (yield from _with_topics([as_described(listed, group)]))[0]
-        again, _ = yield from _listing(listed.group, [])
+            raise_for_error(group.error_code, group.error_message)
+            return (yield from _add_streams_topics([group_from_description(listed, group)]))[0]
+        again, _ = yield from _find_listing(listed.group, [])
         if again is None or (again.type, again.coordinator) != (listed.type, listed.coordinator):
             return None
-    return as_listed(listed)
+    return group_from_listing(listed)
 
 
-def _describe(listed: Iterable[r.GroupListing]) -> Operation[list[Any]]:
+def _send_describe_requests(listed: Iterable[r.GroupListing]) -> Operation[list[Any]]:
     """Send the describe requests for these groups, and return the group entries of the responses
     that arrive."""
     names: dict[tuple[int, str], list[str]] = {}
@@ -180,7 +182,7 @@ def _describe(listed: Iterable[r.GroupListing]) -> Operation[list[Any]]:
         names.setdefault((listing.coordinator, listing.type), []).append(listing.group)
     responses = yield [
         Ask(coordinator, describe_request(type, some), timeout_ms=FIRST_TIMEOUT_MS)
-        for (coordinator, type), some in in_parts(names)
+        for (coordinator, type), some in split_keys(names)
     ]
     return [group for response in responses if response is not None for group in response.groups]
 
@@ -190,29 +192,29 @@ def describe_listed(listed: Iterable[r.GroupListing]) -> Operation[list[r.Group]
     coordinator and type. Groups that cannot be described, or have moved, changed or gone, are left
     out."""
     by_name = {group.group: group for group in listed if group.type in KNOWN_TYPES}
-    parts = yield from if_supported(_describe(by_name.values()))
+    parts = yield from if_supported(_send_describe_requests(by_name.values()))
     if parts is None:
         parts = []
         for type in KNOWN_TYPES:
             of_type = [group for group in by_name.values() if group.type == type]
-            parts += (yield from if_supported(_describe(of_type))) or []
+            parts += (yield from if_supported(_send_describe_requests(of_type))) or []
     described = [
-        as_described(by_name[part.group_id], part)
+        group_from_description(by_name[part.group_id], part)
         for part in parts
         if not part.error_code and part.group_state != DEAD
     ]
-    return (yield from _with_topics(described))
+    return (yield from _add_streams_topics(described))
 
 
-def _with_topics(described: list[r.Group]) -> Operation[list[r.Group]]:
+def _add_streams_topics(described: list[r.Group]) -> Operation[list[r.Group]]:
     if not any(group.topology for group in described):
         return described
-    from kcluster.client_core.streams_groups import with_topics  # noqa: PLC0415 - rare
+    from kcluster.client_core.streams_groups import add_topic_metadata  # noqa: PLC0415 - rare
 
-    return (yield from with_topics(described))
+    return (yield from add_topic_metadata(described))
 
 
-def committed_by_listed(
+def committed_offsets_by_group(
     listed: Iterable[r.GroupListing],
 ) -> Operation[dict[str, dict[TopicPartition, int]]]:
     """Return the committed offsets of listed groups, by group name. Groups with an error in a
@@ -220,32 +222,32 @@ def committed_by_listed(
     `fetch_listed_offsets` leaves out."""
     return {
         name: {tp: part.committed_offset for tp, part in parts.items()}
-        for name, parts in (yield from fetch_listed(listed)).items()
+        for name, parts in (yield from fetch_listed_offsets(listed)).items()
         if not any(part.error_code for part in parts.values())
     }
 
 
-def fetch_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Fetched]]:
+def fetch_listed_offsets(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Fetched]]:
     """Fetch the committed offsets of listed groups, by group name. Share groups are left out, and
     so are groups with an error, such as those that have moved since."""
     names = names_by_coordinator(group for group in listed if group.type != SHARE)
-    fetched = yield from if_supported(_fetch_together(names))
-    return (yield from _fetch_singly(names)) if fetched is None else fetched
+    fetched = yield from if_supported(_fetch_offsets_batched(names))
+    return (yield from _fetch_offsets_singly(names)) if fetched is None else fetched
 
 
-def _fetch_together(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
+def _fetch_offsets_batched(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
     """Send one request for many groups of a coordinator (KIP-709, Kafka 3.0)."""
 
-    def request(some: list[str]) -> of.OffsetFetchRequest:
+    def build_request(some: list[str]) -> of.OffsetFetchRequest:
         groups = [of.OffsetFetchRequestGroup(group_id=name, topics=None) for name in some]
         return of.OffsetFetchRequest(groups=groups)
 
     responses = yield [
-        Ask(coordinator, request(some), OFFSET_FETCH_VERSION, FIRST_TIMEOUT_MS)
-        for coordinator, some in in_parts(names)
+        Ask(coordinator, build_request(some), OFFSET_FETCH_VERSION, FIRST_TIMEOUT_MS)
+        for coordinator, some in split_keys(names)
     ]
     return {
-        group.group_id: _partitions(group)
+        group.group_id: _committed_partitions(group)
         for response in responses
         if response is not None
         for group in response.groups
@@ -253,21 +255,21 @@ def _fetch_together(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetch
     }
 
 
-def _fetch_singly(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
+def _fetch_offsets_singly(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
     """Send one request for each group, and at most KEYS_PER_REQUEST of them at a time."""
     fetched = {}
-    for coordinator, some in in_parts(names):
-        requests = [fetch_request(name, None, require_stable=False) for name in some]
+    for coordinator, some in split_keys(names):
+        requests = [offset_fetch_request(name, None, require_stable=False) for name in some]
         responses = yield [
             Ask(coordinator, request, OFFSET_FETCH_VERSION, LAST_TIMEOUT_MS) for request in requests
         ]
         for name, response in zip(some, responses, strict=True):
             if response is not None and not (group := only_group(response)).error_code:
-                fetched[name] = _partitions(group)
+                fetched[name] = _committed_partitions(group)
     return fetched
 
 
-def _partitions(group: of.OffsetFetchResponse | of.OffsetFetchResponseGroup) -> Fetched:
+def _committed_partitions(group: of.OffsetFetchResponse | of.OffsetFetchResponseGroup) -> Fetched:
     """Return the partitions of an OffsetFetch response that have an offset or an error. A partition
     that does not exist is left out."""
     return {
@@ -278,14 +280,14 @@ def _partitions(group: of.OffsetFetchResponse | of.OffsetFetchResponseGroup) -> 
     }
 
 
-def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
+def share_starts_by_group(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
     """Return the start offsets and the lag of those listed groups that are share groups."""
     wanted = [group for group in listed if group.type == SHARE]
     if not wanted:
         return {}
     from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 
-    return (yield from if_supported(share_operations.starts_by_listed(wanted))) or {}
+    return (yield from if_supported(share_operations.start_offsets_by_group(wanted))) or {}
 
 
 def committed(
@@ -298,55 +300,55 @@ def committed(
     transactions that commit offsets of the partitions (KIP-447). Raises ApiError when the
     coordinator refuses the group or one of the partitions."""
     wanted = None if partitions is None else list(partitions)
-    code, parts = yield from _fetch(group, wanted, require_stable=require_stable)
+    code, parts = yield from _send_offset_fetch(group, wanted, require_stable=require_stable)
     if not parts and not require_stable and (yield from _is_share_group(group)):
-        from kcluster.client_core.share_operations import known, starts  # noqa: PLC0415 - rare
+        from kcluster.client_core.share_operations import fetch_start_offsets, known_start_offsets  # noqa: PLC0415 - rare
 
-        every = known((yield from starts(group)))
+        every = known_start_offsets((yield from fetch_start_offsets(group)))
         return every if wanted is None else {tp: every[tp] for tp in wanted if tp in every}
-    refuse(code, None, f"group {group}")
+    raise_for_error(code, None, f"group {group}")
     for tp, part in parts.items():
-        refuse(part.error_code, None, f"the offset of group {group} in {tp}")
+        raise_for_error(part.error_code, None, f"the offset of group {group} in {tp}")
     return {tp: part.committed_offset for tp, part in parts.items()}
 
 
-def fetch(group: str) -> Operation[Fetched]:
+def fetch_group_offsets(group: str) -> Operation[Fetched]:
     """Return the committed offsets of a group, with their metadata. Raises ApiError for an error of
     the whole group."""
-    code, parts = yield from _fetch(group, None, require_stable=False)
-    refuse(code, None, f"group {group}")
+    code, parts = yield from _send_offset_fetch(group, None, require_stable=False)
+    raise_for_error(code, None, f"group {group}")
     return parts
 
 
-def _fetch(
+def _send_offset_fetch(
     group: str, partitions: list[TopicPartition] | None, *, require_stable: bool
 ) -> Operation[tuple[int, Fetched]]:
-    def code_of(response: of.OffsetFetchResponse) -> int:
+    def error_code_of(response: of.OffsetFetchResponse) -> int:
         part = only_group(response)
-        codes = (entry.error_code for entry in _partitions(part).values())
+        codes = (entry.error_code for entry in _committed_partitions(part).values())
         return part.error_code or next((code for code in codes if code in NOT_YET), 0)
 
-    request = fetch_request(group, partitions, require_stable=require_stable)
-    response, _ = yield from at_coordinator(
-        GROUPS, group, request, code_of, OFFSET_FETCH_VERSION, is_read_only=True
+    request = offset_fetch_request(group, partitions, require_stable=require_stable)
+    response, _ = yield from send_to_coordinator(
+        GROUPS, group, request, error_code_of, OFFSET_FETCH_VERSION, is_read_only=True
     )
     part = only_group(response)
-    return part.error_code, _partitions(part)
+    return part.error_code, _committed_partitions(part)
 
 
-def _with_offsets(
+def _add_offsets_and_lag(
     bare_groups: list[r.Group], listed: list[r.GroupListing]
 ) -> Operation[list[r.Group]]:
     by_group: dict[str, Mapping[TopicPartition, int | None]] = {}
-    by_group |= yield from committed_by_listed(listed)
-    shared = yield from starts_by_listed(listed)
+    by_group |= yield from committed_offsets_by_group(listed)
+    shared = yield from share_starts_by_group(listed)
     for group in bare_groups:
         name = group.group
         if group.type == SHARE:
             from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 
             if name not in shared:
-                shared[name] = yield from share_operations.starts(name)
+                shared[name] = yield from share_operations.fetch_start_offsets(name)
             by_group[name] = {tp: start.offset for tp, start in shared[name].items()}
         elif name not in by_group:
             try:
@@ -365,12 +367,14 @@ def _with_offsets(
     ends = yield from offsets(known, LATEST)
     described = []
     for group in bare_groups:
-        rows = _rows(group, by_group[group.group], starts, ends, shared.get(group.group, {}))
+        rows = _group_offset_rows(
+            group, by_group[group.group], starts, ends, shared.get(group.group, {})
+        )
         described.append(msgspec.structs.replace(group, partitions=rows))
     return described
 
 
-def _rows(
+def _group_offset_rows(
     group: r.Group,
     committed: Mapping[TopicPartition, int | None],
     starts: Mapping[TopicPartition, r.Offset],
@@ -403,20 +407,20 @@ def delete_group(group: str) -> Operation[None]:
     Raises ApiError: NON_EMPTY_GROUP while it has members, GROUP_ID_NOT_FOUND if it does not
     exist."""
     request = dg.DeleteGroupsRequest(groups_names=[group])
-    response, _ = yield from at_coordinator(
+    response, _ = yield from send_to_coordinator(
         GROUPS, group, request, lambda reply: reply.results[0].error_code
     )
     result = response.results[0]
-    refuse(result.error_code, result.error_message, f"group {group}")
+    raise_for_error(result.error_code, result.error_message, f"group {group}")
 
 
 def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
     """Delete groups, with one request for many groups of a coordinator. Returns the errors of those
     that were not deleted, as `delete_group` raises them."""
-    coordinators = yield from by_coordinator(GROUPS, names)
+    coordinators = yield from keys_by_coordinator(GROUPS, names)
     responses = yield [
         Ask(broker, dg.DeleteGroupsRequest(groups_names=some))
-        for broker, some in in_parts(coordinators)
+        for broker, some in split_keys(coordinators)
     ]
     results = {
         result.group_id: result
@@ -431,7 +435,7 @@ def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
             if name not in codes or codes[name] in NOT_YET:
                 yield from delete_group(name)
             else:
-                refuse(codes[name], results[name].error_message, f"group {name}")
+                raise_for_error(codes[name], results[name].error_message, f"group {name}")
         except ApiError as error:
             errors[name] = error
             if error.code in NOT_YET:
@@ -457,14 +461,20 @@ def commit(
     if share:
         from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 
-        return (yield from share_operations.alter(group, offsets))
+        return (yield from share_operations.alter_start_offsets(group, offsets))
 
-    request = commit_request(group, offsets, metadata)
-    response, _ = yield from at_coordinator(GROUPS, group, request, _first, OFFSET_COMMIT_VERSION)
-    if share is None and _first(response) in OTHER_TYPE and (yield from _is_share_group(group)):
+    request = offset_commit_request(group, offsets, metadata)
+    response, _ = yield from send_to_coordinator(
+        GROUPS, group, request, _first_error_code, OFFSET_COMMIT_VERSION
+    )
+    if (
+        share is None
+        and _first_error_code(response) in OTHER_TYPE
+        and (yield from _is_share_group(group))
+    ):
         return (yield from commit(group, offsets, share=True))
     for tp, part in partition_results(response.topics):
-        refuse(part.error_code, None, str(tp))
+        raise_for_error(part.error_code, None, str(tp))
 
 
 def delete_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operation[None]:
@@ -473,23 +483,25 @@ def delete_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operatio
     Raises ApiError when members of the group are subscribed to their topics. A share group must
     have no members, and `partitions` must have all partitions of their topics."""
     partitions = list(partitions)
-    topics = per_topic(
+    topics = build_request_topics(
         partitions,
         od.OffsetDeleteRequestTopic,
         lambda tp: od.OffsetDeleteRequestPartition(tp.partition),
     )
     request = od.OffsetDeleteRequest(group_id=group, topics=topics)
-    response, _ = yield from at_coordinator(GROUPS, group, request, lambda reply: reply.error_code)
+    response, _ = yield from send_to_coordinator(
+        GROUPS, group, request, lambda reply: reply.error_code
+    )
     if response.error_code == ErrorCode.GROUP_ID_NOT_FOUND and (yield from _is_share_group(group)):
         from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 
-        return (yield from share_operations.delete(group, partitions))
-    refuse(response.error_code, None, f"group {group}")
+        return (yield from share_operations.delete_start_offsets(group, partitions))
+    raise_for_error(response.error_code, None, f"group {group}")
     for tp, part in partition_results(response.topics):
-        refuse(part.error_code, None, str(tp))
+        raise_for_error(part.error_code, None, str(tp))
 
 
-def _first(response: oc.OffsetCommitResponse) -> int:
+def _first_error_code(response: oc.OffsetCommitResponse) -> int:
     """Return the first error code of an OffsetCommit response. A coordinator that refuses the whole
     request gives every partition the same one."""
     return next((part.error_code for topic in response.topics for part in topic.partitions), 0)

@@ -25,7 +25,7 @@ MEMBER_TYPES: Final = {0: CLASSIC, 1: CONSUMER}
 """Member types in ConsumerGroupDescribe, from version 1 on."""
 
 
-def listings(broker: int, response: ls.ListGroupsResponse) -> list[r.GroupListing]:
+def parse_listings(broker: int, response: ls.ListGroupsResponse) -> list[r.GroupListing]:
     """Convert the ListGroups response of this broker to a list of groups."""
     return [
         r.GroupListing(
@@ -50,7 +50,7 @@ def describe_request(type: str, names: list[str]) -> Message:
     return de.DescribeGroupsRequest(groups=names)
 
 
-def as_described(listed: r.GroupListing, group: Any) -> r.Group:
+def group_from_description(listed: r.GroupListing, group: Any) -> r.Group:
     """Convert one group of the response to `describe_request` to a Group."""
     type, topology = listed.type or CLASSIC, []
     if type == CLASSIC:
@@ -60,9 +60,11 @@ def as_described(listed: r.GroupListing, group: Any) -> r.Group:
         from kcluster.client_core import streams_groups  # noqa: PLC0415 - rare
 
         protocol_type, protocol = STREAMS, group.assignor_name or ""
-        topology = streams_groups.topology_of(group)
+        topology = streams_groups.parse_topology(group)
         members = [
-            streams_groups.member_of(_identity(member, member.instance_id), member, topology)
+            streams_groups.parse_streams_member(
+                _member_identity(member, member.instance_id), member, topology
+            )
             for member in group.members
         ]
     else:
@@ -79,7 +81,7 @@ def as_described(listed: r.GroupListing, group: Any) -> r.Group:
     )  # fmt: skip
 
 
-def as_listed(listed: r.GroupListing) -> r.Group:
+def group_from_listing(listed: r.GroupListing) -> r.Group:
     """Build a Group from its listing alone, for a group that cannot be described."""
     return r.Group(
         listed.group, listed.state, listed.protocol_type, "", listed.coordinator, [],
@@ -87,30 +89,33 @@ def as_listed(listed: r.GroupListing) -> r.Group:
     )  # fmt: skip
 
 
-def _identity(member: Any, instance_id: str | None) -> tuple[str, str | None, str, str]:
+def _member_identity(member: Any, instance_id: str | None) -> tuple[str, str | None, str, str]:
     """Return the member id, instance id, client id and host of a member. Kafka sends the host with
     a leading slash."""
     return member.member_id, instance_id, member.client_id, member.client_host.removeprefix("/")
 
 
 def _classic_member(member: de.DescribedGroupMember, protocol_type: str) -> r.GroupMember:
-    partitions = assigned(protocol_type, member.member_assignment)
-    return r.GroupMember(*_identity(member, member.group_instance_id), partitions)
+    partitions = decode_member_assignment(protocol_type, member.member_assignment)
+    return r.GroupMember(*_member_identity(member, member.group_instance_id), partitions)
 
 
 def _consumer_member(member: cd.Member) -> r.GroupMember:
-    owned, target = _partitions(member.assignment), _partitions(member.target_assignment)
-    identity = _identity(member, member.instance_id)
+    owned, target = (
+        _assigned_partitions(member.assignment),
+        _assigned_partitions(member.target_assignment),
+    )
+    identity = _member_identity(member, member.instance_id)
     protocol = MEMBER_TYPES.get(member.member_type, "")
     return r.GroupMember(*identity, owned, member.member_epoch, target, protocol)
 
 
 def _share_member(member: sd.Member) -> r.GroupMember:
-    owned = _partitions(member.assignment)
-    return r.GroupMember(*_identity(member, None), owned, member.member_epoch, owned, SHARE)
+    owned = _assigned_partitions(member.assignment)
+    return r.GroupMember(*_member_identity(member, None), owned, member.member_epoch, owned, SHARE)
 
 
-def _partitions(assignment: cd.Assignment) -> list[TopicPartition]:
+def _assigned_partitions(assignment: cd.Assignment) -> list[TopicPartition]:
     return sorted(
         TopicPartition(topic.topic_name, index)
         for topic in assignment.topic_partitions
@@ -118,7 +123,7 @@ def _partitions(assignment: cd.Assignment) -> list[TopicPartition]:
     )
 
 
-def assigned(protocol_type: str, assignment: bytes) -> list[TopicPartition]:
+def decode_member_assignment(protocol_type: str, assignment: bytes) -> list[TopicPartition]:
     """Return the partitions in a member's assignment. Only the format of consumers is known; for
     other protocol types the result is empty."""
     if protocol_type != PROTOCOL_TYPE:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from kcluster.basics.model import TopicPartition, by_topic
+from kcluster.basics.model import TopicPartition, partitions_by_topic
 from kcluster.wire.messages import list_offsets as lo
 
 LIST_OFFSETS_VERSION: Final = 7
@@ -32,7 +32,7 @@ def list_offsets_request(
                 for index in indexes
             ],
         )
-        for topic, indexes in by_topic(timestamps).items()
+        for topic, indexes in partitions_by_topic(timestamps).items()
     ]
     return lo.ListOffsetsRequest(
         replica_id=replica_id, isolation_level=isolation_level, topics=topics

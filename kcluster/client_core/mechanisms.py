@@ -35,7 +35,7 @@ Tokens = Generator[bytes, bytes, None]
 TEXT_MAX: Final = 200
 
 
-class Refused(Exception):
+class SaslRefused(Exception):
     """The server has refused the credentials, or cannot prove that it knows them. The text says
     what happened."""
 
@@ -44,23 +44,23 @@ class Refused(Exception):
         super().__init__("".join(char if char.isprintable() else "?" for char in text[:TEXT_MAX]))
 
 
-def tokens(credentials: Credentials, nonce: str) -> Tokens:
+def sasl_tokens(credentials: Credentials, nonce: str) -> Tokens:
     """Return the generator of the client's tokens for its SASL mechanism. `nonce` is a random
     string of printable ASCII without commas."""
     match credentials.mechanism:
         case "PLAIN":
-            return _plain(credentials)
+            return _plain_tokens(credentials)
         case "OAUTHBEARER":
-            return _bearer(credentials)
-    return _scram(credentials, nonce)
+            return _oauthbearer_tokens(credentials)
+    return _scram_tokens(credentials, nonce)
 
 
-def _plain(credentials: Credentials) -> Tokens:
+def _plain_tokens(credentials: Credentials) -> Tokens:
     # The authorization id before the first zero byte stays empty: it is that of the user.
     yield f"\0{credentials.user}\0{credentials.password}".encode()
 
 
-def _bearer(credentials: Credentials) -> Tokens:
+def _oauthbearer_tokens(credentials: Credentials) -> Tokens:
     pairs = [("auth", f"Bearer {credentials.token}"), *credentials.extensions]
     text = "".join(f"{name}={value}\1" for name, value in pairs)
     problem = yield f"n,,\1{text}\1".encode()
@@ -68,10 +68,10 @@ def _bearer(credentials: Credentials) -> Tokens:
         # The server says in JSON what is wrong with the token. Only the response to this byte has
         # the error code (RFC 7628, section 3.2.3).
         yield b"\1"
-        raise Refused(_status(problem))
+        raise SaslRefused(_token_error_message(problem))
 
 
-def _status(problem: bytes) -> str:
+def _token_error_message(problem: bytes) -> str:
     try:
         status = json.loads(problem)["status"]
     except (ValueError, TypeError, KeyError):
@@ -79,46 +79,50 @@ def _status(problem: bytes) -> str:
     return f"the broker refuses the token: {status}"
 
 
-def _scram(credentials: Credentials, nonce: str) -> Tokens:
+def _scram_tokens(credentials: Credentials, nonce: str) -> Tokens:
     digest = SCRAM[credentials.mechanism]
     user = credentials.user.replace("=", "=3D").replace(",", "=2C")
     first = f"n={user},r={nonce}"
     challenge = yield f"n,,{first}".encode()
     # The server appends its own nonce to that of the client. Without this check, somebody could
     # repeat an earlier exchange.
-    fields = _fields(challenge)
+    fields = _parse_scram_message(challenge)
     full_nonce, salt, iterations = fields.get("r", ""), fields.get("s", ""), fields.get("i", "")
     if not full_nonce.startswith(nonce) or len(full_nonce) == len(nonce) or "m" in fields:
-        raise Refused("the broker has sent an invalid SCRAM message")
+        raise SaslRefused("the broker has sent an invalid SCRAM message")
     if not iterations.isdecimal() or not ITERATIONS_MIN <= int(iterations) <= ITERATIONS_MAX:
-        raise Refused(
+        raise SaslRefused(
             f"the broker wants {iterations[:20] or 'no'} SCRAM iterations; this client makes"
             f" {ITERATIONS_MIN} to {ITERATIONS_MAX}"
         )
     salted = hashlib.pbkdf2_hmac(
-        digest, credentials.password.encode(), _unpacked(salt), int(iterations)
+        digest, credentials.password.encode(), _decode_base64(salt), int(iterations)
     )
     final = f"c=biws,r={full_nonce}"  # "biws" is "n,,", the beginning of the first token
     signed = b",".join((first.encode(), challenge, final.encode()))
     client_key = hmac.digest(salted, b"Client Key", digest)
     signature = hmac.digest(hashlib.new(digest, client_key).digest(), signed, digest)
     proof = bytes(one ^ other for one, other in zip(client_key, signature, strict=True))
-    server_final = _fields((yield f"{final},p={base64.b64encode(proof).decode()}".encode()))
+    server_final = _parse_scram_message(
+        (yield f"{final},p={base64.b64encode(proof).decode()}".encode())
+    )
     if "e" in server_final:
-        raise Refused(f"the broker refuses the password: {server_final['e']}")
+        raise SaslRefused(f"the broker refuses the password: {server_final['e']}")
     expected = hmac.digest(hmac.digest(salted, b"Server Key", digest), signed, digest)
-    if not hmac.compare_digest(_unpacked(server_final.get("v", "")), expected):
-        raise Refused("the broker cannot prove that it knows this user: it may not be the real one")
+    if not hmac.compare_digest(_decode_base64(server_final.get("v", "")), expected):
+        raise SaslRefused(
+            "the broker cannot prove that it knows this user: it may not be the real one"
+        )
 
 
-def _fields(message: bytes) -> dict[str, str]:
+def _parse_scram_message(message: bytes) -> dict[str, str]:
     """Return the attributes of a SCRAM message, such as `r=...,s=...,i=4096`."""
     pairs = [field.partition("=") for field in message.decode("utf-8", "replace").split(",")]
     return {name: value for name, _, value in pairs}
 
 
-def _unpacked(text: str) -> bytes:
+def _decode_base64(text: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
-        raise Refused("the broker has sent an invalid SCRAM message") from None
+        raise SaslRefused("the broker has sent an invalid SCRAM message") from None

@@ -17,14 +17,14 @@ from kcluster.client_core.assignors import ASSIGNORS, COOPERATIVE_STICKY, RANGE
 from kcluster.errors import ApiError, InvalidInput
 
 if TYPE_CHECKING:
-    from kcluster.client_core.coordination import Coordination
+    from kcluster.client_core.coordination import CoordinatorConnection
     from kcluster.wire.codec.message import Message
 
 CLASSIC: Final = "classic"
 CONSUMER: Final = "consumer"
 
 
-class State(enum.Enum):
+class MemberState(enum.Enum):
     OUT = "out"
     GIVING_UP = "giving up"
     JOINING = "joining"
@@ -83,7 +83,7 @@ class MembershipSettings:
             )
 
 
-class Presence:
+class StallDetector:
     """Detects that the client was suspended for so long that it may no longer be in its group.
 
     The coordinator removes a member that is suspended for longer than its session, as after Ctrl-Z,
@@ -99,7 +99,7 @@ class Presence:
         self._doubts_since_ms = 0
         """When the client resumed after a stall. It only matters while `is_sure` is False."""
 
-    def runs(self, now_ms: int, absence_ms: int) -> bool:
+    def detect_stall(self, now_ms: int, absence_ms: int) -> bool:
         """Record that the client is running. Return True if it has not run for `absence_ms`, so
         that the coordinator has to confirm the membership."""
         has_stood_still = now_ms - self._ran_ms >= absence_ms
@@ -108,13 +108,13 @@ class Presence:
             self.is_sure, self._doubts_since_ms = False, now_ms
         return has_stood_still
 
-    def confirmed(self, asked_ms: int) -> None:
+    def confirm_membership(self, asked_ms: int) -> None:
         """Record that the coordinator has accepted a request that was sent at `asked_ms`."""
         if asked_ms >= self._doubts_since_ms:
             self.is_sure = True
 
 
-class Owner(Protocol):
+class RebalanceListener(Protocol):
     """The object that reads the partitions of a member, and is told when they change."""
 
     def assigned(self, partitions: list[TopicPartition], now_ms: int) -> None:
@@ -140,21 +140,21 @@ class Member(ABC):
 
     def __init__(
         self,
-        coordination: Coordination,
+        coordination: CoordinatorConnection,
         topics: list[str],
-        owner: Owner,
+        owner: RebalanceListener,
         settings: MembershipSettings | None,
     ) -> None:
         self.settings = settings or MembershipSettings()
         self.coordination = coordination
         self.exchange = coordination.exchange
         self.topics = sorted(topics)
-        self.state = State.OUT
+        self.state = MemberState.OUT
         self.owned: set[TopicPartition] = set()
         """The partitions of this member, including those that it is giving up."""
         self.problem: ApiError | None = None
         """The permanent error that ended the membership, if any."""
-        self.presence = Presence()
+        self.presence = StallDetector()
         self._owner = owner
         self._is_asking = False
         """Whether a request is in flight."""
@@ -170,37 +170,39 @@ class Member(ABC):
     # --- called by the owner
 
     def join(self, now_ms: int) -> None:
-        assert self.state is State.OUT, self.state
+        assert self.state is MemberState.OUT, self.state
         self._join(now_ms)
 
-    def come_back(self, now_ms: int) -> None:
+    def rejoin_if_away(self, now_ms: int) -> None:
         """Join again if the member has left the group because the program stopped polling."""
-        if self.state is State.AWAY:
+        if self.state is MemberState.AWAY:
             self._join(now_ms)
 
     def leave(self, now_ms: int) -> None:
         """Give up all partitions and leave the group. The state is OUT when the coordinator has
         responded, or when `leave_ms` have passed since this call."""
-        if self._leaves or self.state is State.OUT:
+        if self._leaves or self.state is MemberState.OUT:
             return
         self._leaves = True
         self._leave_by_ms = now_ms + self.settings.leave_ms
-        if self.state is State.AWAY:
-            self._left(now_ms)
-        elif self.state is not State.GIVING_UP:  # Otherwise `on_revoked` continues with leaving.
-            self._begin_to_give_up(sorted(self.owned), now_ms)
+        if self.state is MemberState.AWAY:
+            self._finish_leaving(now_ms)
+        elif (
+            self.state is not MemberState.GIVING_UP
+        ):  # Otherwise `on_revoked` continues with leaving.
+            self._begin_revocation(sorted(self.owned), now_ms)
 
-    def runs(self, now_ms: int) -> None:
+    def check_for_stall(self, now_ms: int) -> None:
         """Record that the client is running. After a stall, ask the coordinator whether this is
         still a member; see `StallDetector`."""
-        has_stood_still = self.presence.runs(now_ms, self._absence_ms())
-        if has_stood_still and self.state in (State.STABLE, State.GIVING_UP):
+        has_stood_still = self.presence.detect_stall(now_ms, self._stall_limit_ms())
+        if has_stood_still and self.state in (MemberState.STABLE, MemberState.GIVING_UP):
             self._at_ms = now_ms
 
     def next_deadline(self) -> int | None:
         """When to call `pump`. None while this waits for a response or for the coordinator."""
         at_ms = None if self._is_asking or not self.coordination.is_known else self._at_ms
-        if self.state is State.LEAVING:
+        if self.state is MemberState.LEAVING:
             return self._leave_by_ms if at_ms is None else min(at_ms, self._leave_by_ms)
         return at_ms
 
@@ -211,63 +213,63 @@ class Member(ABC):
         """Take the steps that are due."""
 
     @abstractmethod
-    def _absence_ms(self) -> int:
+    def _stall_limit_ms(self) -> int:
         """Return the shortest stall after which the coordinator may have removed this member."""
 
     @abstractmethod
-    def _begin_to_give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
+    def _begin_revocation(self, partitions: list[TopicPartition], now_ms: int) -> None:
         """Change the state to GIVING_UP, and call `_revoke_partitions`."""
 
     @abstractmethod
-    def _given_up(self, now_ms: int) -> None:
+    def _on_partitions_revoked(self, now_ms: int) -> None:
         """Continue after the owner has given up the partitions, which are all of them if this
         member leaves."""
 
     @abstractmethod
-    def _left(self, now_ms: int) -> None:
+    def _finish_leaving(self, now_ms: int) -> None:
         """Lose the remaining partitions, and change the state to OUT."""
 
     # --- state changes
 
-    def _enter(self, state: State, at_ms: int | None) -> None:
+    def _enter_state(self, state: MemberState, at_ms: int | None) -> None:
         self.state, self._at_ms = state, at_ms
         self._is_asking = False
         self._round += 1
 
     def _join(self, now_ms: int) -> None:
-        self._enter(State.JOINING, now_ms)
+        self._enter_state(MemberState.JOINING, now_ms)
         self.pump(now_ms)
 
-    def _give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
+    def _revoke_partitions(self, partitions: list[TopicPartition], now_ms: int) -> None:
         """Have the owner give up these partitions, then call `_on_partitions_revoked`."""
         began = self._round
 
-        def given_up(now_ms: int) -> None:
+        def on_revoked(now_ms: int) -> None:
             self.owned.difference_update(partitions)
             if self._round != began:
                 return
             if self._leaves and self.owned:
                 # `leave` was called while some partitions were given up: now give up the others.
-                self._give_up(sorted(self.owned), now_ms)
+                self._revoke_partitions(sorted(self.owned), now_ms)
             else:
-                self._given_up(now_ms)
+                self._on_partitions_revoked(now_ms)
 
         if partitions:
-            self._owner.revoke(partitions, now_ms, given_up)
+            self._owner.revoke(partitions, now_ms, on_revoked)
         else:
-            given_up(now_ms)
+            on_revoked(now_ms)
 
-    def _lose(self, now_ms: int) -> None:
+    def _lose_partitions(self, now_ms: int) -> None:
         if self.owned:
             partitions = sorted(self.owned)
             self.owned.clear()
             self._owner.lost(partitions, now_ms)
 
-    def _end(self, problem: ApiError, now_ms: int) -> None:
+    def _fail_permanently(self, problem: ApiError, now_ms: int) -> None:
         self.problem = problem
-        self._left(now_ms)
+        self._finish_leaving(now_ms)
 
-    def _ask(
+    def _send_request(
         self,
         request: Message,
         version: int,
@@ -287,7 +289,7 @@ class Member(ABC):
             if self._round == began:
                 self._is_asking = False
                 if response is not None and not response.error_code:
-                    self.presence.confirmed(asked_ms)
+                    self.presence.confirm_membership(asked_ms)
                 done(response, now_ms)
 
         self.coordination.ask(

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kcluster.basics.model import process_name
+from kcluster.basics.model import streams_instance_name
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import Operation
-from kcluster.client_core.coordinator_operations import GROUPS, at_coordinator
+from kcluster.client_core.coordinator_operations import GROUPS, send_to_coordinator
 from kcluster.client_core.group_operations import describe_group
-from kcluster.client_core.operations import refuse
+from kcluster.client_core.operations import raise_for_error
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.leave_group import BY_AN_ADMIN, LeaveGroupRequest, MemberIdentity
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
@@ -35,7 +35,7 @@ def remove_members(
     described = yield from describe_group(group)
     if not described.are_members_known:
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION, f"the members of group {group} are not known")
-    chosen = {member.member: member for member in _named(described, members)}
+    chosen = {member.member: member for member in _find_members(described, members)}
     why = (f"{BY_AN_ADMIN}: {reason}" if reason else BY_AN_ADMIN)[:REASON_CHARACTERS]
     codes: dict[str, int] = {}
     if described.type in HEARTBEATS:
@@ -44,28 +44,34 @@ def remove_members(
             beat = HEARTBEATS[described.type](
                 group_id=group, member_id=id, member_epoch=-1, rack_id=why
             )
-            response, _ = yield from at_coordinator(GROUPS, group, beat, lambda it: it.error_code)
+            response, _ = yield from send_to_coordinator(
+                GROUPS, group, beat, lambda it: it.error_code
+            )
             codes[id] = response.error_code
     elif chosen:
         leaving = [MemberIdentity(id, member.instance_id, why) for id, member in chosen.items()]
         request = LeaveGroupRequest(group_id=group, members=leaving)
-        response, _ = yield from at_coordinator(GROUPS, group, request, lambda it: it.error_code)
+        response, _ = yield from send_to_coordinator(
+            GROUPS, group, request, lambda it: it.error_code
+        )
         codes = dict.fromkeys(chosen, response.error_code)
         codes |= {member.member_id: member.error_code for member in response.members}
     if any(codes.values()):
         # A member may have left meanwhile, or the request may have been repeated.
         for member in (yield from describe_group(group)).members:
-            refuse(codes.get(member.member, 0), None, f"member {member.member} of group {group}")
+            raise_for_error(
+                codes.get(member.member, 0), None, f"member {member.member} of group {group}"
+            )
     return list(chosen)
 
 
-def _named(group: r.Group, names: Iterable[str] | None) -> list[r.GroupMember]:
+def _find_members(group: r.Group, names: Iterable[str] | None) -> list[r.GroupMember]:
     if names is None:
         return group.members
     known: dict[str | None, list[r.GroupMember]] = {}
     for member in group.members:
         if member.process_id:
-            for name in {member.process_id, process_name(member.process_id)}:
+            for name in {member.process_id, streams_instance_name(member.process_id)}:
                 known.setdefault(name, []).append(member)
     known |= {
         name: [member] for member in group.members for name in (member.instance_id, member.member)

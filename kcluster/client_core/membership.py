@@ -34,10 +34,22 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.assignors import COOPERATIVE_STICKY, NO_GENERATION, RANGE, user_data
-from kcluster.client_core.coordination import NOT_YET, Coordination
+from kcluster.client_core.assignors import (
+    COOPERATIVE_STICKY,
+    NO_GENERATION,
+    RANGE,
+    subscription_user_data,
+)
+from kcluster.client_core.coordination import NOT_YET, CoordinatorConnection
 from kcluster.client_core.group_leader import GroupLeader
-from kcluster.client_core.member import CLASSIC, CONSUMER, Member, MembershipSettings, Owner, State
+from kcluster.client_core.member import (
+    CLASSIC,
+    CONSUMER,
+    Member,
+    MembershipSettings,
+    MemberState,
+    RebalanceListener,
+)
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.codec.message import Message
 from kcluster.wire.consumer_protocol import (
@@ -59,7 +71,7 @@ from kcluster.wire.messages.sync_group import (
     SyncGroupResponse,
 )
 
-__all__ = ["CLASSIC", "CONSUMER", "Membership", "MembershipSettings", "State"]
+__all__ = ["CLASSIC", "CONSUMER", "ClassicMembership", "MemberState", "MembershipSettings"]
 
 JOIN_GROUP_VERSION: Final = 9
 SYNC_GROUP_VERSION: Final = 5
@@ -70,14 +82,14 @@ SLACK_MS: Final = 5_000
 """How much longer than the rebalance timeout a response to JoinGroup or SyncGroup may take."""
 
 
-class Membership(Member):
+class ClassicMembership(Member):
     """A group member that uses the classic protocol."""
 
     def __init__(
         self,
-        coordination: Coordination,
+        coordination: CoordinatorConnection,
         topics: list[str],
-        owner: Owner,
+        owner: RebalanceListener,
         settings: MembershipSettings | None = None,
     ) -> None:
         super().__init__(coordination, topics, owner, settings)
@@ -104,139 +116,149 @@ class Membership(Member):
     def subscribe(self, topics: list[str], now_ms: int) -> None:
         """Read these topics from now on. A change starts a rebalance, in place of a heartbeat."""
         self.topics = sorted(topics)
-        if self.state is State.STABLE and self.topics != self._joined_with:
+        if self.state is MemberState.STABLE and self.topics != self._joined_with:
             self._at_ms = now_ms
 
     def leave(self, now_ms: int) -> None:
         if not self._leaves:
-            self._overtakes = self._waits_for_others
+            self._overtakes = self._is_waiting_for_members
         super().leave(now_ms)
 
-    def go_away(self, now_ms: int) -> None:
+    def leave_until_next_poll(self, now_ms: int) -> None:
         """Lose all partitions and leave the group until `rejoin_if_away` is called. As in Java's
         client, a static member sends no LeaveGroup, and no member waits for the response."""
-        if self._leaves or self.state in (State.OUT, State.AWAY):
+        if self._leaves or self.state in (MemberState.OUT, MemberState.AWAY):
             return
-        self._overtakes = self._waits_for_others
+        self._overtakes = self._is_waiting_for_members
         if self.member_id and self.settings.instance_id is None and self.coordination.is_known:
             self._send_leave("the program has not polled in time", now_ms)
         self.member_id, self.generation = "", NO_GENERATION
-        self._lose(now_ms)
-        self._enter(State.AWAY, None)
+        self._lose_partitions(now_ms)
+        self._enter_state(MemberState.AWAY, None)
 
-    def refused(self, code: ErrorCode, now_ms: int) -> None:
+    def on_commit_error(self, code: ErrorCode, now_ms: int) -> None:
         """Handle the error with which the coordinator refused a commit of the current
         generation."""
-        if self.state in (State.STABLE, State.GIVING_UP):
-            self._refused(code, now_ms)
+        if self.state in (MemberState.STABLE, MemberState.GIVING_UP):
+            self._handle_group_error(code, now_ms)
 
     def next_deadline(self) -> int | None:
-        if self._waits_for_others:
+        if self._is_waiting_for_members:
             return self._check_at_ms
-        if self.state is State.ASSIGNING:
+        if self.state is MemberState.ASSIGNING:
             return self._at_ms  # The wait for Metadata ends, whether or not there is a coordinator.
         return super().next_deadline()
 
     def pump(self, now_ms: int) -> None:
-        self.runs(now_ms)
-        if self.coordination.problem is not None and self.state is not State.OUT:
-            self._end(self.coordination.problem, now_ms)
-        if self.state is State.LEAVING and now_ms >= self._leave_by_ms:
-            self._left(now_ms)
-        if self.state is State.ASSIGNING and self._leader.is_ready(now_ms):
-            self._sync(self._leader.assign(now_ms), now_ms)
-        if self._waits_for_others:
+        self.check_for_stall(now_ms)
+        if self.coordination.problem is not None and self.state is not MemberState.OUT:
+            self._fail_permanently(self.coordination.problem, now_ms)
+        if self.state is MemberState.LEAVING and now_ms >= self._leave_by_ms:
+            self._finish_leaving(now_ms)
+        if self.state is MemberState.ASSIGNING and self._leader.is_ready(now_ms):
+            self._send_sync(self._leader.assign(now_ms), now_ms)
+        if self._is_waiting_for_members:
             if self.coordination.broker not in (None, self._asked):
-                self._enter(State.JOINING, now_ms)  # Another broker has become the coordinator.
+                self._enter_state(
+                    MemberState.JOINING, now_ms
+                )  # Another broker has become the coordinator.
             elif now_ms >= self._check_at_ms:
                 self._check_at_ms = now_ms + self.exchange.timeouts.request_ms
-                self.coordination.check(now_ms)
+                self.coordination.send_find_coordinator(now_ms)
         if self._is_asking or self._at_ms is None or now_ms < self._at_ms:
             return
-        if self.state not in (State.JOINING, State.STABLE, State.GIVING_UP, State.LEAVING):
+        if self.state not in (
+            MemberState.JOINING,
+            MemberState.STABLE,
+            MemberState.GIVING_UP,
+            MemberState.LEAVING,
+        ):
             return
         if not self.coordination.is_known:
             # `pump` is called again when the coordinator is found.
             self.coordination.find(now_ms)
             return
-        if self.state is State.JOINING:
+        if self.state is MemberState.JOINING:
             self._send_join(now_ms)
-        elif self.state is State.LEAVING:
+        elif self.state is MemberState.LEAVING:
             self._at_ms = now_ms + self.exchange.timeouts.backoff_ms
             self._send_leave("the consumer is being closed", now_ms)
-        elif self.state is State.STABLE and (
-            self.topics != self._joined_with or (self.is_leader and self._leader.has_news(now_ms))
+        elif self.state is MemberState.STABLE and (
+            self.topics != self._joined_with
+            or (self.is_leader and self._leader.partition_counts_changed(now_ms))
         ):
             self._rejoin(now_ms)
         else:
             self._send_heartbeat(now_ms)
 
     @property
-    def _waits_for_others(self) -> bool:
+    def _is_waiting_for_members(self) -> bool:
         """Whether a request is in flight whose response comes only when other members have sent
         theirs, which may take as long as `rebalance_ms`."""
-        return self._is_asking and self.state in (State.JOINING, State.SYNCING)
+        return self._is_asking and self.state in (MemberState.JOINING, MemberState.SYNCING)
 
-    def _absence_ms(self) -> int:
+    def _stall_limit_ms(self) -> int:
         # The last heartbeat may have been sent `heartbeat_ms` before the client last ran.
         return self.settings.session_ms - self.settings.heartbeat_ms
 
-    def _ask_and_wait(
+    def _send_join_or_sync(
         self, request: Message, version: int, done: Callable[[Any, int], None], now_ms: int
     ) -> None:
         """Send JoinGroup or SyncGroup, whose response waits for the other members."""
         self._asked = self.coordination.broker
         self._check_at_ms = now_ms + self.exchange.timeouts.request_ms
-        self._ask(request, version, done, now_ms, self.settings.rebalance_ms + SLACK_MS)
+        self._send_request(request, version, done, now_ms, self.settings.rebalance_ms + SLACK_MS)
 
     # --- state changes
 
-    def _begin_to_give_up(self, partitions: list[TopicPartition], now_ms: int) -> None:
-        self._enter(State.GIVING_UP, now_ms + self.settings.heartbeat_ms)
-        self._give_up(partitions, now_ms)
+    def _begin_revocation(self, partitions: list[TopicPartition], now_ms: int) -> None:
+        self._enter_state(MemberState.GIVING_UP, now_ms + self.settings.heartbeat_ms)
+        self._revoke_partitions(partitions, now_ms)
 
-    def _given_up(self, now_ms: int) -> None:
-        self._enter(State.LEAVING if self._leaves else State.JOINING, now_ms)
+    def _on_partitions_revoked(self, now_ms: int) -> None:
+        self._enter_state(MemberState.LEAVING if self._leaves else MemberState.JOINING, now_ms)
         if self._leaves and (not self.member_id or self.settings.instance_id is not None):
             # A static member sends no LeaveGroup, so that it keeps its partitions if it comes back
             # before its session ends (KIP-345).
-            self._left(now_ms)
+            self._finish_leaving(now_ms)
         self.pump(now_ms)
 
     def _rejoin(self, now_ms: int) -> None:
-        self._begin_to_give_up([] if self.is_cooperative else sorted(self.owned), now_ms)
+        self._begin_revocation([] if self.is_cooperative else sorted(self.owned), now_ms)
 
-    def _refused(self, code: ErrorCode, now_ms: int) -> None:
+    def _handle_group_error(self, code: ErrorCode, now_ms: int) -> None:
         """Handle an error that any request of a member can get."""
         backoff_ms = self.exchange.timeouts.backoff_ms
         if code is ErrorCode.REBALANCE_IN_PROGRESS:
-            if self.state is State.STABLE:
+            if self.state is MemberState.STABLE:
                 self._rejoin(now_ms)
-            elif self.state is not State.GIVING_UP:
-                self._enter(State.JOINING, now_ms)
+            elif self.state is not MemberState.GIVING_UP:
+                self._enter_state(MemberState.JOINING, now_ms)
         elif code in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION):
             if code is ErrorCode.UNKNOWN_MEMBER_ID:
                 self.member_id = ""
             self.generation = NO_GENERATION
-            self._lose(now_ms)
+            self._lose_partitions(now_ms)
             if self._leaves:
-                self._given_up(now_ms)  # With another generation, it is still a member.
+                self._on_partitions_revoked(
+                    now_ms
+                )  # With another generation, it is still a member.
             else:
-                self._enter(State.JOINING, now_ms)
+                self._enter_state(MemberState.JOINING, now_ms)
         elif code in NOT_YET:
-            self.coordination.refused(code, now_ms)
-            if self.state is State.SYNCING:
-                self._enter(State.JOINING, now_ms + backoff_ms)
+            self.coordination.on_error(code, now_ms)
+            if self.state is MemberState.SYNCING:
+                self._enter_state(MemberState.JOINING, now_ms + backoff_ms)
             else:
                 self._at_ms = now_ms + backoff_ms
         else:
-            self._end(ApiError(code, f"{self.coordination.name}: {code.name}"), now_ms)
+            self._fail_permanently(ApiError(code, f"{self.coordination.name}: {code.name}"), now_ms)
 
-    def _left(self, now_ms: int) -> None:
+    def _finish_leaving(self, now_ms: int) -> None:
         self.member_id, self.generation = "", NO_GENERATION
-        self._lose(now_ms)
+        self._lose_partitions(now_ms)
         self._leaves = False
-        self._enter(State.OUT, None)
+        self._enter_state(MemberState.OUT, None)
 
     # --- joining
 
@@ -248,7 +270,7 @@ class Membership(Member):
         owned, self._joined_with = sorted(self.owned), self.topics
         protocols = []
         for name in assignors:
-            data = user_data(name, self.generation)
+            data = subscription_user_data(name, self.generation)
             metadata = encode_subscription(Subscription(self.topics, owned, self.generation, data))
             protocols.append(JoinGroupRequestProtocol(name=name, metadata=metadata))
         request = JoinGroupRequest(
@@ -260,34 +282,34 @@ class Membership(Member):
             protocol_type=PROTOCOL_TYPE,
             protocols=protocols,
         )
-        self._ask_and_wait(request, JOIN_GROUP_VERSION, self._on_join_response, now_ms)
+        self._send_join_or_sync(request, JOIN_GROUP_VERSION, self._on_join_response, now_ms)
 
     def _on_join_response(self, response: JoinGroupResponse | None, now_ms: int) -> None:
         if response is None:
-            self._enter(State.JOINING, now_ms + self.exchange.timeouts.backoff_ms)
+            self._enter_state(MemberState.JOINING, now_ms + self.exchange.timeouts.backoff_ms)
             return
         code = ErrorCode(response.error_code)
         if code is ErrorCode.MEMBER_ID_REQUIRED:
             self.member_id = response.member_id
             self._join(now_ms)
         elif code:
-            self._refused(code, now_ms)
+            self._handle_group_error(code, now_ms)
             self.pump(now_ms)
         else:
             self.member_id, self.generation = response.member_id, response.generation_id
             self.is_leader = response.leader == response.member_id
             self._join_response = response
             if self.is_leader:
-                self._enter(State.ASSIGNING, self._leader.begin(response, now_ms))
+                self._enter_state(MemberState.ASSIGNING, self._leader.begin(response, now_ms))
             else:
-                self._sync([], now_ms)
+                self._send_sync([], now_ms)
 
     # --- syncing
 
-    def _sync(self, assignments: list[SyncGroupRequestAssignment], now_ms: int) -> None:
+    def _send_sync(self, assignments: list[SyncGroupRequestAssignment], now_ms: int) -> None:
         response = self._join_response
         assert response is not None
-        self._enter(State.SYNCING, None)
+        self._enter_state(MemberState.SYNCING, None)
         if not self.coordination.is_known:
             # The next coordinator may not know this generation, so join again.
             self._join(now_ms)
@@ -301,39 +323,41 @@ class Membership(Member):
             protocol_name=response.protocol_name,
             assignments=assignments,
         )
-        self._ask_and_wait(request, SYNC_GROUP_VERSION, self._on_sync_response, now_ms)
+        self._send_join_or_sync(request, SYNC_GROUP_VERSION, self._on_sync_response, now_ms)
 
     def _on_sync_response(self, response: SyncGroupResponse | None, now_ms: int) -> None:
         if response is None:
-            self._enter(State.JOINING, now_ms + self.exchange.timeouts.backoff_ms)
+            self._enter_state(MemberState.JOINING, now_ms + self.exchange.timeouts.backoff_ms)
             return
         if response.error_code:
-            self._refused(ErrorCode(response.error_code), now_ms)
+            self._handle_group_error(ErrorCode(response.error_code), now_ms)
             self.pump(now_ms)
             return
         try:
             assigned = set(decode_assignment(response.assignment))
         except RemoteProtocolError as error:
             message = f"{self.coordination.name}: its leader has sent a damaged assignment: {error}"
-            self._end(ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, message), now_ms)
+            self._fail_permanently(ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, message), now_ms)
             return
         if {tp.topic for tp in assigned}.difference(self._joined_with):
             # A static member that comes back with other topics first gets its old partitions. This
             # JoinGroup names another generation than the last one, so a rebalance follows.
-            self._enter(State.JOINING, now_ms + self.exchange.timeouts.backoff_ms)
+            self._enter_state(MemberState.JOINING, now_ms + self.exchange.timeouts.backoff_ms)
             return
         if self.is_leader:
-            self._leader.was_assigned(assigned)
+            self._leader.on_assignment_kept(assigned)
         added, removed = assigned - self.owned, self.owned - assigned
         self.owned |= added
         is_sure = self.presence.is_sure
-        self._enter(State.STABLE, now_ms + self.settings.heartbeat_ms if is_sure else now_ms)
+        self._enter_state(
+            MemberState.STABLE, now_ms + self.settings.heartbeat_ms if is_sure else now_ms
+        )
         if added or not self.owned:
             self._owner.assigned(sorted(added), now_ms)
-        if removed and self.state is State.STABLE:
+        if removed and self.state is MemberState.STABLE:
             # KIP-429: give these up and join again. The next assignment gives them to other
             # members.
-            self._begin_to_give_up(sorted(removed), now_ms)
+            self._begin_revocation(sorted(removed), now_ms)
 
     # --- staying, leaving
 
@@ -345,14 +369,14 @@ class Membership(Member):
             member_id=self.member_id,
             group_instance_id=self.settings.instance_id,
         )
-        self._ask(request, HEARTBEAT_VERSION, self._on_heartbeat_response, now_ms)
+        self._send_request(request, HEARTBEAT_VERSION, self._on_heartbeat_response, now_ms)
 
     def _on_heartbeat_response(self, response: HeartbeatResponse | None, now_ms: int) -> None:
         if response is None:
             # The coordinator is being looked up. Send a heartbeat as soon as it is found.
             self._at_ms = now_ms
         elif response.error_code:
-            self._refused(ErrorCode(response.error_code), now_ms)
+            self._handle_group_error(ErrorCode(response.error_code), now_ms)
             self.pump(now_ms)
 
     def _send_leave(self, reason: str, now_ms: int) -> None:
@@ -361,13 +385,13 @@ class Membership(Member):
             group_id=self.coordination.key, member_id=self.member_id, members=members
         )
         done, timeout_ms = self._on_leave_response, self.settings.leave_ms
-        self._ask(request, LEAVE_GROUP_VERSION, done, now_ms, timeout_ms, self._overtakes)
+        self._send_request(request, LEAVE_GROUP_VERSION, done, now_ms, timeout_ms, self._overtakes)
 
     def _on_leave_response(self, response: LeaveGroupResponse | None, now_ms: int) -> None:
         if response is None:
             return
         code = ErrorCode(response.error_code)
         if code in NOT_YET:
-            self.coordination.refused(code, now_ms)
+            self.coordination.on_error(code, now_ms)
         else:
-            self._left(now_ms)
+            self._finish_leaving(now_ms)

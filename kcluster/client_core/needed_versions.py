@@ -16,11 +16,11 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
 from kcluster.wire.apis import api_of
-from kcluster.wire.codec.plan import Field, Message, Struct, fields_of
+from kcluster.wire.codec.plan import Message, MessageField, Struct, fields_of
 from kcluster.wire.codec.types import WireType
 
 
-class Need(NamedTuple):
+class VersionRequirement(NamedTuple):
     version: int
     what: str
     """The part of the request that needs this version, in words."""
@@ -60,20 +60,20 @@ REPEATS: Final[dict[tuple[str, str], Callable[[Any], bool]]] = {
 request have the same content."""
 
 SPECIAL_TIMESTAMPS: Final = {
-    -3: Need(7, "the record with the largest timestamp"),  # KIP-734
-    -4: Need(8, "the start of the local log"),  # KIP-405
-    -5: Need(9, "the end of tiered storage"),  # KIP-1005
-    -6: Need(11, "the first offset that waits for its upload"),  # KIP-1023
+    -3: VersionRequirement(7, "the record with the largest timestamp"),  # KIP-734
+    -4: VersionRequirement(8, "the start of the local log"),  # KIP-405
+    -5: VersionRequirement(9, "the end of tiered storage"),  # KIP-1005
+    -6: VersionRequirement(11, "the first offset that waits for its upload"),  # KIP-1023
 }
 """The values that ListOffsets takes in place of a timestamp, except those of all versions."""
 
 
-def unmet_need(request: Message, version: int, wanted: int) -> Need | None:
+def unmet_requirement(request: Message, version: int, wanted: int) -> VersionRequirement | None:
     """Return what a request would lose if it were sent in `version` instead of the higher version
     `wanted`, or None if it loses nothing. Of several parts, return the one that needs the highest
     version."""
     name = api_of(request).name
-    needs = list(_lost_fields(name, request, version, wanted))
+    needs = list(_unsupported_fields(name, request, version, wanted))
     if name == "ListOffsets":
         topics = request.topics  # type: ignore[attr-defined]
         asked = {part.timestamp for topic in topics for part in topic.partitions}
@@ -81,20 +81,24 @@ def unmet_need(request: Message, version: int, wanted: int) -> Need | None:
     return max((need for need in needs if need.version > version), default=None)
 
 
-def _lost_fields(api: str, struct: Struct, version: int, wanted: int) -> Iterator[Need]:
-    for field in _at_risk(api, type(struct), version, wanted):
+def _unsupported_fields(
+    api: str, struct: Struct, version: int, wanted: int
+) -> Iterator[VersionRequirement]:
+    for field in _fields_at_risk(api, type(struct), version, wanted):
         value = getattr(struct, field.name)
         if version not in field.versions:
             repeats = REPEATS.get((api, field.name))
             if value != field.default and not (repeats and repeats(struct)):
-                yield Need(field.versions.low, f"the field {field.name}")
+                yield VersionRequirement(field.versions.low, f"the field {field.name}")
         elif value is not None:
             for item in value if field.is_array else [value]:
-                yield from _lost_fields(api, item, version, wanted)
+                yield from _unsupported_fields(api, item, version, wanted)
 
 
 @functools.cache
-def _at_risk(api: str, cls: type[Struct], version: int, wanted: int) -> tuple[Field, ...]:
+def _fields_at_risk(
+    api: str, cls: type[Struct], version: int, wanted: int
+) -> tuple[MessageField, ...]:
     """Return the indispensable fields that `version` lacks, and those that contain such fields.
     Produce and Fetch usually have none, so their partitions are not visited."""
     return tuple(
@@ -104,6 +108,9 @@ def _at_risk(api: str, cls: type[Struct], version: int, wanted: int) -> tuple[Fi
         and field.name not in DISPENSABLE.get(api, ())
         and (
             version not in field.versions
-            or (not isinstance(field.type, WireType) and _at_risk(api, field.type, version, wanted))
+            or (
+                not isinstance(field.type, WireType)
+                and _fields_at_risk(api, field.type, version, wanted)
+            )
         )
     )

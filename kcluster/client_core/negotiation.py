@@ -19,8 +19,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from kcluster import __version__
-from kcluster.client_core.exchange import Outgoing, broker_of_connection
-from kcluster.client_core.needed_versions import unmet_need
+from kcluster.client_core.exchange import OutgoingRequest, broker_of_connection
+from kcluster.client_core.needed_versions import unmet_requirement
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.apis import METADATA, api_of
 from kcluster.wire.codec.message import decode
@@ -36,41 +36,41 @@ LOWEST: Final = {METADATA: 4}
 """The lowest versions that the client uses, where older ones lack a field that it needs: a Metadata
 request below version 4 always creates missing topics."""
 
-OnUnsupported = Callable[[Outgoing, ApiError], None]
+OnUnsupported = Callable[[OutgoingRequest, ApiError], None]
 
 
 @dataclass(slots=True)
-class _Pending:
+class _PendingApiVersions:
     """An ApiVersions request without a response, and the requests that wait for it."""
 
     version: int
-    waiting: list[Outgoing]
+    waiting: list[OutgoingRequest]
 
 
-class Negotiation:
+class VersionNegotiator:
     def __init__(self, on_unsupported: OnUnsupported | None = None) -> None:
         """`on_unsupported` is called with each request that its broker does not support, and with
         the error. Without it, such a request raises that error."""
         self._on_unsupported = on_unsupported
         self._served: dict[int, dict[int, tuple[int, int]]] = {}
         """(lowest, highest) supported version, by connection and API key."""
-        self._pending: dict[int, _Pending] = {}
+        self._pending: dict[int, _PendingApiVersions] = {}
 
-    def admit(self, request: Outgoing) -> list[Outgoing]:
+    def prepare(self, request: OutgoingRequest) -> list[OutgoingRequest]:
         """Return the requests to send now: this one in a supported version, ApiVersions, or none.
 
         Raises ApiError when the broker does not support the request."""
         broker = request.broker_id
         if broker in self._served:
-            return [request] if self._lower(request) else []
+            return [request] if self._choose_version(request) else []
         pending = self._pending.get(broker)
         if pending is not None:
             pending.waiting.append(request)
             return []
-        self._pending[broker] = _Pending(API_VERSIONS_VERSION, [request])
-        return [_api_versions(broker, API_VERSIONS_VERSION)]
+        self._pending[broker] = _PendingApiVersions(API_VERSIONS_VERSION, [request])
+        return [_api_versions_request(broker, API_VERSIONS_VERSION)]
 
-    def on_response(self, broker: int, body: memoryview) -> list[Outgoing]:
+    def on_response(self, broker: int, body: memoryview) -> list[OutgoingRequest]:
         """Process the body of an ApiVersions response.
 
         Returns the requests that waited for it. If the broker does not support the version of the
@@ -84,19 +84,19 @@ class Negotiation:
         if is_unknown and pending.version:
             _, highest = served.get(ApiVersionsRequest.KEY, (0, 0))
             pending.version = max(0, min(highest, pending.version - 1))
-            return [_api_versions(broker, pending.version)]
+            return [_api_versions_request(broker, pending.version)]
         del self._pending[broker]
         if response.error_code:
             code = ErrorCode(response.error_code)
             raise ApiError(code, f"broker {broker} refuses ApiVersions requests: {code.name}")
         self._served[broker] = served
-        return [request for request in pending.waiting if self._lower(request)]
+        return [request for request in pending.waiting if self._choose_version(request)]
 
-    def lost(self, broker: int) -> None:
+    def forget_broker(self, broker: int) -> None:
         self._served.pop(broker, None)
         self._pending.pop(broker, None)
 
-    def _lower(self, request: Outgoing) -> bool:
+    def _choose_version(self, request: OutgoingRequest) -> bool:
         """Set the highest version that both sides support. Returns whether there is one."""
         api = api_of(request.request)
         low, high = self._served[request.broker_id].get(api.key, (0, -1))
@@ -107,7 +107,9 @@ class Negotiation:
             why = f"does not support {api.name}"
         elif version >= max(low, lowest):
             is_lowered = version < request.version
-            need = unmet_need(request.request, version, request.version) if is_lowered else None
+            need = (
+                unmet_requirement(request.request, version, request.version) if is_lowered else None
+            )
             if need is None:
                 request.version = version
                 return True
@@ -124,8 +126,8 @@ class Negotiation:
         return False
 
 
-def _api_versions(broker: int, version: int) -> Outgoing:
+def _api_versions_request(broker: int, version: int) -> OutgoingRequest:
     request = ApiVersionsRequest(
         client_software_name="kcluster", client_software_version=__version__
     )
-    return Outgoing(broker, CORRELATION, request, version, ApiVersionsResponse)
+    return OutgoingRequest(broker, CORRELATION, request, version, ApiVersionsResponse)

@@ -15,11 +15,11 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Final
 
-from kcluster.basics.model import TopicPartition, by_topic
+from kcluster.basics.model import TopicPartition, partitions_by_topic
 from kcluster.client_core.assigned_partition import ReadEpochs
 from kcluster.client_core.consumer_membership import ConsumerMembership
-from kcluster.client_core.coordination import NOT_YET, Coordination
-from kcluster.client_core.membership import Membership
+from kcluster.client_core.coordination import NOT_YET, CoordinatorConnection
+from kcluster.client_core.membership import ClassicMembership
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import offset_commit as oc
 from kcluster.wire.messages import offset_fetch as of
@@ -32,8 +32,8 @@ OFFSET_COMMIT_VERSION: Final = 9
 class GroupOffsets:
     def __init__(
         self,
-        coordination: Coordination,
-        membership: Membership | ConsumerMembership,
+        coordination: CoordinatorConnection,
+        membership: ClassicMembership | ConsumerMembership,
         on_read: Callable[[TopicPartition, int, int, int], None],
     ) -> None:
         """`on_read(tp, offset, leader_epoch, now_ms)` is called with the committed offset of a new
@@ -62,24 +62,24 @@ class GroupOffsets:
 
     # --- called by the owner
 
-    def follow(self, partitions: Iterable[TopicPartition]) -> None:
+    def add_partitions(self, partitions: Iterable[TopicPartition]) -> None:
         """Add newly assigned partitions, whose committed offsets have to be fetched."""
         self._follows += 1
         self._unread.update(dict.fromkeys(partitions, self._follows))
 
-    def forget(self, partitions: Iterable[TopicPartition]) -> None:
+    def remove_partitions(self, partitions: Iterable[TopicPartition]) -> None:
         """Drop the state of partitions that are no longer assigned to this member."""
         for tp in partitions:
             self._unread.pop(tp, None)
-            self.rewind(tp)
+            self.reset_progress(tp)
             self.committed.pop(tp, None)
             self.epochs.pop(tp, None)
 
-    def done(self, tp: TopicPartition, offset: int) -> None:
+    def mark_processed(self, tp: TopicPartition, offset: int) -> None:
         """Record that all records below `offset` were processed."""
-        self.move(tp, max(offset, self._done.get(tp, -1)))
+        self.set_next_commit(tp, max(offset, self._done.get(tp, -1)))
 
-    def move(self, tp: TopicPartition, offset: int) -> None:
+    def set_next_commit(self, tp: TopicPartition, offset: int) -> None:
         """Commit `offset` next, even if it is lower than an earlier one."""
         self._done[tp] = offset
         if self.committed.get(tp) == offset:
@@ -87,13 +87,13 @@ class GroupOffsets:
         else:
             self.uncommitted[tp] = offset
 
-    def note_committed(self, tp: TopicPartition, offset: int) -> None:
+    def record_committed(self, tp: TopicPartition, offset: int) -> None:
         """Record that the group has committed this offset."""
         self.committed[tp] = offset
         if tp in self._done:
-            self.move(tp, self._done[tp])
+            self.set_next_commit(tp, self._done[tp])
 
-    def rewind(self, tp: TopicPartition) -> None:
+    def reset_progress(self, tp: TopicPartition) -> None:
         """Forget the processed offset after a seek, so that the next `mark_processed` counts even
         if it is lower."""
         self._done.pop(tp, None)
@@ -113,7 +113,7 @@ class GroupOffsets:
         committed = self.committed.get(tp, -1)
         return committed == offset or (committed > offset and tp not in self.uncommitted)
 
-    def read_deadline(self) -> int | None:
+    def fetch_deadline(self) -> int | None:
         """Return when to call `fetch_committed`, or None if not before a response arrives."""
         if self._unread and not self._is_reading and self._coordination.is_known:
             return self._read_at_ms
@@ -125,7 +125,7 @@ class GroupOffsets:
             return None
         return self._commit_at_ms
 
-    def read(self, now_ms: int) -> None:
+    def fetch_committed(self, now_ms: int) -> None:
         """Request the committed offsets of new partitions, if no such request is in flight."""
         if not self._unread or self._is_reading or now_ms < self._read_at_ms:
             return
@@ -134,8 +134,8 @@ class GroupOffsets:
             return
         self._is_reading = True
         wanted = dict(self._unread)
-        request = fetch_request(self._coordination.key, wanted, self._membership)
-        done = partial(self._read, wanted)
+        request = offset_fetch_request(self._coordination.key, wanted, self._membership)
+        done = partial(self._handle_fetch_response, wanted)
         self._coordination.ask(request, OFFSET_FETCH_VERSION, done, now_ms=now_ms)
 
     def commit(self, now_ms: int) -> bool:
@@ -147,17 +147,19 @@ class GroupOffsets:
             return False
         self._is_committing = True
         member = self._membership.member_id, self._membership.generation
-        epochs = {tp: self.epochs[tp].before(at) for tp, at in wanted.items() if tp in self.epochs}
-        request = commit_request(self._coordination.key, wanted, leader_epochs=epochs)
+        epochs = {
+            tp: self.epochs[tp].epoch_before(at) for tp, at in wanted.items() if tp in self.epochs
+        }
+        request = offset_commit_request(self._coordination.key, wanted, leader_epochs=epochs)
         request.member_id, request.generation_id_or_member_epoch = member
         request.group_instance_id = self._membership.settings.instance_id
-        done = partial(self._committed, wanted, member)
+        done = partial(self._handle_commit_response, wanted, member)
         self._coordination.ask(request, OFFSET_COMMIT_VERSION, done, now_ms=now_ms)
         return True
 
     # --- responses
 
-    def _read(
+    def _handle_fetch_response(
         self,
         wanted: dict[TopicPartition, int],
         response: of.OffsetFetchResponse | None,
@@ -167,23 +169,23 @@ class GroupOffsets:
         self._read_at_ms = now_ms + self._exchange.timeouts.backoff_ms
         if response is None:
             return
-        code, partitions = fetched(response)
+        code, partitions = parse_offset_fetch(response)
         if code:
-            self._coordination.refused(code, now_ms)
+            self._coordination.on_error(code, now_ms)
             if code not in NOT_YET:
-                self._membership.refused(code, now_ms)
+                self._membership.on_commit_error(code, now_ms)
             return
         for tp, partition in partitions:
             if self._unread.get(tp) != wanted.get(tp) or partition.error_code:
                 continue
             self._unread.pop(tp, None)
             if partition.committed_offset >= 0:
-                self.note_committed(tp, partition.committed_offset)
+                self.record_committed(tp, partition.committed_offset)
             # Some clients commit a negative offset for "none". Java's client reads it so, too.
             offset = max(partition.committed_offset, -1)
             self._on_read(tp, offset, partition.committed_leader_epoch, now_ms)
 
-    def _committed(
+    def _handle_commit_response(
         self,
         wanted: dict[TopicPartition, int],
         member: tuple[str, int],
@@ -202,23 +204,23 @@ class GroupOffsets:
                 if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                     view = self._exchange.topics.get(tp.topic)
                     if view is None or view.error or tp.partition not in view.leaders:
-                        self.rewind(tp)  # The topic was deleted.
+                        self.reset_progress(tp)  # The topic was deleted.
                     else:
                         # The topic is new, and the coordinator does not know it yet (seed 1601909).
                         self._commit_at_ms = now_ms + self._exchange.timeouts.backoff_ms
                 elif code:
                     refusals.append(code)
                 elif tp in self._done:
-                    self.note_committed(tp, wanted[tp])
+                    self.record_committed(tp, wanted[tp])
         for code in sorted(set(refusals)):
             self._commit_at_ms = now_ms + self._exchange.timeouts.backoff_ms
             if code in NOT_YET:
-                self._coordination.refused(code, now_ms)
+                self._coordination.on_error(code, now_ms)
             elif member == (self._membership.member_id, self._membership.generation):
-                self._membership.refused(code, now_ms)
+                self._membership.on_commit_error(code, now_ms)
 
 
-def commit_request(
+def offset_commit_request(
     group: str,
     offsets: Mapping[TopicPartition, int],
     metadata: Mapping[TopicPartition, str] | None = None,
@@ -227,21 +229,21 @@ def commit_request(
     """Build an OffsetCommit request of a client that is not a member of the group."""
     texts, epochs = metadata or {}, leader_epochs or {}
 
-    def part_for(tp: TopicPartition) -> oc.OffsetCommitRequestPartition:
+    def partition_entry(tp: TopicPartition) -> oc.OffsetCommitRequestPartition:
         epoch, text = epochs.get(tp, -1), texts.get(tp, "")
         return oc.OffsetCommitRequestPartition(tp.partition, offsets[tp], epoch, text)
 
     topics = []
-    for topic, indexes in by_topic(offsets).items():
-        parts = [part_for(TopicPartition(topic, index)) for index in indexes]
+    for topic, indexes in partitions_by_topic(offsets).items():
+        parts = [partition_entry(TopicPartition(topic, index)) for index in indexes]
         topics.append(oc.OffsetCommitRequestTopic(topic, partitions=parts))
     return oc.OffsetCommitRequest(group_id=group, topics=topics)
 
 
-def fetch_request(
+def offset_fetch_request(
     group: str,
     partitions: Iterable[TopicPartition] | None,
-    membership: Membership | ConsumerMembership | None = None,
+    membership: ClassicMembership | ConsumerMembership | None = None,
     *,
     require_stable: bool = True,
 ) -> of.OffsetFetchRequest:
@@ -255,7 +257,7 @@ def fetch_request(
         group_id=group, topics=None, groups=[listed], require_stable=require_stable
     )
     if partitions is not None:  # Versions below 8 use `topics`, later ones `groups` (KIP-709).
-        wanted = by_topic(partitions).items()
+        wanted = partitions_by_topic(partitions).items()
         request.topics = [of.OffsetFetchRequestTopic(name, indexes) for name, indexes in wanted]
         listed.topics = [of.OffsetFetchRequestTopics(t, partition_indexes=p) for t, p in wanted]
     return request
@@ -269,7 +271,7 @@ def only_group(
     return response.groups[0] if response.groups else response
 
 
-def fetched(
+def parse_offset_fetch(
     response: of.OffsetFetchResponse,
 ) -> tuple[
     ErrorCode,

@@ -45,12 +45,12 @@ def accepts_old_names(dataclass: type[T]) -> type[T]:
     initialize, fields = dataclass.__init__, list(dataclass.__annotations__)
 
     @functools.wraps(initialize)
-    def call(self: T, *args: Any, **given: Any) -> None:
+    def init_with_old_names(self: T, *args: Any, **given: Any) -> None:
         if given.keys() > set(fields):  # `replace` gives all fields besides the changed ones
             replaced = {NEW_NAMES.get(name) for name in given}
             given = {name: value for name, value in given.items() if name not in replaced}
         given = with_new_names(dataclass.__name__, given, fields, fields[: len(args)])
         initialize(self, *args, **given)
 
-    dataclass.__init__ = call  # type: ignore[assignment,method-assign]
+    dataclass.__init__ = init_with_old_names  # type: ignore[assignment,method-assign]
     return dataclass

@@ -10,13 +10,13 @@ import operator
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
-from kcluster.basics.model import NO_LEADER, TopicPartition, by_topic, topic_id_text
+from kcluster.basics.model import NO_LEADER, TopicPartition, partitions_by_topic, topic_id_text
 from kcluster.client_core import list_offsets
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Ask, Operation, Pause
-from kcluster.client_core.consumer_settings import isolation_number
+from kcluster.client_core.consumer_settings import isolation_level_code
 from kcluster.client_core.exchange import ASK_AGAIN, METADATA_VERSION, TRANSIENT
-from kcluster.client_core.repetition import Repetition
+from kcluster.client_core.repetition import RetryState
 from kcluster.errors import ApiError, ArgumentError, ErrorCode
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import create_partitions as cp
@@ -59,7 +59,7 @@ K = TypeVar("K")
 # --- requests -----------------------------------------------------------------------------
 
 
-def answered(
+def send_once(
     broker: int, request: Message, version: int | None = None, timeout_ms: int | None = None
 ) -> Operation[Any]:
     """Send a request to this broker, or to any (ANY), and return the first response, whatever its
@@ -74,38 +74,40 @@ def answered(
             yield Ask(ANY, metadata_request([]), METADATA_VERSION)
 
 
-def settled(broker: int, request: Message, timeout_ms: int | None = None) -> Operation[Any]:
+def send_with_retries(
+    broker: int, request: Message, timeout_ms: int | None = None
+) -> Operation[Any]:
     """Send a request to this broker, or to any (ANY), and repeat it after retriable errors.
 
     When the operation times out, this returns the last response, whose errors say why. In a request
     that changes several topics, some may have been changed by then."""
-    attempts, receiver, is_in_flight = Repetition(request), broker, False
+    attempts, receiver, is_in_flight = RetryState(request), broker, False
     try:
         while True:
             is_in_flight = True
-            response = yield from answered(receiver, attempts.request, timeout_ms=timeout_ms)
+            response = yield from send_once(receiver, attempts.request, timeout_ms=timeout_ms)
             is_in_flight = False
-            if (pause := attempts.after(response)) is None:
+            if (pause := attempts.handle_response(response)) is None:
                 return attempts.response
             yield pause
             if broker == ANY and ErrorCode.NOT_CONTROLLER in attempts.errors:
-                cluster = yield from described([])
+                cluster = yield from fetch_metadata([])
                 receiver = cluster.controller_id if cluster.controller_id >= 0 else ANY
     except ApiError:
         if attempts.response is None:
             raise
-        return attempts.given_up(is_in_flight=is_in_flight)
+        return attempts.response_after_timeout(is_in_flight=is_in_flight)
 
 
-def ordered(request: Message, timeout_ms: int = ORDER_MS) -> Operation[Any]:
+def send_to_controller(request: Message, timeout_ms: int = ORDER_MS) -> Operation[Any]:
     """Send a request that only the controller can handle, as `send_with_retries` does.
 
     Most brokers forward such a request. One that responds with NOT_CONTROLLER does not; the request
     then goes to the controller that Metadata names."""
-    return settled(ANY, request, timeout_ms + 5_000)
+    return send_with_retries(ANY, request, timeout_ms + 5_000)
 
 
-def refuse(code: int, message: str | None = None, about: str = "") -> None:
+def raise_for_error(code: int, message: str | None = None, about: str = "") -> None:
     """Raise ApiError for a code other than NONE. `about` is put before the message."""
     if code != ErrorCode.NONE:
         error = ErrorCode(code)
@@ -113,7 +115,7 @@ def refuse(code: int, message: str | None = None, about: str = "") -> None:
         raise ApiError(error, f"{about}: {text}" if about else text)
 
 
-def errors_of(results: Iterable[tuple[K, Any]]) -> dict[K, ApiError]:
+def collect_errors(results: Iterable[tuple[K, Any]]) -> dict[K, ApiError]:
     """Return an ApiError for each of these (key, result) pairs whose result has an error code, by
     key."""
     return {
@@ -123,14 +125,14 @@ def errors_of(results: Iterable[tuple[K, Any]]) -> dict[K, ApiError]:
     }
 
 
-class Reason:
+class RetryReason:
     """Remembers why an operation waits. If the operation times out inside the `with` block, that
     reason is raised in place of REQUEST_TIMED_OUT."""
 
     def __init__(self) -> None:
         self.error: ApiError | None = None
 
-    def __enter__(self) -> Reason:
+    def __enter__(self) -> RetryReason:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
@@ -149,7 +151,7 @@ class Reason:
 
 def cluster() -> Operation[r.Cluster]:
     """The id of the cluster, its running brokers and its controller."""
-    response = yield from described([])
+    response = yield from fetch_metadata([])
     brokers = [r.Broker(node.node_id, node.host, node.port, node.rack) for node in response.brokers]
     brokers.sort(key=lambda broker: broker.id)
     return r.Cluster(response.cluster_id, response.controller_id, brokers)
@@ -162,27 +164,27 @@ def topics(names: Sequence[str] | None = None, *, internal: bool = False) -> Ope
 
     Raises ApiError when one of `names` does not exist. `internal` includes internal topics such as
     `__consumer_offsets` when `names` is None."""
-    response = yield from _described_in_full(names)
+    response = yield from _fetch_complete_metadata(names)
     result = []
     for topic in sorted(response.topics, key=lambda entry: entry.name or ""):
         if names is not None:
-            refuse(topic.error_code, _no_topic(topic), "")
+            raise_for_error(topic.error_code, _missing_topic_message(topic), "")
         elif topic.error_code or (topic.is_internal and not internal):
             continue
-        partitions = sorted(map(_partition, topic.partitions), key=lambda part: part.index)
+        partitions = sorted(map(_to_partition, topic.partitions), key=lambda part: part.index)
         id = topic_id_text(topic.topic_id)
         result.append(r.Topic(topic.name or "", id, topic.is_internal, partitions))
     return result
 
 
-def _partition(part: m.MetadataResponsePartition) -> r.Partition:
+def _to_partition(part: m.MetadataResponsePartition) -> r.Partition:
     brokers = list(part.replica_nodes), list(part.isr_nodes), list(part.offline_replicas)
     return r.Partition(part.partition_index, part.leader_id, part.leader_epoch, *brokers)
 
 
-def described(names: Iterable[str] | None) -> Operation[m.MetadataResponse]:
+def fetch_metadata(names: Iterable[str] | None) -> Operation[m.MetadataResponse]:
     """Request Metadata about these topics, or about all (None), without creating any."""
-    return answered(ANY, metadata_request(names), METADATA_VERSION)
+    return send_once(ANY, metadata_request(names), METADATA_VERSION)
 
 
 def metadata_request(names: Iterable[str] | None) -> m.MetadataRequest:
@@ -190,11 +192,11 @@ def metadata_request(names: Iterable[str] | None) -> m.MetadataRequest:
     return m.MetadataRequest(topics=wanted, allow_auto_topic_creation=False)
 
 
-def _described_in_full(names: Sequence[str] | None) -> Operation[m.MetadataResponse]:
+def _fetch_complete_metadata(names: Sequence[str] | None) -> Operation[m.MetadataResponse]:
     """Request Metadata until no topic has a transient error, as new topics do."""
-    with Reason() as reason:
+    with RetryReason() as reason:
         while True:
-            response = yield from described(names)
+            response = yield from fetch_metadata(names)
             topic = next(
                 (entry for entry in response.topics if entry.error_code in TRANSIENT), None
             )
@@ -204,7 +206,7 @@ def _described_in_full(names: Sequence[str] | None) -> Operation[m.MetadataRespo
             yield from reason.wait(code, f"topic {topic.name}: {code.name}")
 
 
-def _no_topic(topic: m.MetadataResponseTopic) -> str | None:
+def _missing_topic_message(topic: m.MetadataResponseTopic) -> str | None:
     if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         return f"there is no topic {topic.name}"
     return None
@@ -232,7 +234,7 @@ def create_topics(
     created = []
     for name, result in (yield from try_create_topics(topics, validate_only=validate_only)).items():
         if isinstance(result, ApiError):
-            refuse(result.code, result.message, name if len(topics) > 1 else "")
+            raise_for_error(result.code, result.message, name if len(topics) > 1 else "")
         else:
             created.append(result)
     return created
@@ -261,11 +263,13 @@ def try_create_topics(
     request = ct.CreateTopicsRequest(
         topics=wanted, timeout_ms=ORDER_MS, validate_only=validate_only
     )
-    results = {result.name: result for result in (yield from ordered(request)).topics}
-    return {topic.name: _created(results[topic.name], validate_only) for topic in topics}
+    results = {result.name: result for result in (yield from send_to_controller(request)).topics}
+    return {topic.name: _creation_result(results[topic.name], validate_only) for topic in topics}
 
 
-def _created(result: ct.CreatableTopicResult, with_configs: bool) -> r.CreatedTopic | ApiError:
+def _creation_result(
+    result: ct.CreatableTopicResult, with_configs: bool
+) -> r.CreatedTopic | ApiError:
     if result.error_code:
         return ApiError(ErrorCode(result.error_code), result.error_message)
     listed = result.configs or () if with_configs else ()
@@ -280,23 +284,25 @@ def delete_topics(*names: str) -> Operation[None]:
 
     Raises ApiError for the first topic that could not be deleted; others may have been deleted."""
     for name, error in (yield from try_delete_topics(names)).items():
-        refuse(error.code, error.message, name if len(names) > 1 else "")
+        raise_for_error(error.code, error.message, name if len(names) > 1 else "")
 
 
 def try_delete_topics(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
     """Delete topics with one request. Returns the errors of those that were not deleted."""
     states = [dt.DeleteTopicState(name=name) for name in names]
     request = dt.DeleteTopicsRequest(topics=states, topic_names=list(names), timeout_ms=ORDER_MS)
-    response = yield from ordered(request)
-    return errors_of((topic.name or "", topic) for topic in response.responses)
+    response = yield from send_to_controller(request)
+    return collect_errors((topic.name or "", topic) for topic in response.responses)
 
 
 def add_partitions(name: str, count: int) -> Operation[None]:
     """Raise the number of partitions of a topic to `count`. It can never be lowered."""
     wanted = cp.CreatePartitionsTopic(name=name, count=count, assignments=None)
-    response = yield from ordered(cp.CreatePartitionsRequest(topics=[wanted], timeout_ms=ORDER_MS))
+    response = yield from send_to_controller(
+        cp.CreatePartitionsRequest(topics=[wanted], timeout_ms=ORDER_MS)
+    )
     [result] = response.results
-    refuse(result.error_code, result.error_message)
+    raise_for_error(result.error_code, result.error_message)
 
 
 def elect_leaders(
@@ -311,12 +317,12 @@ def elect_leaders(
     replica does not have are lost. `timeout_ms` is how long the controller may take."""
     wanted = None
     if partitions is not None:
-        wanted = per_topic(partitions, el.TopicPartitions, lambda tp: tp.partition)
+        wanted = build_request_topics(partitions, el.TopicPartitions, lambda tp: tp.partition)
     request = el.ElectLeadersRequest(
         election_type=int(unclean), topic_partitions=wanted, timeout_ms=timeout_ms
     )
-    response = yield from ordered(request, timeout_ms)
-    refuse(response.error_code)
+    response = yield from send_to_controller(request, timeout_ms)
+    raise_for_error(response.error_code)
     return [
         r.Election(
             TopicPartition(topic.topic, result.partition_id),
@@ -338,9 +344,9 @@ def configs(name: str, kind: str = "topic") -> Operation[list[r.Config]]:
         resource_type=KINDS[kind], resource_name=name, configuration_keys=None
     )
     request = dc.DescribeConfigsRequest(resources=[resource], include_documentation=True)
-    response = yield from settled(broker, request)
+    response = yield from send_with_retries(broker, request)
     [result] = response.results
-    refuse(result.error_code, result.error_message)
+    raise_for_error(result.error_code, result.error_message)
     return [
         r.Config(
             config.name,
@@ -375,9 +381,11 @@ def alter_configs(
         resource_type=KINDS[kind], resource_name=name, configs=altered
     )
     request = ac.IncrementalAlterConfigsRequest(resources=[resource], validate_only=validate_only)
-    response = yield from (ordered(request) if broker == ANY else settled(broker, request))
+    response = yield from (
+        send_to_controller(request) if broker == ANY else send_with_retries(broker, request)
+    )
     [result] = response.responses
-    refuse(result.error_code, result.error_message)
+    raise_for_error(result.error_code, result.error_message)
 
 
 def _broker_for_configs(kind: str, name: str) -> int:
@@ -396,7 +404,7 @@ def _broker_for_configs(kind: str, name: str) -> int:
 def led(partitions: Iterable[TopicPartition]) -> Operation[list[TopicPartition]]:
     """Return those of these partitions that exist and have a leader, sorted."""
     wanted = sorted(set(partitions))
-    leaders = leaders_in((yield from described(sorted({tp.topic for tp in wanted}))))
+    leaders = leaders_in_metadata((yield from fetch_metadata(sorted({tp.topic for tp in wanted}))))
     return [tp for tp in wanted if leaders.get(tp, NO_LEADER) != NO_LEADER]
 
 
@@ -411,12 +419,12 @@ def offsets(
     end of the log), EARLIEST (its start) and MAX_TIMESTAMP (the record with the largest timestamp).
     With the isolation level `read_committed`, the log ends before the first open transaction.
     Raises ApiError when a partition does not exist or has no leader."""
-    isolation = isolation_number(isolation_level)
+    isolation = isolation_level_code(isolation_level)
 
-    def request(some: list[TopicPartition]) -> Message:
+    def build_request(some: list[TopicPartition]) -> Message:
         return list_offsets.list_offsets_request(dict.fromkeys(some, at), isolation)
 
-    results = yield from at_leaders(partitions, request)
+    results = yield from send_to_leaders(partitions, build_request)
     return {
         tp: r.Offset(part.offset, part.timestamp, leader) for tp, (part, leader) in results.items()
     }
@@ -430,14 +438,16 @@ def delete_records(
     Returns for each partition its new log start offset, or an ApiError if it was refused there. So
     some partitions can succeed while others fail."""
 
-    def part(tp: TopicPartition) -> dr.DeleteRecordsPartition:
+    def partition_entry(tp: TopicPartition) -> dr.DeleteRecordsPartition:
         return dr.DeleteRecordsPartition(partition_index=tp.partition, offset=before[tp])
 
-    def request(some: list[TopicPartition]) -> Message:
-        topics = per_topic(some, dr.DeleteRecordsTopic, part)
+    def build_request(some: list[TopicPartition]) -> Message:
+        topics = build_request_topics(some, dr.DeleteRecordsTopic, partition_entry)
         return dr.DeleteRecordsRequest(topics=topics, timeout_ms=timeout_ms)
 
-    results = yield from at_leaders(before, request, timeout_ms + 5_000, keeps_refusals=True)
+    results = yield from send_to_leaders(
+        before, build_request, timeout_ms + 5_000, keeps_refusals=True
+    )
     return {
         tp: r.Offset(part.low_watermark, -1, leader)
         if not part.error_code
@@ -446,7 +456,7 @@ def delete_records(
     }
 
 
-def at_leaders(
+def send_to_leaders(
     partitions: Iterable[TopicPartition],
     request: Callable[[list[TopicPartition]], Message],
     timeout_ms: int | None = None,
@@ -459,9 +469,9 @@ def at_leaders(
     `topics_of` returns the topics of a response."""
     left = sorted(set(partitions))
     results: dict[TopicPartition, tuple[Any, int]] = {}
-    with Reason() as reason:
+    with RetryReason() as reason:
         while left:
-            leaders = yield from _leaders(left)
+            leaders = yield from _find_leaders(left)
             by_leader: dict[int, list[TopicPartition]] = {}
             for tp in left:
                 if leaders[tp] == NO_LEADER:
@@ -481,7 +491,7 @@ def at_leaders(
                         reason.error = ApiError(code, f"{tp}: {code.name}")
                         continue
                     if not keeps_refusals:
-                        refuse(code, None, str(tp))
+                        raise_for_error(code, None, str(tp))
                     results[tp] = part, leader
             left = [tp for tp in left if tp not in results]
             if left:
@@ -489,7 +499,7 @@ def at_leaders(
     return dict(sorted(results.items()))
 
 
-def per_topic(
+def build_request_topics(
     partitions: Iterable[TopicPartition],
     topic_type: Callable[[str, list[Any]], K],
     part_for: Callable[[TopicPartition], object],
@@ -498,7 +508,7 @@ def per_topic(
     from its name and its partition entries, and `part_for` builds the entry of one partition."""
     return [
         topic_type(topic, [part_for(TopicPartition(topic, index)) for index in indexes])
-        for topic, indexes in by_topic(partitions).items()
+        for topic, indexes in partitions_by_topic(partitions).items()
     ]
 
 
@@ -509,17 +519,17 @@ def partition_results(topics: Iterable[Any]) -> Iterator[tuple[TopicPartition, A
             yield TopicPartition(topic.name or "", part.partition_index), part
 
 
-def _leaders(partitions: Sequence[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
+def _find_leaders(partitions: Sequence[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
     """Return the leader of each of these partitions. Raises ApiError when one does not exist."""
-    response = yield from _described_in_full(sorted({tp.topic for tp in partitions}))
+    response = yield from _fetch_complete_metadata(sorted({tp.topic for tp in partitions}))
     for topic in response.topics:
-        refuse(topic.error_code, _no_topic(topic))
-    leaders = leaders_in(response)
+        raise_for_error(topic.error_code, _missing_topic_message(topic))
+    leaders = leaders_in_metadata(response)
     for tp in partitions:
         if tp not in leaders:
             raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no partition {tp}")
     return leaders
 
 
-def leaders_in(response: m.MetadataResponse) -> dict[TopicPartition, int]:
+def leaders_in_metadata(response: m.MetadataResponse) -> dict[TopicPartition, int]:
     return {tp: part.leader_id for tp, part in partition_results(response.topics)}

@@ -14,7 +14,7 @@ from kcluster.basics.model import READ_COMMITTED, TopicId, TopicPartition
 from kcluster.client_core import fetch_requests as fr
 from kcluster.client_core import offsets
 from kcluster.client_core.list_offsets import LIST_OFFSETS_VERSION, list_offsets_request
-from kcluster.client_core.operations import per_topic
+from kcluster.client_core.operations import build_request_topics
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import fetch, produce
 
@@ -43,17 +43,19 @@ class PartitionApi:
 
 
 def _fetch_api(isolation_level: int) -> PartitionApi:
-    def build(arguments: Arguments, ids: TopicIds) -> Message:
+    def build_fetch(arguments: Arguments, ids: TopicIds) -> Message:
         positions = [
             fr.FetchPosition(tp, at, topic_id=ids[tp.topic]) for tp, at in arguments.items()
         ]
         return fr.fetch_request(positions, isolation_level, FETCH_WAIT_MS)
 
     partitions_max = fr.RESPONSE_BYTES // fr.PARTITION_BYTES
-    return PartitionApi(_READ, 13, build, _fetched, partitions_max, has_records=True)
+    return PartitionApi(
+        _READ, 13, build_fetch, _fetch_response_parts, partitions_max, has_records=True
+    )
 
 
-def _fetched(response: fetch.FetchResponse) -> Parts:
+def _fetch_response_parts(response: fetch.FetchResponse) -> Parts:
     for topic in response.responses:
         for part in topic.partitions:
             # A view would keep the records of all partitions in memory.
@@ -61,8 +63,8 @@ def _fetched(response: fetch.FetchResponse) -> Parts:
             yield topic.topic or topic.topic_id, part.partition_index, part
 
 
-def _produce(batches: Arguments, ids: TopicIds) -> Message:
-    topics = per_topic(
+def _build_produce(batches: Arguments, ids: TopicIds) -> Message:
+    topics = build_request_topics(
         batches,
         lambda name, parts: produce.TopicProduceData(name, ids[name], parts),
         lambda tp: produce.PartitionProduceData(tp.partition, batches[tp]),
@@ -70,25 +72,27 @@ def _produce(batches: Arguments, ids: TopicIds) -> Message:
     return produce.ProduceRequest(acks=-1, timeout_ms=PRODUCE_MS, topic_data=topics)
 
 
-def _produced(response: produce.ProduceResponse) -> Parts:
+def _produce_response_parts(response: produce.ProduceResponse) -> Parts:
     for topic in response.responses:
         for part in topic.partition_responses:
             yield topic.name or topic.topic_id, part.index, part
 
 
 def _list_offsets_api(isolation_level: int) -> PartitionApi:
-    def build(timestamps: Arguments, _ids: TopicIds) -> Message:
+    def build_list_offsets(timestamps: Arguments, _ids: TopicIds) -> Message:
         return list_offsets_request(timestamps, isolation_level)
 
-    return PartitionApi(_READ, LIST_OFFSETS_VERSION, build, _parts)
+    return PartitionApi(_READ, LIST_OFFSETS_VERSION, build_list_offsets, _response_parts)
 
 
-def _commit(group: str, commits: Arguments, _ids: TopicIds) -> Message:
+def _build_offset_commit(group: str, commits: Arguments, _ids: TopicIds) -> Message:
     metadata = {tp: text for tp, (_, text) in commits.items()}
-    return offsets.commit_request(group, {tp: at for tp, (at, _) in commits.items()}, metadata)
+    return offsets.offset_commit_request(
+        group, {tp: at for tp, (at, _) in commits.items()}, metadata
+    )
 
 
-def _parts(response: Any) -> Parts:
+def _response_parts(response: Any) -> Parts:
     for topic in response.topics:
         for part in topic.partitions:
             yield topic.name, part.partition_index, part
@@ -97,16 +101,18 @@ def _parts(response: Any) -> Parts:
 def offset_commit_api(group: str, action: str) -> PartitionApi:
     """Describe OffsetCommit for this group, which must have no members. The argument of each
     partition is (offset, metadata)."""
-    return PartitionApi(action, 8, partial(_commit, group), _parts, 200, group=group)
+    return PartitionApi(
+        action, 8, partial(_build_offset_commit, group), _response_parts, 200, group=group
+    )
 
 
 def offset_fetch_api(group: str, action: str) -> PartitionApi:
     """Describe OffsetFetch for this group. Its partitions need no argument."""
 
-    def build(partitions: Arguments, _ids: TopicIds) -> Message:
-        return offsets.fetch_request(group, partitions, require_stable=False)
+    def build_offset_fetch(partitions: Arguments, _ids: TopicIds) -> Message:
+        return offsets.offset_fetch_request(group, partitions, require_stable=False)
 
-    return PartitionApi(action, 7, build, _parts, group=group)
+    return PartitionApi(action, 7, build_offset_fetch, _response_parts, group=group)
 
 
 _READ: Final = "read the topic"
@@ -115,7 +121,9 @@ FETCH: Final = _fetch_api(READ_COMMITTED)
 FETCH_UNCOMMITTED: Final = _fetch_api(0)
 FETCHES: Final = (FETCH, FETCH_UNCOMMITTED)
 """The Fetch APIs of both isolation levels. The argument of each partition is an offset."""
-PRODUCE: Final = PartitionApi("write to the topic", 13, _produce, _produced, has_records=True)
+PRODUCE: Final = PartitionApi(
+    "write to the topic", 13, _build_produce, _produce_response_parts, has_records=True
+)
 """The Produce API, with acks=all. The argument of each partition is a record batch."""
 LIST: Final = _list_offsets_api(0)
 LIST_COMMITTED: Final = _list_offsets_api(READ_COMMITTED)

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.waits import Waits
+from kcluster.client_core.waits import RetryWaits
 from kcluster.wire.codec.message import Message
 
 PAUSE_MS_MAX: Final = 500
@@ -75,7 +75,7 @@ Patience = Timeouts
 
 
 @dataclass(slots=True)
-class Outgoing:
+class OutgoingRequest:
     """A request to be sent. `response` is None if the broker sends no response (acks=0)."""
 
     broker_id: int
@@ -86,7 +86,7 @@ class Outgoing:
 
 
 @dataclass(slots=True)
-class Pending:
+class PendingRequest:
     """A request that has no response yet."""
 
     broker_id: int
@@ -106,9 +106,9 @@ class Pending:
 class PendingRequests:
     def __init__(self, patience: Timeouts | None = None) -> None:
         self.timeouts = patience or Timeouts()
-        self.outgoing: list[Outgoing] = []
+        self.outgoing: list[OutgoingRequest] = []
         """Requests that are not sent yet. The driver removes and sends them."""
-        self._pending: dict[int, Pending] = {}
+        self._pending: dict[int, PendingRequest] = {}
         self._next_correlation = 1
         self._later: list[tuple[int, Callable[[int], object]]] = []
         self._throttled: dict[int, int] = {}
@@ -117,7 +117,7 @@ class PendingRequests:
         self.lost_because: dict[int, str] = {}
         """Why the connection to a broker was lost or could not be opened, by broker id. The entry
         is removed when the broker responds again."""
-        self.waits = Waits()
+        self.waits = RetryWaits()
         self.state_of: Callable[[int], str] = lambda broker_id: ""
         """The state that keeps a broker from responding, in one word such as "paused"; "" if none
         is known."""
@@ -127,7 +127,7 @@ class PendingRequests:
         """The old name of `timeouts`, which is kept for compatibility."""
         return self.timeouts
 
-    def ask(
+    def send_request(
         self,
         broker_id: int,
         request: Message,
@@ -148,30 +148,32 @@ class PendingRequests:
         Returns the correlation id, or 0 if the request waits until the broker ends a throttling."""
         throttled_ms = self._throttled.get(broker_id, 0)
         if throttled_ms > now_ms:
-            self.later(
+            self.call_at(
                 throttled_ms,
-                lambda now_ms: self.ask(
+                lambda now_ms: self.send_request(
                     broker_id, request, version, response, done, now_ms=now_ms,
                     timeout_ms=timeout_ms, on_late=on_late, late_ms=late_ms, partitions=partitions,
                 ),
             )  # fmt: skip
             return 0
-        correlation = self._correlation()
+        correlation = self._new_correlation_id()
         deadline_ms = now_ms + (self.timeouts.request_ms if timeout_ms is None else timeout_ms)
         due_ms = deadline_ms
         if on_late is not None:
             due_ms = min(now_ms + late_ms + self.timeouts.another_ms, deadline_ms)
-        self._pending[correlation] = Pending(
+        self._pending[correlation] = PendingRequest(
             broker_id, request, now_ms, due_ms, deadline_ms, done, on_late, partitions
         )
-        self.outgoing.append(Outgoing(broker_id, correlation, request, version, response))
+        self.outgoing.append(OutgoingRequest(broker_id, correlation, request, version, response))
         return correlation
 
     def send_without_response(self, broker_id: int, request: Message, version: int) -> None:
         """Send a request that gets no response: a Produce with acks=0."""
-        self.outgoing.append(Outgoing(broker_id, self._correlation(), request, version, None))
+        self.outgoing.append(
+            OutgoingRequest(broker_id, self._new_correlation_id(), request, version, None)
+        )
 
-    def arrived(self, correlation: int, response: Message | None, now_ms: int) -> None:
+    def on_response(self, correlation: int, response: Message | None, now_ms: int) -> None:
         """Pass a response to the callback of its request. None means that there will be no
         response."""
         pending = self._pending.pop(correlation, None)
@@ -185,11 +187,11 @@ class PendingRequests:
                 self._throttled[pending.broker_id] = max(until_ms, before_ms)
             pending.done(response, now_ms)
 
-    def awaits(self, outgoing: Outgoing) -> bool:
+    def is_still_wanted(self, outgoing: OutgoingRequest) -> bool:
         """Whether this request should still be sent: its response is waited for, or it has none."""
         return outgoing.response is None or outgoing.correlation in self._pending
 
-    def lost(self, broker_id: int, now_ms: int, why: str = "") -> None:
+    def on_connection_lost(self, broker_id: int, now_ms: int, why: str = "") -> None:
         """End all outstanding requests to this broker without a response, because its connection
         was lost."""
         self.lost_because[broker_of_connection(broker_id)] = why or "the connection was lost"
@@ -207,7 +209,7 @@ class PendingRequests:
         reasons = [why if id < 0 else f"broker {id}: {why}" for id, why in lost]
         return "; ".join(dict.fromkeys(reasons))
 
-    def later(self, at_ms: int, action: Callable[[int], object]) -> None:
+    def call_at(self, at_ms: int, action: Callable[[int], object]) -> None:
         """Call `action(now_ms)` in the first `tick` at or after `at_ms`."""
         self._later.append((at_ms, action))
 
@@ -230,10 +232,10 @@ class PendingRequests:
             pending.done(None, now_ms)
 
     @property
-    def has_silent(self) -> bool:
+    def has_timed_out_connection(self) -> bool:
         return bool(self._silent)
 
-    def take_silent(self) -> list[int]:
+    def take_timed_out_connections(self) -> list[int]:
         """Return the connections on which a request has timed out since the last call.
 
         Over TCP, responses arrive in order, so the missing one holds up all others. The driver then
@@ -251,17 +253,17 @@ class PendingRequests:
     def in_flight(self) -> int:
         return len(self._pending)
 
-    def pending(self) -> Iterable[Pending]:
+    def pending(self) -> Iterable[PendingRequest]:
         """Requests without a response, the oldest first."""
         return self._pending.values()
 
-    def name_of(self, broker_id: int) -> str:
+    def broker_label(self, broker_id: int) -> str:
         """Return the name of a broker for messages. Its id is not known before the first Metadata
         response."""
         broker_id = broker_of_connection(broker_id)
         return f"broker {broker_id}" if broker_id >= 0 else "the broker at the bootstrap address"
 
-    def _correlation(self) -> int:
+    def _new_correlation_id(self) -> int:
         correlation = self._next_correlation
         self._next_correlation = correlation % 0x7FFFFFFF + 1
         return correlation

@@ -9,7 +9,9 @@ from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 
 
-def grouped(states: list[PartitionState], request_bytes: int) -> Iterator[list[PartitionState]]:
+def split_into_requests(
+    states: list[PartitionState], request_bytes: int
+) -> Iterator[list[PartitionState]]:
     """Yield the partitions of each Produce request. A request is larger than `request_bytes` only
     if it has a single batch."""
     chosen: list[PartitionState] = []

@@ -28,16 +28,21 @@ from random import Random
 from typing import Final
 
 from kcluster.basics.model import NO_LEADER, TopicPartition
-from kcluster.client_core.deliveries import Batch, Delivered, Delivery, Failed
-from kcluster.client_core.destinations import PartitionState, TopicState, Waiting, why_no_topic
+from kcluster.client_core.deliveries import Delivered, Delivery, Failed, ProducerBatch
+from kcluster.client_core.destinations import (
+    PartitionState,
+    TopicState,
+    UnroutedRecord,
+    topic_error_message,
+)
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange
 from kcluster.client_core.partitioner import murmur2
-from kcluster.client_core.produce_requests import grouped, produce_request
-from kcluster.client_core.producer_id import NO_PRODUCER, IdempotentId
+from kcluster.client_core.produce_requests import produce_request, split_into_requests
+from kcluster.client_core.producer_id import NO_PRODUCER, IdempotentProducerId
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.client_core.producer_transactions import ProducerTransactions
 from kcluster.client_core.topic_view import TopicView
-from kcluster.client_core.unacknowledged import Unacknowledged
+from kcluster.client_core.unacknowledged import AcksZeroTracker
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.messages.produce import PartitionProduceResponse, ProduceRequest, ProduceResponse
 from kcluster.wire.records.batches import TRANSACTIONAL, Header
@@ -82,15 +87,15 @@ class ProducerCore:
         self._is_idempotent = self.settings.enable_idempotence and self.settings.acks == -1
         self.transactions: ProducerTransactions | None = None
         """None for a producer without `transactional_id`."""
-        self._id: IdempotentId | ProducerTransactions = IdempotentId(
-            exchange, self._resume, self._give_up_unsent
+        self._id: IdempotentProducerId | ProducerTransactions = IdempotentProducerId(
+            exchange, self._resume_sending, self._fail_unsent_records
         )
         if self.settings.transactional_id is not None:
             self._id = self.transactions = ProducerTransactions(
-                exchange, self.settings, self._resume
+                exchange, self.settings, self._resume_sending
             )
-        self._unacknowledged = Unacknowledged(exchange)
-        exchange.on_metadata = self._described
+        self._unacknowledged = AcksZeroTracker(exchange)
+        exchange.on_metadata = self._on_metadata
 
     @property
     def is_full(self) -> bool:
@@ -125,20 +130,20 @@ class ProducerCore:
             # Java's producer begins at random, too (KIP-480). Otherwise all short programs would
             # write to the same partition.
             known = self._topics[topic] = TopicState(
-                self.exchange.follow(topic, now_ms), self._random.getrandbits(31),
+                self.exchange.track_topic(topic, now_ms), self._random.getrandbits(31),
                 self.settings.batch_bytes, now_ms,
             )  # fmt: skip
         delivery = Delivery(None, -1)
         if known.view.leaders and not known.waiting:
-            self._place(
+            self._append_record(
                 known, topic, partition, key, value, headers, timestamp_ms, now_ms,
                 now_ms + self.settings.delivery_timeout_ms, delivery, on_delivery,
             )  # fmt: skip
             return delivery
-        known.view = self.exchange.follow(topic, now_ms)
+        known.view = self.exchange.track_topic(topic, now_ms)
         size = RECORD_OVERHEAD_BYTES + len(key or b"") + len(value or b"")
         size += sum(len(name) + len(text or b"") for name, text in headers)
-        waiting = Waiting(
+        waiting = UnroutedRecord(
             partition, key, value, headers, timestamp_ms,
             now_ms + self.settings.delivery_timeout_ms, size, delivery, on_delivery,
         )  # fmt: skip
@@ -149,13 +154,13 @@ class ProducerCore:
 
     def flush(self, now_ms: int) -> None:
         """Close all open batches, so that they are sent at once."""
-        self._unacknowledged.confirm()
+        self._unacknowledged.request_confirmation()
         _close_batches(self._partitions, now_ms)
         for topic in self._unplaced:
             self._topics[topic].is_flushed = True
         self.pump(now_ms)
 
-    def unfinished(self) -> list[Delivery]:
+    def unfinished_deliveries(self) -> list[Delivery]:
         """Return the records that are neither acknowledged nor failed: those that belong to no
         batch yet, and the last one of each batch."""
         deliveries = [
@@ -165,16 +170,16 @@ class ProducerCore:
             deliveries += [Delivery(batch, batch.count - 1) for batch in state.batches]
         return deliveries
 
-    def disown(self) -> None:
+    def fail_inherited_records(self) -> None:
         """Fail all unfinished records in a forked child process, because the parent sends them."""
         code = ErrorCode.NETWORK_EXCEPTION
         message = "the parent of this process sends the record, and learns the result"
-        for unfinished in self.unfinished():
+        for unfinished in self.unfinished_deliveries():
             batch = unfinished._batch
             if batch is None:
-                batch = Batch(TopicPartition("", -1), 0, 0)
+                batch = ProducerBatch(TopicPartition("", -1), 0, 0)
                 unfinished._placed(batch, 0)
-            batch.end(Failed(*batch.tp, batch.count, code, message))
+            batch.complete(Failed(*batch.tp, batch.count, code, message))
 
     def next_deadline(self) -> int | None:
         deadlines, is_full = [], self.is_full
@@ -197,35 +202,37 @@ class ProducerCore:
     def pump(self, now_ms: int) -> None:
         """Send the batches that are ready, and give up those whose deadline is over."""
         transactions = self.transactions
-        if transactions is not None and transactions.drops_records and self.buffered_bytes:
-            self._give_up_unsent(ErrorCode.TRANSACTION_ABORTABLE, "the transaction was aborted")
+        if transactions is not None and transactions.must_drop_records and self.buffered_bytes:
+            self._fail_unsent_records(
+                ErrorCode.TRANSACTION_ABORTABLE, "the transaction was aborted"
+            )
         if self._unplaced:
-            self._place_waiting(now_ms)
+            self._batch_waiting_records(now_ms)
         ready: dict[int, list[PartitionState]] = {}
         for state in self._partitions:
             if state.batches and not state.in_flight:
-                leader = self._ready(state, now_ms)
+                leader = self._prepare_oldest_batch(state, now_ms)
                 if leader is not None:
                     ready.setdefault(leader, []).append(state)
         for leader, states in ready.items():
-            for group in grouped(states, self.settings.request_bytes):
-                self._produce(leader, group, now_ms)
+            for group in split_into_requests(states, self.settings.request_bytes):
+                self._send_produce(leader, group, now_ms)
         if transactions is not None:
             transactions.pump(now_ms, is_drained=not self.buffered_bytes)
         if not self.buffered_bytes:
             self._unacknowledged.pump(now_ms)
 
-    def _described(self, now_ms: int) -> None:
+    def _on_metadata(self, now_ms: int) -> None:
         """Drop unused topics, and retry at once in partitions that have a new leader."""
         for topic, known in self._topics.items():
             view = known.view
             is_unused = view.error or now_ms - known.used_ms >= self.exchange.timeouts.metadata_ms
             if is_unused and topic in self.exchange.topics and not known.has_records:
                 # Treat it as new when it is used again (`metadata.max.idle.ms`).
-                self.exchange.forget(topic)
+                self.exchange.untrack_topic(topic)
                 known.view = TopicView()
                 continue
-            known.check_current()
+            known.recheck_sticky_partition()
             for state in known.partitions.values():
                 leader = view.leaders.get(state.tp.partition)
                 if (
@@ -236,7 +243,7 @@ class ProducerCore:
                     state.waits_until_ms = min(state.waits_until_ms, now_ms)
         self.pump(now_ms)
 
-    def _resume(self, now_ms: int) -> None:
+    def _resume_sending(self, now_ms: int) -> None:
         """A producer id was found or partitions were added: send the batches that wait for it."""
         for state in self._partitions:
             state.waits_until_ms = now_ms
@@ -244,7 +251,7 @@ class ProducerCore:
 
     # --- adding records to batches
 
-    def _place_waiting(self, now_ms: int) -> None:
+    def _batch_waiting_records(self, now_ms: int) -> None:
         """Add the waiting records of topics whose partitions are known now to batches, and fail
         those of topics that do not exist."""
         for topic in sorted(self._unplaced):
@@ -255,7 +262,7 @@ class ProducerCore:
                 known.waiting = []
                 for record in waiting:
                     self.buffered_bytes -= record.size
-                    self._place(
+                    self._append_record(
                         known, topic, record.partition, record.key, record.value, record.headers,
                         record.timestamp_ms, now_ms, record.deadline_ms, record.delivery,
                         record.on_delivery,
@@ -266,17 +273,19 @@ class ProducerCore:
                 continue
             is_hopeless = view.error and view.error not in ASK_AGAIN
             if is_hopeless or self.exchange.is_missing(view, now_ms):
-                self._fail_waiting(topic, view.error, why_no_topic(topic, view.error))
+                self._fail_waiting_records(
+                    topic, view.error, topic_error_message(topic, view.error)
+                )
             elif waiting[0].deadline_ms <= now_ms:
-                code, message = view.error, why_no_topic(topic, view.error)
+                code, message = view.error, topic_error_message(topic, view.error)
                 if code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                     code = ErrorCode.REQUEST_TIMED_OUT
                     message = f"the partitions of topic {topic} were not known in time"
-                self._fail_waiting(topic, code, message, now_ms)
+                self._fail_waiting_records(topic, code, message, now_ms)
             elif self.exchange.descriptions:
-                self.exchange.waits.note(f"topic {topic}", now_ms, view.error)
+                self.exchange.waits.record_failure(f"topic {topic}", now_ms, view.error)
 
-    def _fail_waiting(
+    def _fail_waiting_records(
         self, topic: str, code: ErrorCode, message: str, due_ms: int | None = None
     ) -> None:
         """Give up the records of a topic that belong to no batch yet: all of them, or those whose
@@ -289,15 +298,15 @@ class ProducerCore:
         if not known.waiting:
             self._unplaced.discard(topic)
         self.buffered_bytes -= sum(record.size for record in waiting)
-        failed = Batch(TopicPartition(topic, -1), 0, 0)
+        failed = ProducerBatch(TopicPartition(topic, -1), 0, 0)
         failed.count = len(waiting)
         for record in waiting:
             record.delivery._placed(failed, 0)
             if record.on_delivery is not None:
                 failed.callbacks.append((record.on_delivery, record.delivery))
-        self._ended(failed, Failed(topic, -1, len(waiting), code, message))
+        self._complete_batch(failed, Failed(topic, -1, len(waiting), code, message))
 
-    def _place(
+    def _append_record(
         self,
         known: TopicState,
         topic: str,
@@ -339,9 +348,9 @@ class ProducerCore:
         if batch is None or builder is None:
             if batch is not None:
                 batch.closes_at_ms = min(batch.closes_at_ms, now_ms)
-                known.move_on(partition)
+                known.switch_sticky_partition(partition)
             known.used_ms = now_ms
-            batch = Batch(state.tp, now_ms + self.settings.linger_ms, deadline_ms)
+            batch = ProducerBatch(state.tp, now_ms + self.settings.linger_ms, deadline_ms)
             batches.append(batch)
             builder = batch.builder
             assert builder is not None
@@ -360,12 +369,12 @@ class ProducerCore:
 
     # --- sending batches
 
-    def _ready(self, state: PartitionState, now_ms: int) -> int | None:
+    def _prepare_oldest_batch(self, state: PartitionState, now_ms: int) -> int | None:
         """Encode the oldest batch of this partition and return its leader, if it can be sent now.
         Return None if it has to wait."""
         batch = state.batches[0]
         while batch.deadline_ms <= now_ms:
-            self._give_up(
+            self._fail_oldest_batch(
                 state, ErrorCode.REQUEST_TIMED_OUT, "the record was not acknowledged in time"
             )
             if not state.batches:
@@ -375,28 +384,30 @@ class ProducerCore:
             return None
         leader = self.exchange.leader(state.tp)
         if leader == NO_LEADER:
-            if self._is_missing(state, batch, now_ms):
-                return self._ready(state, now_ms) if state.batches else None
-            pause_ms = self._pause(state, now_ms, ErrorCode.LEADER_NOT_AVAILABLE)
+            if self._fail_if_partition_missing(state, batch, now_ms):
+                return self._prepare_oldest_batch(state, now_ms) if state.batches else None
+            pause_ms = self._back_off(state, now_ms, ErrorCode.LEADER_NOT_AVAILABLE)
             self.exchange.refresh_soon(now_ms, pause_ms)
             return None
         if not self._may_write(state, now_ms):
             state.waits_until_ms = now_ms + self.exchange.timeouts.backoff_ms
             return None
         if batch.payload is None:
-            size = state.seal(
+            size = state.encode_oldest_batch(
                 self._id.current if self._is_idempotent else NO_PRODUCER,
                 self.settings.compression,
                 0 if self.transactions is None else TRANSACTIONAL,
             )
-            self._topics[state.tp.topic].move_on(state.tp.partition)
+            self._topics[state.tp.topic].switch_sticky_partition(state.tp.partition)
             if size > PAYLOAD_BYTES_MAX:
                 message = f"the record has {size} bytes, more than a request to a broker can have"
-                self._give_up(state, ErrorCode.MESSAGE_TOO_LARGE, message)
-                return self._ready(state, now_ms) if state.batches else None
+                self._fail_oldest_batch(state, ErrorCode.MESSAGE_TOO_LARGE, message)
+                return self._prepare_oldest_batch(state, now_ms) if state.batches else None
         return leader
 
-    def _is_missing(self, state: PartitionState, batch: Batch, now_ms: int) -> bool:
+    def _fail_if_partition_missing(
+        self, state: PartitionState, batch: ProducerBatch, now_ms: int
+    ) -> bool:
         """Give up the oldest batch if its partition has not existed for `Timeouts.topic_ms`. Until
         then it may have been added just now, and some brokers do not know it yet."""
         topic, partition = state.tp
@@ -405,37 +416,37 @@ class ProducerCore:
         if partition in leaders or waited_ms < self.exchange.timeouts.topic_ms:
             return False
         message = f"topic {topic} has partitions 0 to {len(leaders) - 1}"
-        self._give_up(state, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)
+        self._fail_oldest_batch(state, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)
         return True
 
     def _may_write(self, state: PartitionState, now_ms: int) -> bool:
         """Whether the producer id is known, and the partition belongs to the transaction. If not,
         request what is missing; `_resume_sending` is called when it is there."""
         if isinstance(self._id, ProducerTransactions):
-            if not self._id.has_or_adds(state.tp):
-                self._id.add(
+            if not self._id.is_added_or_pending(state.tp):
+                self._id.add_partitions(
                     other.tp
                     for other in self._partitions
                     if other.batches and self.exchange.leader(other.tp) != NO_LEADER
                 )
             return state.tp in self._id.partitions
         if self._is_idempotent and self._id.current == NO_PRODUCER:
-            self._id.ask(now_ms)
+            self._id.request_id(now_ms)
             return False
         return True
 
-    def _produce(self, leader: int, states: list[PartitionState], now_ms: int) -> None:
+    def _send_produce(self, leader: int, states: list[PartitionState], now_ms: int) -> None:
         """Send the oldest batch of each of these partitions to their leader."""
         request = produce_request(self.settings, states)
         if self.settings.acks == 0:
             self.exchange.send_without_response(leader, request, PRODUCE_VERSION)
-            self._unacknowledged.sent(leader, now_ms)
+            self._unacknowledged.on_records_sent(leader, now_ms)
             for state in states:
-                self._delivered(state, -1)
+                self._on_batch_acknowledged(state, -1)
             return
         for state in states:
             state.in_flight = True
-        self.exchange.ask_leader(
+        self.exchange.send_to_leader(
             leader,
             [state.tp for state in states],
             request,
@@ -456,10 +467,10 @@ class ProducerCore:
         for state in states:
             state.in_flight = False
         if response is None:
-            self.exchange.avoid(leader)
-            self.exchange.refresh(now_ms)
+            self.exchange.avoid_broker(leader)
+            self.exchange.refresh_metadata(now_ms)
             for state in states:
-                self._pause(state, now_ms)
+                self._back_off(state, now_ms)
             self.pump(now_ms)
             return
         parts = {
@@ -473,20 +484,20 @@ class ProducerCore:
                 raise RemoteProtocolError(f"the response to Produce lacks {state.tp}")
             code = ErrorCode(part.error_code)
             if code == ErrorCode.NONE:
-                self._delivered(state, part.base_offset)
+                self._on_batch_acknowledged(state, part.base_offset)
             elif code == ErrorCode.DUPLICATE_SEQUENCE_NUMBER:
-                self._delivered(state, -1)
+                self._on_batch_acknowledged(state, -1)
             elif code in ASK_AGAIN:
                 self._delay_retry(state, part, code, now_ms)
             elif code == ErrorCode.MESSAGE_TOO_LARGE and state.batches[0].count > 1:
-                self._split(state, now_ms)
+                self._split_large_batch(state, now_ms)
             elif code in LOST_TRACK and self.transactions is None and not state.batches[0].is_part:
-                self._begin_anew(state, code, now_ms)
+                self._reset_sequences(state, code, now_ms)
             else:
                 message = part.error_message or code.name
                 if self.transactions is not None:
-                    self.transactions.refused(ProduceRequest, code, message, now_ms)
-                self._give_up(state, code, message)
+                    self.transactions.handle_write_error(ProduceRequest, code, message, now_ms)
+                self._fail_oldest_batch(state, code, message)
         self.pump(now_ms)
 
     def _delay_retry(
@@ -498,65 +509,67 @@ class ProducerCore:
             state.tp, leader.leader_id, leader.leader_epoch
         ):
             return
-        self._pause(state, now_ms, code)
+        self._back_off(state, now_ms, code)
         if code == ErrorCode.REQUEST_TIMED_OUT:
             # A leader that is cut off from all other processes does not know who leads now.
-            self.exchange.avoid(self.exchange.leader(state.tp))
-            self.exchange.refresh(now_ms)
+            self.exchange.avoid_broker(self.exchange.leader(state.tp))
+            self.exchange.refresh_metadata(now_ms)
         elif code in NOT_THE_LEADER:
-            self.exchange.refresh(now_ms)
+            self.exchange.refresh_metadata(now_ms)
 
-    def _pause(self, state: PartitionState, now_ms: int, code: ErrorCode = ErrorCode.NONE) -> int:
+    def _back_off(
+        self, state: PartitionState, now_ms: int, code: ErrorCode = ErrorCode.NONE
+    ) -> int:
         """Send the oldest batch after a pause, or when Metadata names a new leader. Returns the
         pause in ms."""
         exchange = self.exchange
-        pause_ms = exchange.timeouts.pause_ms(exchange.waits.note(state.tp, now_ms, code))
+        pause_ms = exchange.timeouts.pause_ms(exchange.waits.record_failure(state.tp, now_ms, code))
         state.waits_until_ms = now_ms + pause_ms
         known = self._topics[state.tp.topic].view.leaders.get(state.tp.partition)
         state.waits_since_epoch = known.leader_epoch if known is not None else -1
         return pause_ms
 
-    def _begin_anew(self, state: PartitionState, code: ErrorCode, now_ms: int) -> None:
+    def _reset_sequences(self, state: PartitionState, code: ErrorCode, now_ms: int) -> None:
         """The log lacks earlier batches: send the oldest one with new sequence numbers."""
         batch = state.batches[0]
         if batch.producer == self._id.current:
             self._id.renew()
         batch.reopen()
-        self._pause(state, now_ms, code)
+        self._back_off(state, now_ms, code)
 
-    def _split(self, state: PartitionState, now_ms: int) -> None:
+    def _split_large_batch(self, state: PartitionState, now_ms: int) -> None:
         """The oldest batch is larger than the topic allows: replace it by two."""
         known = self._topics[state.tp.topic]
         known.batch_bytes = min(known.batch_bytes, state.batches[0].buffered // 2)
-        state.split(now_ms)
+        state.split_oldest_batch(now_ms)
 
-    def _delivered(self, state: PartitionState, base_offset: int) -> None:
+    def _on_batch_acknowledged(self, state: PartitionState, base_offset: int) -> None:
         batch = state.batches.popleft()
-        self._ended(batch, Delivered(state.tp, base_offset, batch.count))
+        self._complete_batch(batch, Delivered(state.tp, base_offset, batch.count))
 
-    def _give_up(self, state: PartitionState, code: ErrorCode, message: str) -> None:
+    def _fail_oldest_batch(self, state: PartitionState, code: ErrorCode, message: str) -> None:
         batch = state.batches.popleft()
         if batch.payload is not None and batch.producer == self._id.current:
             # The broker may or may not have this batch, so the next sequence number is unknown.
             self._id.renew()
-        self._ended(batch, Failed(*state.tp, batch.count, code, message))
+        self._complete_batch(batch, Failed(*state.tp, batch.count, code, message))
 
-    def _give_up_unsent(self, code: ErrorCode, message: str) -> None:
+    def _fail_unsent_records(self, code: ErrorCode, message: str) -> None:
         """Give up all records, except batches in flight. In a transaction, an EndTxn request that
         overtook these could leave their partitions in an open transaction."""
         for topic in sorted(self._unplaced):
-            self._fail_waiting(topic, code, message)
+            self._fail_waiting_records(topic, code, message)
         for state in self._partitions:
             in_flight = [state.batches.popleft()] if state.in_flight else []
             while state.batches:
-                self._give_up(state, code, message)
+                self._fail_oldest_batch(state, code, message)
             state.batches.extend(in_flight)
 
-    def _ended(self, batch: Batch, outcome: Delivered | Failed) -> None:
+    def _complete_batch(self, batch: ProducerBatch, outcome: Delivered | Failed) -> None:
         self.buffered_bytes -= batch.buffered
         if self.exchange.waits.open:
             self.exchange.waits.end(batch.tp)
-        batch.end(outcome)
+        batch.complete(outcome)
         if self.transactions is not None and isinstance(outcome, Failed):
             outcome.is_told = True  # by the error of the transaction
             self.transactions.fail(outcome.code, outcome.message)

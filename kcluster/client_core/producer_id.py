@@ -28,7 +28,7 @@ class ProducerId(NamedTuple):
 NO_PRODUCER: Final = ProducerId(-1, -1)
 
 
-class IdempotentId:
+class IdempotentProducerId:
     def __init__(
         self,
         exchange: Exchange,
@@ -49,13 +49,13 @@ class IdempotentId:
         known."""
         self.current = NO_PRODUCER
 
-    def ask(self, now_ms: int) -> None:
+    def request_id(self, now_ms: int) -> None:
         """Request a producer id, unless a request is in flight or was refused just now."""
         if self._is_asking or now_ms < self._ask_at_ms:
             return
         self._is_asking = True
         # Without a transactional id, a second broker only gives another unused producer id.
-        self._exchange.ask_any(
+        self._exchange.send_to_any(
             InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=0x7FFFFFFF),
             INIT_PRODUCER_ID_VERSION,
             self._on_response,
@@ -72,10 +72,10 @@ class IdempotentId:
             self._refused(code, f"the producer gets no producer id: {why}")
             return
         if response is None or code:
-            waited_ms = self._exchange.waits.note("a producer id", now_ms, code)
-            self._exchange.try_another()
+            waited_ms = self._exchange.waits.record_failure("a producer id", now_ms, code)
+            self._exchange.try_another_broker()
             self._ask_at_ms = now_ms + self._exchange.timeouts.pause_ms(waited_ms)
-            self._exchange.later(self._ask_at_ms, self._pump)
+            self._exchange.call_at(self._ask_at_ms, self._pump)
             return
         self._exchange.waits.end("a producer id")
         self.current = ProducerId(response.producer_id, response.producer_epoch)

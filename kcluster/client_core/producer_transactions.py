@@ -26,12 +26,17 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from kcluster import __version__
-from kcluster.basics.model import TopicPartition, by_topic
-from kcluster.client_core.coordination import TRANSACTION, Coordination
+from kcluster.basics.model import TopicPartition, partitions_by_topic
+from kcluster.client_core.coordination import TRANSACTION, CoordinatorConnection
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.producer_id import INIT_PRODUCER_ID_VERSION, NO_PRODUCER, ProducerId
 from kcluster.client_core.producer_settings import ProducerSettings
-from kcluster.client_core.transaction_errors import FENCED, REPEATABLE, Then, after
+from kcluster.client_core.transaction_errors import (
+    FENCED,
+    REPEATABLE,
+    ErrorAction,
+    action_for_error,
+)
 from kcluster.client_core.transaction_offsets import GroupMember, TransactionOffsets
 from kcluster.errors import (
     ApiError,
@@ -61,7 +66,7 @@ ADD_OFFSETS_VERSION: Final = 4
 TRANSACTION_VERSION: Final = "transaction.version"
 
 
-class State(enum.Enum):
+class TransactionPhase(enum.Enum):
     READY = "ready"
     """No transaction is open."""
     OPEN = "open"
@@ -75,7 +80,7 @@ class ProducerTransactions:
     ) -> None:
         """`pump(now_ms)` calls `pump` of this object, and sends records to added partitions."""
         assert settings.transactional_id is not None
-        self.state = State.READY
+        self.state = TransactionPhase.READY
         self.current = NO_PRODUCER
         """The producer id and epoch of the open transaction, or of the next one."""
         self.partitions: set[TopicPartition] = set()
@@ -90,7 +95,9 @@ class ProducerTransactions:
         self._settings = settings
         self._pump = pump
         self._id = settings.transactional_id
-        self._coordination = Coordination(exchange, self._id, TRANSACTION, has_fetches=False)
+        self._coordination = CoordinatorConnection(
+            exchange, self._id, TRANSACTION, has_fetches=False
+        )
         self._coordination.on_found = pump
         self._protocol = 0
         """The version of the protocol, 1 or 2; 0 while it is not known."""
@@ -102,7 +109,7 @@ class ProducerTransactions:
         """Whether a request that adds partitions or a group was sent and has no final response."""
         self._groups: set[str] = set()
         """The groups that the coordinator has added to the open transaction."""
-        self._offsets = TransactionOffsets(exchange, self._id, pump, self.refused)
+        self._offsets = TransactionOffsets(exchange, self._id, pump, self.handle_write_error)
         self._commits_sent = 0
         """How many EndTxn requests were sent to commit the open transaction."""
         self._is_asking = False
@@ -115,7 +122,7 @@ class ProducerTransactions:
     @property
     def is_ready(self) -> bool:
         """Whether `begin` can be called."""
-        return self.state is State.READY and not self._is_stale and self.problem is None
+        return self.state is TransactionPhase.READY and not self._is_stale and self.problem is None
 
     @property
     def produce_version(self) -> int:
@@ -125,36 +132,40 @@ class ProducerTransactions:
     @property
     def has_ended(self) -> bool:
         """Whether the last transaction has ended, or this producer cannot end it."""
-        return self.state is State.READY or self.problem is not None
+        return self.state is TransactionPhase.READY or self.problem is not None
 
     @property
-    def drops_records(self) -> bool:
+    def must_drop_records(self) -> bool:
         """Whether to give up the records that are not sent yet, because none will be committed."""
-        return self.state is State.ABORTING or self.failure is not None or self.problem is not None
+        return (
+            self.state is TransactionPhase.ABORTING
+            or self.failure is not None
+            or self.problem is not None
+        )
 
     def begin(self, now_ms: int) -> None:
         assert self.is_ready, self.state
-        self.state, self.failure = State.OPEN, None
+        self.state, self.failure = TransactionPhase.OPEN, None
         self._began_ms, self._commits_sent = now_ms, 0
 
     def commit(self, now_ms: int) -> None:
         """Commit the open transaction once all its records are acknowledged. When it has ended,
         it was committed if there is neither a `problem` nor a `failure`."""
-        assert self.state is State.OPEN, self.state
-        self.state = State.COMMITTING
+        assert self.state is TransactionPhase.OPEN, self.state
+        self.state = TransactionPhase.COMMITTING
         self._commit_by_ms = now_ms + self._settings.delivery_timeout_ms
         if self.failure is not None:
             self.abort()
 
     def abort(self) -> None:
         """Abort the open transaction."""
-        self.state = State.ABORTING
+        self.state = TransactionPhase.ABORTING
 
     def check_open(self) -> None:
         """Raise an error unless records can be added to an open transaction now."""
         if self.problem is not None:
             raise self.problem
-        if self.state is not State.OPEN:
+        if self.state is not TransactionPhase.OPEN:
             raise InvalidInput(
                 "a transactional producer sends records only in a transaction",
                 f"it was created with transactional_id={self._id!r}, and no transaction is open",
@@ -163,7 +174,7 @@ class ProducerTransactions:
         if self.failure is not None:
             raise self.failure
 
-    def add(self, partitions: Iterable[TopicPartition]) -> None:
+    def add_partitions(self, partitions: Iterable[TopicPartition]) -> None:
         """Add these partitions to the open transaction, in the next request."""
         if self._protocol == 2:
             self.partitions.update(partitions)
@@ -171,7 +182,7 @@ class ProducerTransactions:
             self._missing.update(partitions)
             self._missing -= self.partitions
 
-    def has_or_adds(self, tp: TopicPartition) -> bool:
+    def is_added_or_pending(self, tp: TopicPartition) -> bool:
         """Whether this partition belongs to the open transaction, or `add_partitions` was called
         for it."""
         return tp in self.partitions or tp in self._missing
@@ -188,7 +199,7 @@ class ProducerTransactions:
     def has_sent_offsets(self) -> bool:
         """Whether the offsets of `send_offsets` need no more waiting: the group coordinator has
         them, or the transaction can only be aborted."""
-        return self._offsets.member is None or self.drops_records
+        return self._offsets.member is None or self.must_drop_records
 
     def renew(self) -> None:
         """Use a new producer epoch for the next transaction: a batch was given up that may have
@@ -198,14 +209,21 @@ class ProducerTransactions:
     def fail(self, code: ErrorCode, message: str) -> None:
         """Mark the open transaction as failed, so that it can only be aborted. This follows a
         refused record, or a request that the coordinator has refused."""
-        if self.failure is None and self.state in (State.OPEN, State.COMMITTING):
+        if self.failure is None and self.state in (
+            TransactionPhase.OPEN,
+            TransactionPhase.COMMITTING,
+        ):
             kind = TransactionAborted if code in REPEATABLE else ApiError
             self.failure = kind(code, f"the transaction was aborted: {message}")
-            if self.state is State.COMMITTING:
+            if self.state is TransactionPhase.COMMITTING:
                 self.abort()
 
     def next_deadline(self) -> int | None:
-        return self._commit_by_ms if self.state is State.COMMITTING and not self.problem else None
+        return (
+            self._commit_by_ms
+            if self.state is TransactionPhase.COMMITTING and not self.problem
+            else None
+        )
 
     def pump(self, now_ms: int, *, is_drained: bool) -> None:
         """Send the request that is due, if there is one. `is_drained`: no record waits for its
@@ -213,11 +231,11 @@ class ProducerTransactions:
         if self.problem is not None:
             return
         if self._coordination.problem is not None:
-            self._stop(self._coordination.problem.code, now_ms)
+            self._fail_fatally(self._coordination.problem.code, now_ms)
             return
-        if self.state is State.COMMITTING and now_ms >= self._commit_by_ms:
-            self._commit_is_late(now_ms)
-        if self.state is State.ABORTING and not self._may_be_added:
+        if self.state is TransactionPhase.COMMITTING and now_ms >= self._commit_by_ms:
+            self._on_commit_timeout(now_ms)
+        if self.state is TransactionPhase.ABORTING and not self._may_be_added:
             self._missing.clear()
             self._offsets.drop()
         is_group_missing = (
@@ -227,21 +245,21 @@ class ProducerTransactions:
             self._offsets.pump(now_ms, self.current)
         if self._is_asking or now_ms < self._ask_at_ms:
             return
-        is_ending = self.state in (State.COMMITTING, State.ABORTING)
+        is_ending = self.state in (TransactionPhase.COMMITTING, TransactionPhase.ABORTING)
         if self._missing:
-            ask = self._ask_to_add
+            ask = self._send_add_partitions
         elif is_group_missing:
-            ask = self._ask_to_add_group
+            ask = self._send_add_offsets
         elif is_ending and not (is_drained and self._offsets.member is None):
             return
         elif is_ending and (self.partitions or self._groups):
-            ask = self._ask_to_end
+            ask = self._send_end_txn
         else:
             if is_ending:
-                self.state = State.READY
-            if self.state is not State.READY or not self._is_stale:
+                self.state = TransactionPhase.READY
+            if self.state is not TransactionPhase.READY or not self._is_stale:
                 return
-            ask = self._ask_producer_id if self._protocol else self._ask_protocol
+            ask = self._send_init_producer_id if self._protocol else self._send_api_versions
         if self._coordination.is_known:
             ask(now_ms)
         else:
@@ -249,8 +267,8 @@ class ProducerTransactions:
 
     # --- requests to the coordinator
 
-    def _ask_protocol(self, now_ms: int) -> None:
-        def done(response: ApiVersionsResponse) -> None:
+    def _send_api_versions(self, now_ms: int) -> None:
+        def on_versions(response: ApiVersionsResponse) -> None:
             levels = {each.name: each.max_version_level for each in response.finalized_features}
             self._protocol = 2 if levels.get(TRANSACTION_VERSION, 0) >= 2 else 1
             self._offsets.version = 5 if self._protocol == 2 else 4
@@ -258,10 +276,10 @@ class ProducerTransactions:
         request = ApiVersionsRequest(
             client_software_name="kcluster", client_software_version=__version__
         )
-        self._ask(request, API_VERSIONS_VERSION, done, now_ms)
+        self._send_request(request, API_VERSIONS_VERSION, on_versions, now_ms)
 
-    def _ask_producer_id(self, now_ms: int) -> None:
-        def done(response: InitProducerIdResponse) -> None:
+    def _send_init_producer_id(self, now_ms: int) -> None:
+        def on_producer_id(response: InitProducerIdResponse) -> None:
             self.current = ProducerId(response.producer_id, response.producer_epoch)
             self._is_stale = False
 
@@ -272,13 +290,13 @@ class ProducerTransactions:
             producer_id=self.current.id,
             producer_epoch=self.current.epoch,
         )
-        self._ask(request, INIT_PRODUCER_ID_VERSION, done, now_ms)
+        self._send_request(request, INIT_PRODUCER_ID_VERSION, on_producer_id, now_ms)
 
-    def _ask_to_add(self, now_ms: int) -> None:
+    def _send_add_partitions(self, now_ms: int) -> None:
         asked = set(self._missing)
         self._may_be_added = True
 
-        def done(response: AddPartitionsToTxnResponse) -> None:
+        def on_partitions_added(response: AddPartitionsToTxnResponse) -> None:
             self.partitions |= asked
             self._missing -= asked
             self._may_be_added = False
@@ -289,17 +307,19 @@ class ProducerTransactions:
             v3_and_below_producer_epoch=self.current.epoch,
             v3_and_below_topics=[
                 AddPartitionsToTxnTopic(name=topic, partitions=indexes)
-                for topic, indexes in by_topic(asked).items()
+                for topic, indexes in partitions_by_topic(asked).items()
             ],
         )
-        self._ask(request, ADD_PARTITIONS_VERSION, done, now_ms, _error_of_partitions)
+        self._send_request(
+            request, ADD_PARTITIONS_VERSION, on_partitions_added, now_ms, _add_partitions_error
+        )
 
-    def _ask_to_add_group(self, now_ms: int) -> None:
+    def _send_add_offsets(self, now_ms: int) -> None:
         assert self._offsets.member is not None
         group = self._offsets.member.group
         self._may_be_added = True
 
-        def done(response: AddOffsetsToTxnResponse) -> None:
+        def on_group_added(response: AddOffsetsToTxnResponse) -> None:
             self._groups.add(group)
             self._may_be_added = False
 
@@ -309,16 +329,16 @@ class ProducerTransactions:
             producer_epoch=self.current.epoch,
             group_id=group,
         )
-        self._ask(request, ADD_OFFSETS_VERSION, done, now_ms)
+        self._send_request(request, ADD_OFFSETS_VERSION, on_group_added, now_ms)
 
-    def _ask_to_end(self, now_ms: int) -> None:
-        commits = self.state is State.COMMITTING
+    def _send_end_txn(self, now_ms: int) -> None:
+        commits = self.state is TransactionPhase.COMMITTING
         self._commits_sent += commits
 
-        def done(response: EndTxnResponse) -> None:
+        def on_transaction_ended(response: EndTxnResponse) -> None:
             self.partitions.clear()
             self._groups.clear()
-            self.state = State.READY
+            self.state = TransactionPhase.READY
             if response.producer_id >= 0:
                 self.current = ProducerId(response.producer_id, response.producer_epoch)
                 self._is_stale = False
@@ -329,9 +349,9 @@ class ProducerTransactions:
             producer_epoch=self.current.epoch,
             committed=commits,
         )
-        self._ask(request, 5 if self._protocol == 2 else 4, done, now_ms)
+        self._send_request(request, 5 if self._protocol == 2 else 4, on_transaction_ended, now_ms)
 
-    def _ask(
+    def _send_request(
         self,
         request: Message,
         version: int,
@@ -347,7 +367,7 @@ class ProducerTransactions:
             if response is not None:
                 code = ErrorCode(error_of(response))
                 if code:
-                    self._refused(type(request), code, now_ms)
+                    self._handle_coordinator_error(type(request), code, now_ms)
                 else:
                     self._pause_ms = 0
                     self._exchange.waits.end(self._coordination.name)
@@ -358,26 +378,30 @@ class ProducerTransactions:
 
     # --- errors
 
-    def refused(self, request: type[Message], code: ErrorCode, message: str, now_ms: int) -> None:
+    def handle_write_error(
+        self, request: type[Message], code: ErrorCode, message: str, now_ms: int
+    ) -> None:
         """Abort the transaction or stop the producer, because a broker has refused records or
         offsets for good."""
-        if after(request, code) is Then.STOP:
-            self._stop(code, now_ms)
+        if action_for_error(request, code) is ErrorAction.STOP:
+            self._fail_fatally(code, now_ms)
         else:
             self.fail(code, message)
 
-    def _refused(self, request: type[Message], code: ErrorCode, now_ms: int) -> None:
-        then = after(request, code)
-        is_aborting = self.state is State.ABORTING
+    def _handle_coordinator_error(
+        self, request: type[Message], code: ErrorCode, now_ms: int
+    ) -> None:
+        then = action_for_error(request, code)
+        is_aborting = self.state is TransactionPhase.ABORTING
         if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION and is_aborting:
             self._may_be_added = False  # A topic was deleted, so no partition was added.
-        elif then is Then.RETRY:
-            self._repeat(code, now_ms)
-        elif then is Then.STOP or (
+        elif then is ErrorAction.RETRY:
+            self._schedule_retry(code, now_ms)
+        elif then is ErrorAction.STOP or (
             # A second EndTxn would be refused, too.
             request is EndTxnRequest and is_aborting and code is ErrorCode.TRANSACTION_ABORTABLE
         ):
-            self._stop(code, now_ms)
+            self._fail_fatally(code, now_ms)
         else:
             self._missing.clear()
             self._offsets.drop()
@@ -390,30 +414,30 @@ class ProducerTransactions:
                     self._groups.clear()
             self.fail(code, f"the transaction coordinator answers {code.name}")
 
-    def _repeat(self, code: ErrorCode, now_ms: int) -> None:
+    def _schedule_retry(self, code: ErrorCode, now_ms: int) -> None:
         """Send the refused request again after a pause."""
-        waited_ms = self._exchange.waits.note(self._coordination.name, now_ms, code)
-        self._coordination.refused(code, now_ms)
+        waited_ms = self._exchange.waits.record_failure(self._coordination.name, now_ms, code)
+        self._coordination.on_error(code, now_ms)
         pause_ms = self._exchange.timeouts.pause_ms(waited_ms)
         if code is ErrorCode.CONCURRENT_TRANSACTIONS:
             # The previous transaction usually gets its last marker within a few milliseconds.
             self._pause_ms = min(2 * self._pause_ms or 1, pause_ms)
             pause_ms = self._pause_ms
         self._ask_at_ms = now_ms + pause_ms
-        self._exchange.later(self._ask_at_ms, self._pump)
+        self._exchange.call_at(self._ask_at_ms, self._pump)
 
-    def _commit_is_late(self, now_ms: int) -> None:
+    def _on_commit_timeout(self, now_ms: int) -> None:
         """Handle a commit that has not completed within `delivery_timeout_ms`."""
         if self._commits_sent:
-            self._stop(ErrorCode.REQUEST_TIMED_OUT, now_ms)
+            self._fail_fatally(ErrorCode.REQUEST_TIMED_OUT, now_ms)
         else:
             why = "its partitions or records were not acknowledged in time"
             self.fail(ErrorCode.REQUEST_TIMED_OUT, why)
 
-    def _stop(self, code: ErrorCode, now_ms: int) -> None:
+    def _fail_fatally(self, code: ErrorCode, now_ms: int) -> None:
         """Set `problem` to the error that keeps this producer from continuing."""
         timeout_ms = self._settings.transaction_timeout_ms
-        is_late = self.state is not State.READY and now_ms - self._began_ms >= timeout_ms
+        is_late = self.state is not TransactionPhase.READY and now_ms - self._began_ms >= timeout_ms
         if is_late and code is ErrorCode.INVALID_TXN_STATE:
             code = ErrorCode.PRODUCER_FENCED  # Apache Kafka 4.3.1 confuses them (KAFKA-20785).
         kind = ProducerFenced if code in FENCED else ProducerFailed
@@ -439,7 +463,7 @@ class ProducerTransactions:
         )
 
 
-def _error_of_partitions(response: AddPartitionsToTxnResponse) -> int:
+def _add_partitions_error(response: AddPartitionsToTxnResponse) -> int:
     """Return the error because of which no partition was added, or 0 if all were."""
     codes = {
         partition.partition_error_code

@@ -53,7 +53,7 @@ def _error_codes(response: Any) -> list[int]:
     return [part.error_code for part in parts if hasattr(part, "error_code")]
 
 
-class Repetition:
+class RetryState:
     """Tracks the attempts at one admin request, and decides what to send again and when."""
 
     def __init__(self, request: Message) -> None:
@@ -71,7 +71,7 @@ class Repetition:
         self._pause_ms = FIRST_PAUSE_MS
         self._why = ""
 
-    def after(self, response: Any) -> Pause | None:
+    def handle_response(self, response: Any) -> Pause | None:
         """Process a response. Return the pause before the next attempt, or None if no retry is
         needed."""
         self.response = response
@@ -85,10 +85,10 @@ class Repetition:
             ]
             left = [result for result in results if result.error_code in self._repeated]
             self.errors = {result.error_code for result in left}
-            self.request = _only(self.request, left)
-        return self._pause() if self.errors else None
+            self.request = _restrict_to_topics(self.request, left)
+        return self._next_pause() if self.errors else None
 
-    def given_up(self, *, is_in_flight: bool) -> Any:
+    def response_after_timeout(self, *, is_in_flight: bool) -> Any:
         """Return the last response. The error message of each unfinished topic says what it has
         waited for."""
         if self._field is not None:
@@ -100,7 +100,7 @@ class Repetition:
                     result.error_message = f"{self._why}; {end}"
         return self.response
 
-    def _pause(self) -> Pause:
+    def _next_pause(self) -> Pause:
         pause_ms, self._pause_ms = self._pause_ms, min(2 * self._pause_ms, PAUSE_MS_MAX)
         is_for_quota = ErrorCode.THROTTLING_QUOTA_EXCEEDED in self.errors
         if is_for_quota:
@@ -117,7 +117,7 @@ class Repetition:
         return Pause(pause_ms, self._why, is_for_quota)
 
 
-def _only(request: Any, results: list[Any]) -> Any:
+def _restrict_to_topics(request: Any, results: list[Any]) -> Any:
     """Return a copy of a request that changes topics, with only the topics of these results."""
     names = {result.name for result in results} - {None}
     if not isinstance(request, DeleteTopicsRequest):

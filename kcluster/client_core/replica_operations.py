@@ -12,12 +12,12 @@ from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Ask, Operation, Pause
 from kcluster.client_core.operations import (
     ORDER_MS,
+    build_request_topics,
     cluster,
-    errors_of,
+    collect_errors,
     partition_results,
-    per_topic,
-    refuse,
-    settled,
+    raise_for_error,
+    send_with_retries,
 )
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages import alter_partition_reassignments as ar
@@ -28,8 +28,10 @@ from kcluster.wire.messages.unregister_broker import UnregisterBrokerRequest
 
 def list_partition_reassignments() -> Operation[dict[TopicPartition, r.PartitionReassignment]]:
     """The reassignments that are in progress, by partition."""
-    response = yield from settled(ANY, ListPartitionReassignmentsRequest(timeout_ms=ORDER_MS))
-    refuse(response.error_code, response.error_message)
+    response = yield from send_with_retries(
+        ANY, ListPartitionReassignmentsRequest(timeout_ms=ORDER_MS)
+    )
+    raise_for_error(response.error_code, response.error_message)
     return {
         tp: r.PartitionReassignment(part.replicas, part.adding_replicas, part.removing_replicas)
         for tp, part in partition_results(response.topics)
@@ -46,7 +48,7 @@ def alter_partition_reassignments(
     in progress. Raises ApiError for the first partition that is refused; others may have been
     accepted."""
     for tp, error in (yield from try_alter_partition_reassignments(targets)).items():
-        refuse(error.code, error.message, str(tp))
+        raise_for_error(error.code, error.message, str(tp))
 
 
 def try_alter_partition_reassignments(
@@ -54,15 +56,15 @@ def try_alter_partition_reassignments(
 ) -> Operation[dict[TopicPartition, ApiError]]:
     """Start or cancel reassignments with one request, and return the errors of the partitions that
     are refused. Raises ApiError when the whole request is refused."""
-    topics = per_topic(
+    topics = build_request_topics(
         targets,
         ar.ReassignableTopic,
         lambda tp: ar.ReassignablePartition(tp.partition, targets[tp]),
     )
     request = ar.AlterPartitionReassignmentsRequest(topics=topics, timeout_ms=ORDER_MS)
-    response = yield from settled(ANY, request)
-    refuse(response.error_code, response.error_message)
-    return errors_of(partition_results(response.responses))
+    response = yield from send_with_retries(ANY, request)
+    raise_for_error(response.error_code, response.error_message)
+    return collect_errors(partition_results(response.responses))
 
 
 def unregister_broker(broker: int) -> Operation[None]:
@@ -70,8 +72,8 @@ def unregister_broker(broker: int) -> Operation[None]:
 
     Raises ApiError with BROKER_ID_NOT_REGISTERED if the cluster has no such broker. A kcluster
     cluster responds with INVALID_REQUEST while the broker runs or has replicas."""
-    response = yield from settled(ANY, UnregisterBrokerRequest(broker_id=broker))
-    refuse(response.error_code, response.error_message)
+    response = yield from send_with_retries(ANY, UnregisterBrokerRequest(broker_id=broker))
+    raise_for_error(response.error_code, response.error_message)
 
 
 def describe_log_dirs(brokers: Iterable[int] | None = None) -> Operation[list[r.LogDir]]:
@@ -91,7 +93,7 @@ def describe_log_dirs(brokers: Iterable[int] | None = None) -> Operation[list[r.
             if brokers is None:
                 continue
             raise ApiError(ErrorCode.BROKER_NOT_AVAILABLE, f"broker {broker} does not run")
-        refuse(response.error_code)
+        raise_for_error(response.error_code)
         if not response.results:
             # Before version 3 a refusal has no error code (Java's KafkaAdminClient does the same).
             raise ApiError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED)

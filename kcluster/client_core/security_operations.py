@@ -12,7 +12,7 @@ from typing import Final
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Operation
 from kcluster.client_core.mechanisms import ITERATIONS_MIN, SCRAM
-from kcluster.client_core.operations import errors_of, refuse, settled
+from kcluster.client_core.operations import collect_errors, raise_for_error, send_with_retries
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire import acl as codes
 from kcluster.wire.acl import Acl, AclFilter, acl_in_response
@@ -49,8 +49,10 @@ def describe_acls(matching: AclFilter | None = None) -> Operation[list[Acl]]:
 
 def describe_acls_at(broker: int, matching: AclFilter) -> Operation[list[Acl]]:
     """Return the ACLs that match a filter, as this broker knows them."""
-    response = yield from settled(broker, DescribeAclsRequest(**matching.request_fields()))
-    refuse(response.error_code, response.error_message)
+    response = yield from send_with_retries(
+        broker, DescribeAclsRequest(**matching.request_fields())
+    )
+    raise_for_error(response.error_code, response.error_message)
     return sorted(
         acl_in_response(resource, entry)
         for resource in response.resources
@@ -80,8 +82,8 @@ def try_create_acls(acls: Sequence[Acl]) -> Operation[dict[Acl, ApiError]]:
         )
         for acl in acls
     ]
-    response = yield from settled(ANY, CreateAclsRequest(creations=creations))
-    return errors_of(zip(acls, response.results, strict=True))
+    response = yield from send_with_retries(ANY, CreateAclsRequest(creations=creations))
+    return collect_errors(zip(acls, response.results, strict=True))
 
 
 def delete_acls(filters: Sequence[AclFilter]) -> Operation[list[Acl]]:
@@ -92,10 +94,10 @@ def delete_acls(filters: Sequence[AclFilter]) -> Operation[list[Acl]]:
         filters=[DeleteAclsFilter(**matching.request_fields()) for matching in filters]
     )
     deleted = []
-    for result in (yield from settled(ANY, request)).filter_results:
-        refuse(result.error_code, result.error_message)
+    for result in (yield from send_with_retries(ANY, request)).filter_results:
+        raise_for_error(result.error_code, result.error_message)
         for entry in result.matching_acls:
-            refuse(entry.error_code, entry.error_message)
+            raise_for_error(entry.error_code, entry.error_message)
             deleted.append(acl_in_response(entry, entry))
     return list(dict.fromkeys(deleted))
 
@@ -107,8 +109,8 @@ def describe_user_scram_credentials() -> Operation[dict[str, list[r.ScramCredent
     """The users that have a SCRAM password, each with its mechanisms. No request reveals the
     passwords."""
     # Null also means all users, but Kafka 4.3 sends no response when it has to refuse that.
-    response = yield from settled(ANY, du.DescribeUserScramCredentialsRequest(users=[]))
-    refuse(response.error_code, response.error_message)
+    response = yield from send_with_retries(ANY, du.DescribeUserScramCredentialsRequest(users=[]))
+    raise_for_error(response.error_code, response.error_message)
     return {
         result.user: [
             r.ScramCredentialInfo(MECHANISMS.get(info.mechanism, "UNKNOWN"), info.iterations)
@@ -130,8 +132,8 @@ def upsert_user_scram_credentials(
         salted = hashlib.pbkdf2_hmac(SCRAM[mechanism], password.encode(), salt, ITERATIONS_MIN)
         change = au.ScramCredentialUpsertion(user, number, ITERATIONS_MIN, salt, salted)
         request = au.AlterUserScramCredentialsRequest(upsertions=[change])
-        [result] = (yield from settled(ANY, request)).results
-        refuse(result.error_code, result.error_message)
+        [result] = (yield from send_with_retries(ANY, request)).results
+        raise_for_error(result.error_code, result.error_message)
 
 
 def delete_user_scram_credentials(user: str) -> Operation[None]:
@@ -143,10 +145,10 @@ def delete_user_scram_credentials(user: str) -> Operation[None]:
     for number in MECHANISMS:
         deletion = au.ScramCredentialDeletion(name=user, mechanism=number)
         request = au.AlterUserScramCredentialsRequest(deletions=[deletion])
-        [result] = (yield from settled(ANY, request)).results
+        [result] = (yield from send_with_retries(ANY, request)).results
         # The user may lack this mechanism, or an attempt that timed out has deleted it.
         if result.error_code != ErrorCode.RESOURCE_NOT_FOUND:
-            refuse(result.error_code, result.error_message)
+            raise_for_error(result.error_code, result.error_message)
 
 
 # --- quotas -------------------------------------------------------------------------------
@@ -161,8 +163,10 @@ def describe_client_quotas(
         dq.ComponentData(kind, MATCH_DEFAULT if name is None else MATCH_NAME, name)
         for kind, name in (entity or {}).items()
     ]
-    response = yield from settled(ANY, dq.DescribeClientQuotasRequest(components=components))
-    refuse(response.error_code, response.error_message)
+    response = yield from send_with_retries(
+        ANY, dq.DescribeClientQuotasRequest(components=components)
+    )
+    raise_for_error(response.error_code, response.error_message)
     return [
         r.ClientQuota(
             {part.entity_type: part.entity_name for part in entry.entity},
@@ -185,5 +189,5 @@ def alter_client_quotas(
     ops = [aq.OpData(key=key, value=value) for key, value in (changes or {}).items()]
     ops += [aq.OpData(key=key, remove=True) for key in removed]
     request = aq.AlterClientQuotasRequest(entries=[aq.EntryData(entity=parts, ops=ops)])
-    [result] = (yield from settled(ANY, request)).entries
-    refuse(result.error_code, result.error_message)
+    [result] = (yield from send_with_retries(ANY, request)).entries
+    raise_for_error(result.error_code, result.error_message)

@@ -24,10 +24,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
-from kcluster.basics.model import NO_LEADER, TopicId, TopicPartition, counted
-from kcluster.client_core.coordination import Coordination
-from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, Outgoing
-from kcluster.client_core.member import MembershipSettings, State
+from kcluster.basics.model import NO_LEADER, TopicId, TopicPartition, pluralize
+from kcluster.client_core.coordination import CoordinatorConnection
+from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, OutgoingRequest
+from kcluster.client_core.member import MembershipSettings, MemberState
 from kcluster.client_core.share_membership import ShareMembership
 from kcluster.client_core.share_records import END, Acknowledged, AcquiredBatches, AcquiredRecord
 from kcluster.client_core.share_session import (
@@ -37,7 +37,7 @@ from kcluster.client_core.share_session import (
 )
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
-from kcluster.wire.error_responses import refusal
+from kcluster.wire.error_responses import error_response
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import ShareFetchRequest
 
@@ -85,7 +85,7 @@ class ShareSettings:
 
 
 @dataclass(slots=True, eq=False)
-class _Locked:
+class _LockedRecords:
     """The records of one partition that one fetch has acquired."""
 
     session: ShareSession
@@ -122,15 +122,15 @@ class ShareConsumerCore:
         """The lock duration that a broker has named last."""
         self._pattern: TopicPattern | None = None
         if isinstance(topics, re.Pattern):
-            self._pattern, topics = TopicPattern(exchange, topics, self._listed), []
+            self._pattern, topics = TopicPattern(exchange, topics, self._on_topics_listed), []
         self.membership = ShareMembership(
-            Coordination(exchange, group), topics,
+            CoordinatorConnection(exchange, group), topics,
             MembershipSettings(leave_ms=settings.close_ms), member_id,
         )  # fmt: skip
         self._sessions: dict[int, ShareSession] = {}
         """The share session with each broker, by broker id."""
-        self._buffered: deque[_Locked] = deque()
-        self._holding: list[_Locked] = []
+        self._buffered: deque[_LockedRecords] = deque()
+        self._holding: list[_LockedRecords] = []
         self._fetched_ms: dict[int, int] = {}
         """When each broker was last asked for records, in the order of these requests."""
         self._fetching: set[int] = set()
@@ -146,7 +146,7 @@ class ShareConsumerCore:
         """The sessions that send their acknowledgements as soon as no request is in flight."""
         self._poll_by_ms: int | None = None
         self._close_by_ms: int | None = None
-        exchange.on_metadata = self._described
+        exchange.on_metadata = self._on_metadata
 
     # --- called by the owner
 
@@ -156,7 +156,7 @@ class ShareConsumerCore:
             self._pattern.list_topics(now_ms)
             return
         for topic in self.membership.topics:
-            self.exchange.follow(topic, now_ms)
+            self.exchange.track_topic(topic, now_ms)
         self.membership.join(now_ms)
 
     def poll(
@@ -169,9 +169,9 @@ class ShareConsumerCore:
         Renewed records are returned once more, before any others. Raises UsageError while a
         returned record has no acknowledgement."""
         taken = self.take(now_ms, limit)
-        self.membership.come_back(now_ms)
+        self.membership.rejoin_if_away(now_ms)
         if not (taken or self._holding or self._buffered or limit == 0 or self.is_closing):
-            self._fetch(None if wants_more else limit, now_ms)
+            self._send_fetches(None if wants_more else limit, now_ms)
         self.commit(now_ms)
         return taken
 
@@ -188,7 +188,7 @@ class ShareConsumerCore:
         free_bytes = max(1, settings.buffer_bytes // 2)
         while self._buffered and len(taken) < room and free_bytes > 0:
             locked = self._buffered[0]
-            if not self._gives_back(locked, now_ms):
+            if not self._drop_if_lock_expiring(locked, now_ms):
                 records, size = locked.batches.take(room - len(taken), free_bytes)
                 free_bytes -= size
                 if records:
@@ -199,7 +199,7 @@ class ShareConsumerCore:
                 break
             self._buffered.popleft()
         if self._buffered and not taken and room:
-            self.exchange.later(now_ms, self.pump)  # Only records of other members were decoded.
+            self.exchange.call_at(now_ms, self.pump)  # Only records of other members were decoded.
         return taken
 
     def give_back(self, taken: list[AcquiredRecord]) -> None:
@@ -234,11 +234,11 @@ class ShareConsumerCore:
                 locked.to_renew.discard(offset)
             if not locked.held:
                 self._holding.remove(locked)
-            locked.session.add(locked.partition, offset, offset, kind)
+            locked.session.add_acknowledgement(locked.partition, offset, offset, kind)
         if self._send_at_ms is None:
             self._send_at_ms = now_ms + LINGER_MS
 
-    def acknowledge_rest(self, kind: AcknowledgeType, now_ms: int) -> None:
+    def acknowledge_remaining(self, kind: AcknowledgeType, now_ms: int) -> None:
         """Accept, release or reject all returned records that have no acknowledgement."""
         for locked in list(self._holding):
             held = locked.held
@@ -249,7 +249,7 @@ class ShareConsumerCore:
                 continue
             locked.held = {}
             self._holding.remove(locked)
-            locked.session.add(locked.partition, first, last, kind)
+            locked.session.add_acknowledgement(locked.partition, first, last, kind)
             if self._send_at_ms is None:
                 self._send_at_ms = now_ms + LINGER_MS
 
@@ -260,7 +260,7 @@ class ShareConsumerCore:
         self.pump(now_ms)
 
     @property
-    def unsettled(self) -> set[TopicPartition]:
+    def unconfirmed_partitions(self) -> set[TopicPartition]:
         """The partitions with acknowledgements that have no result yet."""
         partitions = {locked.partition.tp for locked in self._holding if locked.to_renew}
         for session in self._sessions.values():
@@ -288,18 +288,20 @@ class ShareConsumerCore:
 
     @property
     def is_closed(self) -> bool:
-        return self.is_closing and not self._sessions and self.membership.state is State.OUT
+        return self.is_closing and not self._sessions and self.membership.state is MemberState.OUT
 
     @property
     def problem(self) -> ApiError | None:
         """Why this consumer is no longer a member, if that is so."""
         return self.membership.problem
 
-    def unsupported(self, outgoing: Outgoing, _: ApiError) -> None:
+    def unsupported(self, outgoing: OutgoingRequest, _: ApiError) -> None:
         """Handle a request whose API the broker lacks. That counts as the error
         UNSUPPORTED_VERSION, which a broker returns when its share groups are turned off."""
-        response = refusal(outgoing.request.KEY, outgoing.request, ErrorCode.UNSUPPORTED_VERSION)
-        self.exchange.later(0, partial(self.exchange.arrived, outgoing.correlation, response))
+        response = error_response(
+            outgoing.request.KEY, outgoing.request, ErrorCode.UNSUPPORTED_VERSION
+        )
+        self.exchange.call_at(0, partial(self.exchange.on_response, outgoing.correlation, response))
 
     def next_deadline(self) -> int | None:
         deadlines = (
@@ -320,9 +322,9 @@ class ShareConsumerCore:
         """Send the heartbeats and acknowledgements that are due."""
         if self._poll_by_ms is not None and now_ms >= self._poll_by_ms:
             self._poll_by_ms = None
-            self.membership.go_away(now_ms)
+            self.membership.leave_until_next_poll(now_ms)
         self.membership.pump(now_ms)
-        while self._buffered and self._gives_back(self._buffered[0], now_ms):
+        while self._buffered and self._drop_if_lock_expiring(self._buffered[0], now_ms):
             self._buffered.popleft()
         if self._send_at_ms is not None and now_ms >= self._send_at_ms:
             self._send_at_ms = None
@@ -333,7 +335,7 @@ class ShareConsumerCore:
             *(locked_records.session for locked_records in self._holding),
         ]:
             if session in self._due and not (session.is_asking or self.is_closing):
-                self._send(session, now_ms)
+                self._send_acknowledgements(session, now_ms)
         self._due = {session for session in self._due if not session.is_over}
         for broker_id, session in list(self._sessions.items()):
             if self._close_by_ms is not None and now_ms >= self._close_by_ms:
@@ -342,35 +344,35 @@ class ShareConsumerCore:
                 del self._sessions[broker_id]
             elif self.is_closing and not session.is_asking:
                 # A fetch in flight could acquire records after the end of its session.
-                session.acknowledge(self._acknowledged, now_ms, closes=True)
+                session.acknowledge(self._on_acknowledge_response, now_ms, closes=True)
 
     # --- topics
 
-    def _listed(self, topics: list[str], now_ms: int) -> None:
+    def _on_topics_listed(self, topics: list[str], now_ms: int) -> None:
         """Subscribe to the topics that match the pattern now."""
         assert self._pattern is not None
         member = self.membership
         member.subscribe(topics, now_ms)
         self._pattern.forget_deleted({tp.topic for tp in member.owned})
-        if topics and member.state is State.OUT and not (member.problem or self.is_closing):
+        if topics and member.state is MemberState.OUT and not (member.problem or self.is_closing):
             member.join(now_ms)
 
-    def _described(self, now_ms: int) -> None:
+    def _on_metadata(self, now_ms: int) -> None:
         if self._pattern is None:
             topics = self.membership.topics
-            self.problems += self.exchange.newly_missing(topics, self._missing, now_ms)
+            self.problems += self.exchange.missing_topic_errors(topics, self._missing, now_ms)
         self.pump(now_ms)
 
     # --- buffered and held records
 
-    def _gives_back(self, locked: _Locked, now_ms: int) -> bool:
+    def _drop_if_lock_expiring(self, locked: _LockedRecords, now_ms: int) -> bool:
         """Drop buffered records whose lock has ended or ends soon. Returns whether it did."""
         session = locked.session
         if not session.is_over:
             is_leader = self.exchange.leader(locked.partition.tp) == session.broker_id
             if is_leader and now_ms < locked.release_at_ms:
                 return False
-            locked.batches.skip(END, AcknowledgeType.RELEASE)
+            locked.batches.skip_to(END, AcknowledgeType.RELEASE)
             self._due.add(session)
         locked.batches.drop()
         return True
@@ -379,7 +381,8 @@ class ShareConsumerCore:
         """Return the records whose renewal is confirmed, once all renewals have their results."""
         if count := sum(len(locked.held) - len(locked.renewed) for locked in self._holding):
             raise InvalidInput(
-                f"the last poll has returned {counted(count, 'record')} without an acknowledgement",
+                f"the last poll has returned {pluralize(count, 'record')}"
+                " without an acknowledgement",
                 "each record needs one before the next poll",
                 "call accept, release, reject or renew for each record",
             )  # fmt: skip
@@ -398,34 +401,36 @@ class ShareConsumerCore:
 
     # --- acknowledgements
 
-    def _send(self, session: ShareSession, now_ms: int) -> None:
+    def _send_acknowledgements(self, session: ShareSession, now_ms: int) -> None:
         """Send the acknowledgements of a session, and its renewals in a request of their own. Those
         of a partition fail together, and a refused renewal must not undo the others."""
         if session.waiting:
-            session.acknowledge(self._acknowledged, now_ms)
+            session.acknowledge(self._on_acknowledge_response, now_ms)
             return
         self._due.discard(session)
         asked = [(held, held.to_renew) for held in self._holding if held.session is session]
         for locked, offsets in asked:
             locked.to_renew = set()
             for offset in sorted(offsets):
-                session.add(locked.partition, offset, offset, AcknowledgeType.RENEW)
+                session.add_acknowledgement(locked.partition, offset, offset, AcknowledgeType.RENEW)
 
-        def done(response: Any, parts: ResponseParts, now_ms: int) -> None:
+        def on_renewed(response: Any, parts: ResponseParts, now_ms: int) -> None:
             for locked, offsets in asked:
                 data = None if session.is_over else parts.get(locked.partition)
                 for offset in (offsets - locked.to_renew) & locked.renewed.keys():
                     locked.renewed[offset] = data is not None and not data.error_code
-            self._note_no_renewal(session, [response, *parts.values()] if response else [])
-            self._acknowledged(response, parts, now_ms)
+            self._report_unsupported_renewal(
+                session, [response, *parts.values()] if response else []
+            )
+            self._on_acknowledge_response(response, parts, now_ms)
 
         if session.waiting:
-            session.acknowledge(done, now_ms, renews=True)
+            session.acknowledge(on_renewed, now_ms, renews=True)
         elif session.is_over:
             for locked, _ in asked:
                 locked.renewed = dict.fromkeys(locked.renewed, False)
 
-    def _note_no_renewal(self, session: ShareSession, parts: list[Any]) -> None:
+    def _report_unsupported_renewal(self, session: ShareSession, parts: list[Any]) -> None:
         """Report it if the broker renews no locks at all. In version 1 the type is invalid. If the
         group's setting forbids it, only the message differs from that of a lock that has ended."""
         for part in parts:
@@ -438,16 +443,18 @@ class ShareConsumerCore:
                 self.problems.append(ApiError(code, why))
                 return
 
-    def _acknowledged(self, response: Any, parts: ResponseParts, now_ms: int) -> None:
+    def _on_acknowledge_response(self, response: Any, parts: ResponseParts, now_ms: int) -> None:
         if response is not None and response.acquisition_lock_timeout_ms > 0:
             self.lock_ms = response.acquisition_lock_timeout_ms
         # The locks of a former leader have ended, so its buffered records must not be returned.
         for partition, data in parts.items():
-            if data.error_code in NOT_THE_LEADER and not self._learns_leader(partition.tp, data):
-                self.exchange.refresh(now_ms)
+            if data.error_code in NOT_THE_LEADER and not self._update_leader_from_error(
+                partition.tp, data
+            ):
+                self.exchange.refresh_metadata(now_ms)
         self.pump(now_ms)
 
-    def _learns_leader(self, tp: TopicPartition, data: Any) -> bool:
+    def _update_leader_from_error(self, tp: TopicPartition, data: Any) -> bool:
         """Take the leader from the error of a partition. Returns whether it is a new one."""
         leader = data.current_leader
         return (
@@ -459,11 +466,11 @@ class ShareConsumerCore:
 
     # --- fetching
 
-    def _fetch(self, limit: int | None, now_ms: int) -> None:
-        settings, led = self.settings, self._by_leader(now_ms)
+    def _send_fetches(self, limit: int | None, now_ms: int) -> None:
+        settings, led = self.settings, self._fetchable_by_leader(now_ms)
         for broker_id, session in self._sessions.items():
             if broker_id not in led and not (session.is_asking or session.is_over):
-                session.acknowledge(self._acknowledged, now_ms, closes=True)
+                session.acknowledge(self._on_acknowledge_response, now_ms, closes=True)
         leaders = [broker_id for broker_id, partitions in led.items() if partitions]
         wait_ms = settings.max_wait_ms
         if settings.is_strict:
@@ -475,10 +482,10 @@ class ShareConsumerCore:
                 wait_ms = min(wait_ms, TURN_MS) if self._empty.issuperset(leaders) else 0
             turns = {broker_id: turn for turn, broker_id in enumerate(self._fetched_ms)}
             leaders = [id for id in leaders if id not in self._fetching]
-            leaders = sorted(leaders, key=lambda id: turns.get(id, -1))[:1]
+            leaders = sorted(leaders, key=lambda broker: turns.get(broker, -1))[:1]
         count = settings.max_records if limit is None else min(limit, settings.max_records)
         for broker_id in leaders:
-            session, partitions = self._session(broker_id), led[broker_id]
+            session, partitions = self._get_or_open_session(broker_id), led[broker_id]
             # An acknowledgement in a fetch would add its partition to the session.
             if session.is_asking or not session.waiting.keys() <= set(partitions):
                 continue
@@ -493,9 +500,14 @@ class ShareConsumerCore:
             self._fetching.add(broker_id)
             self._fetched_ms.pop(broker_id, None)
             self._fetched_ms[broker_id] = now_ms
-            session.fetch(request, partitions, partial(self._fetched, session, partitions), now_ms)
+            session.fetch(
+                request,
+                partitions,
+                partial(self._handle_fetch_response, session, partitions),
+                now_ms,
+            )
 
-    def _by_leader(self, now_ms: int) -> dict[int, list[SharePartition]]:
+    def _fetchable_by_leader(self, now_ms: int) -> dict[int, list[SharePartition]]:
         """Return the leaders of the assigned partitions, each with its partitions that can be
         fetched now."""
         led: dict[int, list[SharePartition]] = {}
@@ -512,7 +524,7 @@ class ShareConsumerCore:
                 self._delay_fetch(tp, ErrorCode.LEADER_NOT_AVAILABLE, None, now_ms)
         return led
 
-    def _session(self, broker_id: int) -> ShareSession:
+    def _get_or_open_session(self, broker_id: int) -> ShareSession:
         session = self._sessions.get(broker_id)
         if session is None or session.is_over:
             member = self.membership
@@ -527,17 +539,19 @@ class ShareConsumerCore:
     ) -> None:
         """Fetch a partition again after a pause. An error that may last is reported once."""
         exchange = self.exchange
-        until_ms = now_ms + exchange.timeouts.pause_ms(exchange.waits.note(tp, now_ms, code))
+        until_ms = now_ms + exchange.timeouts.pause_ms(
+            exchange.waits.record_failure(tp, now_ms, code)
+        )
         if until_ms != self._wakes_at_ms:
             self._wakes_at_ms = until_ms
-            exchange.later(until_ms, self.pump)  # The owner polls again after this deadline.
+            exchange.call_at(until_ms, self.pump)  # The owner polls again after this deadline.
         self._delayed_until_ms[tp] = until_ms
         exchange.refresh_soon(now_ms)
         if code not in TEMPORARY and self._reported.get(tp) is not code:
             self._reported[tp] = code
             self.problems.append(ApiError(code, f"{tp}: {why or code.name}"))
 
-    def _fetched(
+    def _handle_fetch_response(
         self,
         session: ShareSession,
         partitions: list[SharePartition],
@@ -558,7 +572,7 @@ class ShareConsumerCore:
                     tp, ErrorCode(response.error_code), response.error_message, now_ms
                 )
             elif data is not None and data.error_code:
-                if not self._learns_leader(tp, data):
+                if not self._update_leader_from_error(tp, data):
                     self._delay_fetch(tp, ErrorCode(data.error_code), data.error_message, now_ms)
             else:
                 if self._delayed_until_ms.pop(tp, None) is not None:
@@ -567,8 +581,13 @@ class ShareConsumerCore:
                 if data is not None and data.acquired_records and not self.is_closing:
                     self._empty.discard(session.broker_id)
                     batches = AcquiredBatches(
-                        tp, data, partial(session.add, partition), self.problems.append
+                        tp,
+                        data,
+                        partial(session.add_acknowledgement, partition),
+                        self.problems.append,
                     )
                     release_at_ms = now_ms + (self.lock_ms or INT32_MAX) // 2
-                    self._buffered.append(_Locked(session, partition, batches, release_at_ms))
+                    self._buffered.append(
+                        _LockedRecords(session, partition, batches, release_at_ms)
+                    )
         self.pump(now_ms)

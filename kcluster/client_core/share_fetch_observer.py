@@ -39,7 +39,7 @@ class ObservedExchange(Exchange):
         super().__init__(brokers)
         self._on_fetch = on_fetch
 
-    def ask_leader(
+    def send_to_leader(
         self,
         broker_id: int,
         partitions: Sequence[TopicPartition],
@@ -49,18 +49,20 @@ class ObservedExchange(Exchange):
         **times: Any,
     ) -> None:
         if not isinstance(request, ShareFetchRequest):
-            return super().ask_leader(broker_id, partitions, request, version, done, **times)
+            return super().send_to_leader(broker_id, partitions, request, version, done, **times)
         on_response = self._on_fetch([tp.partition for tp in partitions])
 
-        def report(response: ShareFetchResponse | None, now_ms: int) -> None:
+        def report_acquisitions(response: ShareFetchResponse | None, now_ms: int) -> None:
             if response is not None:
-                on_response(list(_acquisitions(request, response)))
+                on_response(list(_find_acquisitions(request, response)))
             done(response, now_ms)
 
-        return super().ask_leader(broker_id, partitions, request, version, report, **times)
+        return super().send_to_leader(
+            broker_id, partitions, request, version, report_acquisitions, **times
+        )
 
 
-def _acquisitions(
+def _find_acquisitions(
     request: ShareFetchRequest, response: ShareFetchResponse
 ) -> Iterator[Acquisition]:
     for data in (partition for topic in response.responses for partition in topic.partitions):

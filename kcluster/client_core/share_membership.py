@@ -11,7 +11,7 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer_membership import ConsumerMembership
-from kcluster.client_core.coordination import Coordination
+from kcluster.client_core.coordination import CoordinatorConnection
 from kcluster.client_core.member import MembershipSettings
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
@@ -28,7 +28,7 @@ REASONS: Final = {
 }
 
 
-class _NothingToCommit:
+class _NoOpRebalanceListener:
     """The `RebalanceListener` of a share group member. It does nothing, because the consumer reads
     `owned` before each fetch."""
 
@@ -47,12 +47,12 @@ class _NothingToCommit:
 class ShareMembership(ConsumerMembership):
     def __init__(
         self,
-        coordination: Coordination,
+        coordination: CoordinatorConnection,
         topics: list[str],
         settings: MembershipSettings,
         member_id: str,
     ) -> None:
-        super().__init__(coordination, topics, _NothingToCommit(), settings, member_id)
+        super().__init__(coordination, topics, _NoOpRebalanceListener(), settings, member_id)
         self.topic_ids: set[bytes] = set()
         """The topics of the last assignment. A topic that was created again has another id, and
         must not be fetched before it is assigned."""
@@ -61,13 +61,13 @@ class ShareMembership(ConsumerMembership):
     def _reconcile(self, now_ms: int) -> None:
         assert self._assignment is not None
         self.topic_ids = {topic.topic_id for topic in self._assignment.topic_partitions}
-        self.owned, is_whole = self._named(self._assignment)
+        self.owned, is_whole = self._resolve_topic_names(self._assignment)
         if is_whole:
             self._assignment = None
         else:
             self.exchange.refresh_soon(now_ms)
 
-    def _heartbeat(self, *, says_all: bool, says_owned: bool) -> ShareGroupHeartbeatRequest:
+    def _build_heartbeat(self, *, says_all: bool, says_owned: bool) -> ShareGroupHeartbeatRequest:
         return ShareGroupHeartbeatRequest(
             group_id=self.coordination.key,
             member_id=self.member_id,
@@ -75,11 +75,11 @@ class ShareMembership(ConsumerMembership):
             subscribed_topic_names=self.topics if says_all else None,
         )
 
-    def _pause_ms(self) -> int:
+    def _heartbeat_delay_ms(self) -> int:
         if self.owned or self._sooner_ms >= self._heartbeat_ms:
             return self._heartbeat_ms
         self._sooner_ms *= 2
         return self._sooner_ms // 2
 
-    def _refused(self, code: ErrorCode, message: str | None, now_ms: int) -> None:
-        super()._refused(code, REASONS.get(code, message), now_ms)
+    def _handle_heartbeat_error(self, code: ErrorCode, message: str | None, now_ms: int) -> None:
+        super()._handle_heartbeat_error(code, REASONS.get(code, message), now_ms)

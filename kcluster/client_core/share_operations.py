@@ -9,19 +9,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from kcluster.basics.model import TopicPartition, by_topic
+from kcluster.basics.model import TopicPartition, partitions_by_topic
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import Ask, Operation
 from kcluster.client_core.coordination import NOT_YET
 from kcluster.client_core.coordinator_operations import (
     FIRST_TIMEOUT_MS,
     GROUPS,
-    at_coordinator,
-    in_parts,
     names_by_coordinator,
+    send_to_coordinator,
+    split_keys,
 )
 from kcluster.client_core.exchange import NOT_THE_LEADER
-from kcluster.client_core.operations import per_topic, refuse
+from kcluster.client_core.operations import build_request_topics, raise_for_error
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import alter_share_group_offsets as ao
@@ -43,44 +43,50 @@ class Start(NamedTuple):
 Starts = dict[TopicPartition, Start]
 
 
-def starts(group: str) -> Operation[Starts]:
+def fetch_start_offsets(group: str) -> Operation[Starts]:
     """Return the start offsets and the lag of a group, in all partitions for which it has a state.
     Raises ApiError when the coordinator refuses the group or one of the partitions."""
-    response, _ = yield from at_coordinator(
-        GROUPS, group, _request([group]), lambda reply: _code(reply.groups[0]), is_read_only=True
+    response, _ = yield from send_to_coordinator(
+        GROUPS,
+        group,
+        _describe_offsets_request([group]),
+        lambda reply: _group_error_code(reply.groups[0]),
+        is_read_only=True,
     )
     [result] = response.groups
-    refuse(result.error_code, result.error_message, f"group {group}")
-    for tp, part in _partitions(result.topics):
+    raise_for_error(result.error_code, result.error_message, f"group {group}")
+    for tp, part in _partition_results(result.topics):
         if part.error_code not in NOT_THE_LEADER:
-            refuse(part.error_code, part.error_message, f"the offset of group {group} in {tp}")
-    return _starts(result)
+            raise_for_error(
+                part.error_code, part.error_message, f"the offset of group {group} in {tp}"
+            )
+    return _parse_start_offsets(result)
 
 
-def starts_by_listed(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
+def start_offsets_by_group(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
     """Return the start offsets and the lag of listed groups by name, with one request for many
     groups of a coordinator. Groups with an error are left out, such as those whose coordinators
     have moved since they were listed."""
     responses = yield [
-        Ask(coordinator, _request(some), timeout_ms=FIRST_TIMEOUT_MS)
-        for coordinator, some in in_parts(names_by_coordinator(listed))
+        Ask(coordinator, _describe_offsets_request(some), timeout_ms=FIRST_TIMEOUT_MS)
+        for coordinator, some in split_keys(names_by_coordinator(listed))
     ]
     return {
-        group.group_id: _starts(group)
+        group.group_id: _parse_start_offsets(group)
         for response in responses
         if response is not None
         for group in response.groups
         # With `share.version` 0, the other groups must still be described with their offsets.
-        if _code(group) in (ErrorCode.NONE, ErrorCode.UNSUPPORTED_VERSION)
+        if _group_error_code(group) in (ErrorCode.NONE, ErrorCode.UNSUPPORTED_VERSION)
     }
 
 
-def known(found: Starts) -> dict[TopicPartition, int]:
+def known_start_offsets(found: Starts) -> dict[TopicPartition, int]:
     """Return the start offsets of the partitions that have one."""
     return {tp: start.offset for tp, start in found.items() if start.offset is not None}
 
 
-def _request(groups: list[str]) -> so.DescribeShareGroupOffsetsRequest:
+def _describe_offsets_request(groups: list[str]) -> so.DescribeShareGroupOffsetsRequest:
     return so.DescribeShareGroupOffsetsRequest(
         groups=[
             so.DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None) for name in groups
@@ -88,54 +94,54 @@ def _request(groups: list[str]) -> so.DescribeShareGroupOffsetsRequest:
     )
 
 
-def _code(group: so.DescribeShareGroupOffsetsResponseGroup) -> int:
+def _group_error_code(group: so.DescribeShareGroupOffsetsResponseGroup) -> int:
     """Return the error of the group, or else that of a partition. A partition that has no leader or
     no longer exists does not hold up the others."""
-    codes = {part.error_code for _, part in _partitions(group.topics)}
+    codes = {part.error_code for _, part in _partition_results(group.topics)}
     return group.error_code or min(codes - NOT_THE_LEADER - {ErrorCode.NONE}, default=0)
 
 
-def _partitions(topics: Iterable[Any]) -> Iterator[tuple[TopicPartition, Any]]:
+def _partition_results(topics: Iterable[Any]) -> Iterator[tuple[TopicPartition, Any]]:
     for topic in topics:
         for part in topic.partitions:
             yield TopicPartition(topic.topic_name, part.partition_index), part
 
 
-def _starts(group: so.DescribeShareGroupOffsetsResponseGroup) -> Starts:
+def _parse_start_offsets(group: so.DescribeShareGroupOffsetsResponseGroup) -> Starts:
     return {
         tp: Start(
             part.start_offset if part.start_offset >= 0 else None,
             part.lag if part.lag >= 0 else None,
         )
-        for tp, part in _partitions(group.topics)
+        for tp, part in _partition_results(group.topics)
         if not part.error_code
     }
 
 
-def alter(group: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
+def alter_start_offsets(group: str, offsets: Mapping[TopicPartition, int]) -> Operation[None]:
     """Set start offsets of a group without members. A group that does not exist is created."""
 
-    def part_for(tp: TopicPartition) -> ao.AlterShareGroupOffsetsRequestPartition:
+    def partition_entry(tp: TopicPartition) -> ao.AlterShareGroupOffsetsRequestPartition:
         return ao.AlterShareGroupOffsetsRequestPartition(tp.partition, start_offset=offsets[tp])
 
-    topics = per_topic(offsets, ao.AlterShareGroupOffsetsRequestTopic, part_for)
+    topics = build_request_topics(offsets, ao.AlterShareGroupOffsetsRequestTopic, partition_entry)
     request = ao.AlterShareGroupOffsetsRequest(group_id=group, topics=topics)
 
-    def code_of(response: ao.AlterShareGroupOffsetsResponse) -> int:
+    def error_code_of(response: ao.AlterShareGroupOffsetsResponse) -> int:
         codes = {entry.error_code for topic in response.responses for entry in topic.partitions}
         return response.error_code or min(codes & NOT_YET, default=0)
 
-    response = yield from _change(group, request, code_of)
-    for tp, part in _partitions(response.responses):
-        refuse(part.error_code, part.error_message, str(tp))
+    response = yield from _send_change_request(group, request, error_code_of)
+    for tp, part in _partition_results(response.responses):
+        raise_for_error(part.error_code, part.error_message, str(tp))
 
 
-def delete(group: str, partitions: Iterable[TopicPartition]) -> Operation[None]:
+def delete_start_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operation[None]:
     """Delete the state of these partitions in a group without members. Kafka's request deletes
     whole topics, so this raises ApiError unless all partitions of each topic are named."""
     wanted = set(partitions)
-    topics = by_topic(wanted)
-    present = yield from starts(group)
+    topics = partitions_by_topic(wanted)
+    present = yield from fetch_start_offsets(group)
     if others := [tp for tp in present if tp.topic in topics and tp not in wanted]:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
@@ -147,12 +153,14 @@ def delete(group: str, partitions: Iterable[TopicPartition]) -> Operation[None]:
         topics=[do.DeleteShareGroupOffsetsRequestTopic(topic_name=name) for name in topics],
     )
     # The errors of single topics are final: a second request would fail for those that are deleted.
-    response = yield from _change(group, request, lambda reply: reply.error_code)
+    response = yield from _send_change_request(group, request, lambda reply: reply.error_code)
     for topic in response.responses:
-        refuse(topic.error_code, topic.error_message, f"topic {topic.topic_name}")
+        raise_for_error(topic.error_code, topic.error_message, f"topic {topic.topic_name}")
 
 
-def _change(group: str, request: Message, code_of: Callable[[Any], int]) -> Operation[Any]:
-    response, _ = yield from at_coordinator(GROUPS, group, request, code_of)
-    refuse(response.error_code, response.error_message, f"group {group}")
+def _send_change_request(
+    group: str, request: Message, code_of: Callable[[Any], int]
+) -> Operation[Any]:
+    response, _ = yield from send_to_coordinator(GROUPS, group, request, code_of)
+    raise_for_error(response.error_code, response.error_message, f"group {group}")
     return response

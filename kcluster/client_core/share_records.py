@@ -22,7 +22,7 @@ from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import PartitionData
-from kcluster.wire.records.batches import Record, batches, check_crc, read_sized_parts
+from kcluster.wire.records.batches import Record, check_crc, iter_batches, read_sized_parts
 
 END: Final = 1 << 63
 """A value above every offset."""
@@ -80,12 +80,13 @@ class AcquiredBatches:
         self.tp = tp
         self.left = deque(
             sorted((acquired.first_offset, acquired.last_offset, acquired.delivery_count)
-                   for acquired in data.acquired_records if acquired.first_offset <= acquired.last_offset)
+                   for acquired in data.acquired_records
+                   if acquired.first_offset <= acquired.last_offset)
         )  # fmt: skip
         """The offsets that were not taken yet: (first, last, delivery count)."""
         self._acknowledge = acknowledge
         self._on_damaged = on_damaged
-        self._parts = self._decode(memoryview(data.records or b""))
+        self._parts = self._decode_batches(memoryview(data.records or b""))
         self._records: list[Record] = []
 
     def take(self, limit: int, max_bytes: int) -> tuple[list[AcquiredRecord], int]:
@@ -103,7 +104,7 @@ class AcquiredBatches:
                 self._records, size = next(self._parts, ([], 0))
                 decoded_bytes += size + len(self._records) * RECORD_OVERHEAD_BYTES
             elif records[start].offset != first:
-                self.skip(max(first + 1, records[start].offset), AcknowledgeType.GAP)
+                self.skip_to(max(first + 1, records[start].offset), AcknowledgeType.GAP)
             else:
                 end = min(
                     bisect_right(records, last, start + 1, key=_OFFSET), start + limit - len(taken)
@@ -114,12 +115,12 @@ class AcquiredBatches:
                         at for at in range(start, end) if records[at].offset != first + at - start
                     )
                 taken += [AcquiredRecord(tp, record, count) for record in records[start:end]]
-                self.skip(first + end - start, None)
+                self.skip_to(first + end - start, None)
         if not self.left:
             self.drop()
         return taken, decoded_bytes
 
-    def skip(self, end_offset: int, kind: AcknowledgeType | None) -> None:
+    def skip_to(self, end_offset: int, kind: AcknowledgeType | None) -> None:
         """Remove the offsets below `end_offset` from `left`, and acknowledge them with `kind`."""
         left = self.left
         while left and left[0][0] < end_offset:
@@ -134,15 +135,15 @@ class AcquiredBatches:
         self.left.clear()
         self._parts, self._records = iter(()), []
 
-    def _decode(self, buffer: memoryview) -> Iterator[tuple[list[Record], int]]:
+    def _decode_batches(self, buffer: memoryview) -> Iterator[tuple[list[Record], int]]:
         """Yields decoded records with their size. Afterwards, `left` is empty."""
         complete, rest = [], AcknowledgeType.GAP
         try:
-            for batch in batches(buffer):
+            for batch in iter_batches(buffer):
                 complete.append(batch)
         except RemoteProtocolError as error:
             rest = AcknowledgeType.RELEASE
-            self._damaged(f"the rest of a response is damaged, and was released: {error}")
+            self._report_damage(f"the rest of a response is damaged, and was released: {error}")
         for number, (position, header) in enumerate(complete, 1):
             # The last offset in the header of a damaged batch may be wrong.
             is_last = number == len(complete)
@@ -157,12 +158,12 @@ class AcquiredBatches:
                 if header.record_count and not header.is_control:
                     yield from read_sized_parts(bytes(buffer[position : position + header.size]))
             except RemoteProtocolError as error:
-                self.skip(header.base_offset, AcknowledgeType.GAP)
-                self.skip(end_offset, AcknowledgeType.REJECT)
-                self._damaged(
+                self.skip_to(header.base_offset, AcknowledgeType.GAP)
+                self.skip_to(end_offset, AcknowledgeType.REJECT)
+                self._report_damage(
                     f"the batch at offset {header.base_offset} is damaged and was rejected: {error}"
                 )
-        self.skip(END, rest)
+        self.skip_to(END, rest)
 
-    def _damaged(self, why: str) -> None:
+    def _report_damage(self, why: str) -> None:
         self._on_damaged(ApiError(ErrorCode.CORRUPT_MESSAGE, f"{self.tp}: {why}"))

@@ -83,7 +83,9 @@ class ShareSession:
         self._member_id = member_id
         self._on_result = on_result
 
-    def add(self, partition: SharePartition, first: int, last: int, kind: AcknowledgeType) -> None:
+    def add_acknowledgement(
+        self, partition: SharePartition, first: int, last: int, kind: AcknowledgeType
+    ) -> None:
         """Acknowledge these offsets with the next request."""
         ranges = self.waiting.setdefault(partition, [])
         if ranges and ranges[-1][1] + 1 == first and ranges[-1][2] is kind:
@@ -98,7 +100,7 @@ class ShareSession:
         waiting, self.waiting = self.waiting, {}
         why = f"the session with broker {self.broker_id} has ended, and with it the lock"
         for partition, ranges in waiting.items():
-            self._report(partition, ranges, ErrorCode.SHARE_SESSION_NOT_FOUND, why)
+            self._report_ranges(partition, ranges, ErrorCode.SHARE_SESSION_NOT_FOUND, why)
 
     def fetch(
         self,
@@ -116,16 +118,20 @@ class ShareSession:
             if partition in self.sent or partition not in self._partitions
         ]
         request.topics = [
-            sf.FetchTopic(topic_id, [sf.FetchPartition(partition.tp.partition, 0, self._batches(partition))
+            sf.FetchTopic(topic_id,
+                [sf.FetchPartition(partition.tp.partition, 0,
+                    self._acknowledgement_batches(partition))
                                      for partition in of_topic])
-            for topic_id, of_topic in _by_id(named).items()
+            for topic_id, of_topic in _group_by_topic_id(named).items()
         ]  # fmt: skip
         request.forgotten_topics_data = [
             sf.ForgottenTopic(topic_id, [partition.tp.partition for partition in of_topic])
-            for topic_id, of_topic in _by_id(self._partitions.difference(partitions)).items()
+            for topic_id, of_topic in _group_by_topic_id(
+                self._partitions.difference(partitions)
+            ).items()
         ]
         self._partitions = set(partitions)
-        self._ask(request, partitions, done, now_ms, request.max_wait_ms)
+        self._send_request(request, partitions, done, now_ms, request.max_wait_ms)
 
     def acknowledge(
         self,
@@ -142,13 +148,14 @@ class ShareSession:
             self.epoch = CLOSES
         topics = [
             sa.AcknowledgeTopic(topic_id, [sa.AcknowledgePartition(partition.tp.partition,
-                                           self._batches(partition)) for partition in of_topic])
-            for topic_id, of_topic in _by_id(self.sent).items()
+                                           self._acknowledgement_batches(partition))
+                                           for partition in of_topic])
+            for topic_id, of_topic in _group_by_topic_id(self.sent).items()
         ]  # fmt: skip
         request = sa.ShareAcknowledgeRequest(is_renew_ack=renews, topics=topics)
-        self._ask(request, list(self.sent), done, now_ms)
+        self._send_request(request, list(self.sent), done, now_ms)
 
-    def _batches(self, partition: SharePartition) -> list[sa.AcknowledgementBatch]:
+    def _acknowledgement_batches(self, partition: SharePartition) -> list[sa.AcknowledgementBatch]:
         """Return the acknowledgements of a partition in `sent`, in ascending order."""
         batches: list[sa.AcknowledgementBatch] = []
         for first, last, kind in sorted(self.sent.get(partition, ())):
@@ -161,7 +168,7 @@ class ShareSession:
                 batches.append(sa.AcknowledgementBatch(first, last, [kind.value]))
         return batches
 
-    def _ask(
+    def _send_request(
         self,
         request: sf.ShareFetchRequest | sa.ShareAcknowledgeRequest,
         partitions: list[SharePartition],
@@ -185,25 +192,26 @@ class ShareSession:
                 for data in topic.partitions
                 if (key := (topic.topic_id, data.partition_index)) in asked
             }
-            self._settle(response, parts)
+            self._report_sent(response, parts)
             if response is None:
-                self._exchange.avoid(self.broker_id)
+                self._exchange.avoid_broker(self.broker_id)
             if response is None or response.error_code or self.epoch == CLOSES:
                 self.end()
             self.epoch = self.epoch % EPOCH_MAX + 1
             done(response, parts, now_ms)
 
-        self._exchange.ask_leader(
-            self.broker_id, [partition.tp for partition in partitions], request, VERSION, on_response,
+        self._exchange.send_to_leader(
+            self.broker_id, [partition.tp for partition in partitions], request, VERSION,
+            on_response,
             now_ms=now_ms, timeout_ms=wait_ms + self._exchange.timeouts.request_ms, wait_ms=wait_ms,
         )  # fmt: skip
 
     def give_up(self) -> None:
         """Stop waiting for the broker, and report the acknowledgements that have no result."""
-        self._settle(None, {})
+        self._report_sent(None, {})
         self.end()
 
-    def _settle(self, response: Any, parts: ResponseParts) -> None:
+    def _report_sent(self, response: Any, parts: ResponseParts) -> None:
         """Report the results of the acknowledgements in `sent`."""
         sent, self.sent = self.sent, {}
         for partition, ranges in sent.items():
@@ -219,9 +227,9 @@ class ShareSession:
                 code, why = data.acknowledge_error_code, data.acknowledge_error_message
             else:
                 code, why = data.error_code, data.error_message
-            self._report(partition, ranges, ErrorCode(code), why)
+            self._report_ranges(partition, ranges, ErrorCode(code), why)
 
-    def _report(
+    def _report_ranges(
         self,
         partition: SharePartition,
         ranges: list[tuple[int, int, AcknowledgeType]],
@@ -236,7 +244,7 @@ class ShareSession:
             self._on_result(Acknowledged(partition.tp, first, last, kind, outcome, error))
 
 
-def _by_id(partitions: Iterable[SharePartition]) -> dict[TopicId, list[SharePartition]]:
+def _group_by_topic_id(partitions: Iterable[SharePartition]) -> dict[TopicId, list[SharePartition]]:
     groups: dict[TopicId, list[SharePartition]] = {}
     for partition in sorted(partitions):
         groups.setdefault(partition.topic_id, []).append(partition)

@@ -11,7 +11,15 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
-from kcluster.client_core.admin import ANY, AdminCore, Ask, Future, Operation, Pause, Stopped
+from kcluster.client_core.admin import (
+    ANY,
+    AdminCore,
+    Ask,
+    Future,
+    Operation,
+    OperationStopped,
+    Pause,
+)
 from kcluster.client_core.exchange import Exchange, Timeouts, second_connection
 from kcluster.client_core.fetch_requests import FETCH_VERSION
 from kcluster.client_core.partition_apis import FETCHES, PRODUCE, PartitionApi
@@ -34,13 +42,13 @@ PARTITION_BYTES: Final = 300
 """What a Produce needs at most for a partition and the name of its topic, besides the batch."""
 
 
-def _has_batch(records: bytes) -> bool:
+def _has_complete_batch(records: bytes) -> bool:
     """Whether a whole batch has arrived. Its length follows the 8 bytes of its offset."""
     return len(records) >= LENGTH_OVERHEAD + int.from_bytes(records[8:LENGTH_OVERHEAD], "big")
 
 
 @dataclass(slots=True, eq=False)
-class _Entry(Future[Any]):
+class _PartitionRequest(Future[Any]):
     """One partition's entry in a request. The result is its part of the response."""
 
     api: PartitionApi
@@ -58,7 +66,7 @@ class SharedRequests(AdminCore):
         waited GIVE_UP_MS for a response gets OperationStopped with this `hint`."""
         super().__init__(Exchange(brokers, PATIENCE))
         self.name, self.gives_up, self._hint = name, gives_up, hint
-        self.exchange.on_metadata = self._described
+        self.exchange.on_metadata = self._on_metadata
         self.now_ms = 0
         self.produce_bytes_max = PRODUCE_BYTES
         """The limit for the batches of one Produce, unless a single batch is larger."""
@@ -66,7 +74,7 @@ class SharedRequests(AdminCore):
         """The size of the largest Produce that has got a response."""
         self._ids: dict[str, TopicId] = {}
         """The id that each topic had when it was first used."""
-        self._waiting: list[_Entry] = []
+        self._waiting: list[_PartitionRequest] = []
         self._in_flight: dict[tuple[int, PartitionApi], int] = {}
         self._refreshes: list[tuple[Future[None], int]] = []
         """Futures that wait for Metadata, each with the time at which it began."""
@@ -78,14 +86,14 @@ class SharedRequests(AdminCore):
         self._failing_since_ms: int | None = None
         """The time since which all requests have failed; None after a success."""
 
-    def ask(self, api: PartitionApi, tp: TopicPartition, argument: Any = None) -> Future[Any]:
+    def submit(self, api: PartitionApi, tp: TopicPartition, argument: Any = None) -> Future[Any]:
         """Queue a request for one partition, and return a future for its part of the response.
 
         Only the part of a Produce may have an error code, and that of a Fetch OFFSET_OUT_OF_RANGE.
         Other errors raise OperationStopped. Operations of any core can wait for the future, once
         `refresh` has been called for the topic.
         """
-        self._waiting.append(entry := _Entry(api, tp, argument, self.now_ms))
+        self._waiting.append(entry := _PartitionRequest(api, tp, argument, self.now_ms))
         return entry
 
     def pause(self) -> Pause:
@@ -95,32 +103,32 @@ class SharedRequests(AdminCore):
     def refresh(self, topics: list[str]) -> Operation[None]:
         """Wait for new Metadata about these topics."""
         for topic in topics:
-            self.exchange.follow(topic, self.now_ms)
+            self.exchange.track_topic(topic, self.now_ms)
         for _ in range(2 if topics else 0):  # The first response may be to an earlier request.
             future: Future[None] = Future()
             self._refreshes.append((future, self.now_ms))
-            self.exchange.refresh(self.now_ms)
+            self.exchange.refresh_metadata(self.now_ms)
             yield future
 
     def ensure_same_topic(self, topic: str) -> Operation[None]:
         """Raise OperationStopped if the topic was deleted. ListOffsets has no topic ids, so its
         response may be about a new topic of the same name."""
         yield from self.refresh([topic])
-        if stopped := self._deletion(topic):
+        if stopped := self._topic_deleted_error(topic):
             raise stopped
 
-    def partitions(self, topic: str) -> int:
+    def partition_count(self, topic: str) -> int:
         """The number of partitions; 0 if the topic does not exist, or is hidden from this user."""
         view = self.exchange.topics[topic]
         return 0 if view.error else len(view.leaders)
 
-    def identity(self, topic: str) -> bytes:
+    def topic_identity(self, topic: str) -> bytes:
         """Return the id of a topic, which changes when the topic is deleted and created again.
         Brokers before Kafka 2.8 have no topic ids; the result is then the id of the cluster."""
         topic_id = self._ids.setdefault(topic, TopicId(self.exchange.topics[topic].topic_id))
         return self.exchange.cluster_id.encode() if topic_id == ZERO_TOPIC_ID else topic_id
 
-    def trouble(self, longer_ms: int) -> str:
+    def delay_reason(self, longer_ms: int) -> str:
         """Return why a request has waited for more than `longer_ms`, or "" if none has."""
         since_ms = self.now_ms - longer_ms
         reasons = [entry.why for entry in self._waiting if entry.asked_ms < since_ms]
@@ -131,7 +139,7 @@ class SharedRequests(AdminCore):
             if first_ms < since_ms < last_ms
         ]
         reasons += [
-            f"{self.exchange.name_of(pending.broker_id)} does not respond"
+            f"{self.exchange.broker_label(pending.broker_id)} does not respond"
             for pending in self.exchange.pending()
             if pending.asked_ms < since_ms
         ]
@@ -148,15 +156,15 @@ class SharedRequests(AdminCore):
         self.now_ms = now_ms
         super().tick(now_ms)
         if self._refreshes and self.gives_up and now_ms - self._refreshes[0][1] > GIVE_UP_MS:
-            self._refreshes.pop(0)[0].end(error=self._given_up("no broker responds"))
-        if self.exchange.has_silent:
+            self._refreshes.pop(0)[0].end(error=self._timeout_error("no broker responds"))
+        if self.exchange.has_timed_out_connection:
             return  # The driver closes these connections next, and new requests would be lost.
-        lanes: dict[tuple[int, PartitionApi], list[_Entry]] = {}
+        lanes: dict[tuple[int, PartitionApi], list[_PartitionRequest]] = {}
         waiting, self._waiting = self._waiting, []
         for entry in waiting:
-            if stopped := self._obstacle(entry):
+            if stopped := self._fatal_error_for(entry):
                 entry.end(error=stopped)
-            elif entry.due_ms > now_ms or (broker := self._broker(entry)) == NO_LEADER:
+            elif entry.due_ms > now_ms or (broker := self._broker_for(entry)) == NO_LEADER:
                 self._waiting.append(entry)
             else:
                 lanes.setdefault((broker, entry.api), []).append(entry)
@@ -166,43 +174,45 @@ class SharedRequests(AdminCore):
                 left = self._send(*lane, left)
             self._waiting += left
 
-    def _described(self, _now_ms: int) -> None:
+    def _on_metadata(self, _now_ms: int) -> None:
         refreshes, self._refreshes = self._refreshes, []
         for future, _ in refreshes:
             future.end()
 
-    def _obstacle(self, entry: _Entry) -> Stopped | None:
+    def _fatal_error_for(self, entry: _PartitionRequest) -> OperationStopped | None:
         if (error := self.exchange.topics[entry.tp.topic].error) in DENIALS:
-            return self._refusal(entry.api, error)
-        if stopped := self._deletion(entry.tp.topic):
+            return self._refusal_error(entry.api, error)
+        if stopped := self._topic_deleted_error(entry.tp.topic):
             return stopped
         since_ms = entry.asked_ms
         if entry.due_ms and self._failing_since_ms is not None:
             since_ms = min(since_ms, self._failing_since_ms)
         if self.gives_up and self.now_ms - since_ms > GIVE_UP_MS:
-            return self._given_up(entry.why)
+            return self._timeout_error(entry.why)
         return None
 
-    def _deletion(self, topic: str) -> Stopped | None:
+    def _topic_deleted_error(self, topic: str) -> OperationStopped | None:
         view = self.exchange.topics[topic]
         if view.error and self.exchange.is_missing(view, self.now_ms):
-            return Stopped(f"the topic was deleted in {self.name}")
+            return OperationStopped(f"the topic was deleted in {self.name}")
         if not view.error and self._ids.setdefault(topic, TopicId(view.topic_id)) != view.topic_id:
-            return Stopped(f"the topic was deleted in {self.name}, and created again")
+            return OperationStopped(f"the topic was deleted in {self.name}, and created again")
         return None
 
-    def _given_up(self, why: str) -> Stopped:
+    def _timeout_error(self, why: str) -> OperationStopped:
         why = self.exchange.why_unreachable() or why
-        return Stopped(
+        return OperationStopped(
             f"{self.name} has not responded for {GIVE_UP_MS // 1000} s: {why}", self._hint
         )
 
-    def _refusal(self, api: PartitionApi, code: int) -> Stopped:
+    def _refusal_error(self, api: PartitionApi, code: int) -> OperationStopped:
         if code in DENIALS:
-            return Stopped(f"{self.name} does not let this user {api.action}")
-        return Stopped(f"{self.name} responds with {error_name(code)} to a request to {api.action}")
+            return OperationStopped(f"{self.name} does not let this user {api.action}")
+        return OperationStopped(
+            f"{self.name} responds with {error_name(code)} to a request to {api.action}"
+        )
 
-    def _broker(self, entry: _Entry) -> int:
+    def _broker_for(self, entry: _PartitionRequest) -> int:
         if entry.tp.topic not in self._ids:
             return NO_LEADER
         if not (group := entry.api.group):
@@ -220,16 +230,18 @@ class SharedRequests(AdminCore):
             self._coordinators[group] = response.node_id
             return
         if response is not None:
-            self.exchange.try_another()
+            self.exchange.try_another_broker()
         del self._coordinators[group]
         failed = [entry for entry in self._waiting if entry.api.group == group]
         self._waiting = [entry for entry in self._waiting if entry.api.group != group]
         for entry in failed:
-            self._fail(entry, code, self.now_ms)
+            self._retry_or_fail(entry, code, self.now_ms)
 
-    def _send(self, broker: int, api: PartitionApi, entries: list[_Entry]) -> list[_Entry]:
+    def _send(
+        self, broker: int, api: PartitionApi, entries: list[_PartitionRequest]
+    ) -> list[_PartitionRequest]:
         """Send one request, and return the entries that do not fit into it."""
-        sent: dict[TopicPartition, _Entry] = {}
+        sent: dict[TopicPartition, _PartitionRequest] = {}
         left, size = [], 0
         for entry in entries:
             more = len(entry.argument) + PARTITION_BYTES if api is PRODUCE else 0
@@ -242,9 +254,9 @@ class SharedRequests(AdminCore):
         lane = (broker, api)
         self._in_flight[lane] = self._in_flight.get(lane, 0) + 1
 
-        def done(response: Any, now_ms: int) -> None:
+        def on_response(response: Any, now_ms: int) -> None:
             self._in_flight[lane] -= 1
-            self._learn_limit(size, has_response=response is not None)
+            self._adapt_size_limit(size, has_response=response is not None)
             parts = {
                 (names.get(topic, topic), index): part
                 for topic, index, part in (() if response is None else api.parts(response))
@@ -253,17 +265,17 @@ class SharedRequests(AdminCore):
             for tp, entry in sent.items():
                 self._handle_part(entry, parts.get(tp), code, now_ms)
 
-        self.exchange.ask_leader(
+        self.exchange.send_to_leader(
             broker if api.has_records else second_connection(broker),
             () if api.group else list(sent),
             api.build({tp: entry.argument for tp, entry in sent.items()}, self._ids),
             min(api.version, FETCH_VERSION) if ZERO_TOPIC_ID in names else api.version,
-            done,
+            on_response,
             now_ms=self.now_ms,
         )
         return left
 
-    def _learn_limit(self, size: int, *, has_response: bool) -> None:
+    def _adapt_size_limit(self, size: int, *, has_response: bool) -> None:
         """Lower the size limit of Produce requests after a lost one. A broker closes the connection
         for a request that is too large, and gives no reason: Kafka above
         `socket.request.max.bytes`, Event Hubs above 1,046,528 bytes ("Apache Kafka client
@@ -274,7 +286,7 @@ class SharedRequests(AdminCore):
         elif size > (smaller := max(size // 2, self._accepted_bytes * 9 // 10, SHRUNK_BYTES_MIN)):
             self.produce_bytes_max = min(self.produce_bytes_max, smaller)
 
-    def _handle_part(self, entry: _Entry, part: Any, code: int, now_ms: int) -> None:
+    def _handle_part(self, entry: _PartitionRequest, part: Any, code: int, now_ms: int) -> None:
         """Complete or retry one partition's entry. `code` is the error of the whole request, and
         counts if `part` is None."""
         api = entry.api
@@ -285,7 +297,7 @@ class SharedRequests(AdminCore):
                 self._unwritten[entry.tp] = (first_ms, now_ms, code)
                 self.exchange.refresh_soon(now_ms)
             entry.end(part or PartitionProduceResponse(error_code=code))
-        elif api in FETCHES and not code and not _has_batch(part.records):
+        elif api in FETCHES and not code and not _has_complete_batch(part.records):
             # The batch did not fit behind those of other partitions, so this one is first next.
             entry.why = "its leader returns no records"
             entry.due_ms = now_ms + PATIENCE.pause_ms(now_ms - entry.asked_ms)
@@ -294,11 +306,11 @@ class SharedRequests(AdminCore):
             self._failing_since_ms = None
             entry.end(part)
         else:
-            self._fail(entry, code, now_ms)
+            self._retry_or_fail(entry, code, now_ms)
 
-    def _fail(self, entry: _Entry, code: int, now_ms: int) -> None:
+    def _retry_or_fail(self, entry: _PartitionRequest, code: int, now_ms: int) -> None:
         if code not in RETRIABLE:
-            entry.end(error=self._refusal(entry.api, code))
+            entry.end(error=self._refusal_error(entry.api, code))
             return
         if self._coordinators.get(entry.api.group, NO_LEADER) != NO_LEADER:
             del self._coordinators[entry.api.group]

@@ -11,7 +11,7 @@ from kcluster.client_core.admin import Future, Operation, Start
 T = TypeVar("T")
 
 
-def together(operations: Iterable[Operation[T]]) -> Operation[list[T]]:
+def run_concurrently(operations: Iterable[Operation[T]]) -> Operation[list[T]]:
     """Run operations concurrently, and return their results in order. When one raises an error,
     this raises it, too, and the later ones keep running."""
     started, results = [], []

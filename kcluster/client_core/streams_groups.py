@@ -10,13 +10,13 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.member import CLASSIC
-from kcluster.client_core.operations import described, leaders_in
+from kcluster.client_core.operations import fetch_metadata, leaders_in_metadata
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import streams_group_describe as st
 from kcluster.wire.messages.streams_group_heartbeat import TaskIds
 
 
-def topology_of(group: st.DescribedGroup) -> list[r.Subtopology]:
+def parse_topology(group: st.DescribedGroup) -> list[r.Subtopology]:
     """Return the subtopologies of a described group, sorted by their ids."""
     parts = group.topology.subtopologies if group.topology is not None else None
     return [
@@ -26,24 +26,24 @@ def topology_of(group: st.DescribedGroup) -> list[r.Subtopology]:
             sorted(topic.name for topic in part.repartition_source_topics),
             sorted(topic.name for topic in part.state_changelog_topics),
         )
-        for part in sorted(parts or (), key=_by_number)
+        for part in sorted(parts or (), key=_subtopology_sort_key)
     ]
 
 
-def _by_number(part: st.Subtopology | TaskIds) -> tuple[int, str]:
+def _subtopology_sort_key(part: st.Subtopology | TaskIds) -> tuple[int, str]:
     """Sort subtopology ids numerically. Kafka Streams numbers them, but the protocol has
     strings."""
     return len(part.subtopology_id), part.subtopology_id
 
 
-def member_of(
+def parse_streams_member(
     identity: tuple[str, str | None, str, str], member: st.Member, topology: Sequence[r.Subtopology]
 ) -> r.GroupMember:
     """Convert a described member to a GroupMember. `identity` has its member id, instance id,
     client id and host."""
     topics = {part.id: part.reads for part in topology}
 
-    def read_by(assignment: st.Assignment) -> list[TopicPartition]:
+    def partitions_read_by(assignment: st.Assignment) -> list[TopicPartition]:
         """Return the partitions that the active tasks read. A task reads the partition with its
         number in each topic of its subtopology."""
         return sorted(
@@ -55,21 +55,22 @@ def member_of(
 
     current, target = member.assignment, member.target_assignment
     return r.GroupMember(
-        *identity, read_by(current), member.member_epoch, read_by(target),
-        CLASSIC if member.is_classic else r.STREAMS, member.process_id, _tasks(current), _tasks(target),
+        *identity, partitions_read_by(current), member.member_epoch, partitions_read_by(target),
+        CLASSIC if member.is_classic else r.STREAMS, member.process_id, _parse_tasks(current),
+        _parse_tasks(target),
     )  # fmt: skip
 
 
-def _tasks(assignment: st.Assignment) -> r.Tasks:
-    def names(tasks: Iterable[TaskIds]) -> list[str]:
-        ordered = sorted(tasks, key=_by_number)
+def _parse_tasks(assignment: st.Assignment) -> r.Tasks:
+    def task_names(tasks: Iterable[TaskIds]) -> list[str]:
+        ordered = sorted(tasks, key=_subtopology_sort_key)
         return [f"{t.subtopology_id}_{index}" for t in ordered for index in sorted(t.partitions)]
 
     roles = assignment.active_tasks, assignment.standby_tasks, assignment.warmup_tasks
-    return r.Tasks(*map(names, roles))
+    return r.Tasks(*map(task_names, roles))
 
 
-def with_topics(groups: list[r.Group]) -> Operation[list[r.Group]]:
+def add_topic_metadata(groups: list[r.Group]) -> Operation[list[r.Group]]:
     """Complete these groups with what only Metadata tells: which topics a group that is not ready
     lacks, and which partitions its tasks really read. The topics of one subtopology may differ in
     their numbers of partitions, as in a merge of two streams."""
@@ -80,22 +81,24 @@ def with_topics(groups: list[r.Group]) -> Operation[list[r.Group]]:
     }
     if not any(unclear.values()):
         return groups
-    response = yield from described(sorted(set().union(*unclear.values())))
+    response = yield from fetch_metadata(sorted(set().union(*unclear.values())))
     unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     missing = {topic.name for topic in response.topics if topic.error_code == unknown}
-    existing = leaders_in(response)
+    existing = leaders_in_metadata(response)
 
-    def completed(group: r.Group) -> r.Group:
+    def complete_group(group: r.Group) -> r.Group:
         lacking = unclear[group.group] & missing if group.state == r.NOT_READY else set()
         # Kafka creates no internal topic while a source topic is missing (InternalTopicManager).
         lacking = lacking & {name for part in group.topology for name in part.sources} or lacking
-        members = [_within(member, existing) for member in group.members]
+        members = [_keep_existing_partitions(member, existing) for member in group.members]
         return replace(group, members=members, missing_topics=sorted(lacking))
 
-    return [completed(group) if group.group in unclear else group for group in groups]
+    return [complete_group(group) if group.group in unclear else group for group in groups]
 
 
-def _within(member: r.GroupMember, existing: Container[TopicPartition]) -> r.GroupMember:
+def _keep_existing_partitions(
+    member: r.GroupMember, existing: Container[TopicPartition]
+) -> r.GroupMember:
     assigned = [tp for tp in member.partitions if tp in existing]
     return replace(
         member, partitions=assigned, target=[tp for tp in member.target if tp in existing]

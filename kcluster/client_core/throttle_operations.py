@@ -8,7 +8,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from kcluster.client_core.admin import Operation
-from kcluster.client_core.operations import BROKER, DELETE, SET, TOPIC, ordered, refuse
+from kcluster.client_core.operations import (
+    BROKER,
+    DELETE,
+    SET,
+    TOPIC,
+    raise_for_error,
+    send_to_controller,
+)
 from kcluster.wire.messages import incremental_alter_configs as ac
 
 
@@ -22,6 +29,8 @@ def alter_throttles(configs: Mapping[str, Mapping[str, str | None]]) -> Operatio
             for name, value in values.items()
         ]
         resources.append(ac.AlterConfigsResource(TOPIC if topic else BROKER, topic, altered))
-    response = yield from ordered(ac.IncrementalAlterConfigsRequest(resources=resources))
+    response = yield from send_to_controller(ac.IncrementalAlterConfigsRequest(resources=resources))
     for result in response.responses:
-        refuse(result.error_code, result.error_message, result.resource_name or "the brokers")
+        raise_for_error(
+            result.error_code, result.error_message, result.resource_name or "the brokers"
+        )

@@ -32,31 +32,33 @@ class TopicPattern:
 
     def list_topics(self, now_ms: int) -> None:
         request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
-        self._exchange.ask_any(request, METADATA_VERSION, self._listed, now_ms=now_ms)
+        self._exchange.send_to_any(
+            request, METADATA_VERSION, self._handle_topic_list, now_ms=now_ms
+        )
 
     def forget_deleted(self, in_use: Collection[str] = ()) -> None:
         """Have the exchange forget the topics that do not exist, except for these."""
         for topic in sorted(self._exchange.topics.keys() - (self._existing or set())):
             if topic not in in_use:
-                self._exchange.forget(topic)
+                self._exchange.untrack_topic(topic)
 
-    def _listed(self, response: MetadataResponse | None, now_ms: int) -> None:
+    def _handle_topic_list(self, response: MetadataResponse | None, now_ms: int) -> None:
         exchange = self._exchange
         if response is None:
-            exchange.try_another()
-            pause_ms = exchange.timeouts.pause_ms(exchange.waits.note(CLUSTER, now_ms))
-            exchange.later(now_ms + pause_ms, self.list_topics)
+            exchange.try_another_broker()
+            pause_ms = exchange.timeouts.pause_ms(exchange.waits.record_failure(CLUSTER, now_ms))
+            exchange.call_at(now_ms + pause_ms, self.list_topics)
             return
         exchange.waits.end(CLUSTER)
         exchange.learn_brokers(response)
-        exchange.later(now_ms + exchange.timeouts.pattern_ms, self.list_topics)
+        exchange.call_at(now_ms + exchange.timeouts.pattern_ms, self.list_topics)
         matching = sorted(
             topic.name
             for topic in response.topics
             if topic.name and not topic.is_internal and self._pattern.fullmatch(topic.name)
         )
         for topic in matching:
-            view = exchange.follow(topic, now_ms)
+            view = exchange.track_topic(topic, now_ms)
             if self._existing is not None and topic not in self._existing:
                 view.partitions_at_first = 0  # A new topic is read from its start.
         self._existing = {topic.name or "" for topic in response.topics}

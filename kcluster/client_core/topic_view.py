@@ -10,7 +10,7 @@ from kcluster.wire.messages.metadata import MetadataResponsePartition
 
 
 @dataclass(slots=True)
-class Leader:
+class PartitionLeader:
     broker_id: int = NO_LEADER
     leader_epoch: int = -1
     lost_ms: int | None = None
@@ -26,13 +26,13 @@ class TopicView:
     """When a Metadata response first said that the topic does not exist. None: no response has said
     so since the topic was last seen."""
     topic_id: bytes = ZERO_TOPIC_ID
-    leaders: dict[int, Leader] = field(default_factory=dict)
+    leaders: dict[int, PartitionLeader] = field(default_factory=dict)
     """The leader of each partition, by partition index."""
     described: dict[int, MetadataResponsePartition] = field(default_factory=dict)
     """The entry of each partition in the last Metadata response, by partition index."""
     partitions_at_first: int | None = None
     """The number of partitions in the first response about this topic; 0 if it did not exist."""
 
-    def is_newer(self, partition: int) -> bool:
+    def is_added_later(self, partition: int) -> bool:
         """Whether this partition was created after the client's first request for the topic."""
         return self.partitions_at_first is not None and partition >= self.partitions_at_first

@@ -22,7 +22,7 @@ from kcluster.wire.messages.produce import ProduceRequest
 from kcluster.wire.messages.txn_offset_commit import TxnOffsetCommitRequest
 
 
-class Then(enum.Enum):
+class ErrorAction(enum.Enum):
     RETRY = "retry"
     ABORT = "abort"
     STOP = "stop"
@@ -88,10 +88,10 @@ REPEATABLE: Final = FENCED | {
 errors, such as MESSAGE_TOO_LARGE, the same records would be refused again."""
 
 
-def after(request: type[Message], code: ErrorCode) -> Then:
+def action_for_error(request: type[Message], code: ErrorCode) -> ErrorAction:
     """Return what to do after this type of request was refused with `code`."""
     if code in RETRIABLE:
-        return Then.RETRY
+        return ErrorAction.RETRY
     if request in STOPPED_BY:
-        return Then.STOP if code in STOPPED_BY[request] else Then.ABORT
-    return Then.ABORT if code in ABORTED_BY.get(request, ()) else Then.STOP
+        return ErrorAction.STOP if code in STOPPED_BY[request] else ErrorAction.ABORT
+    return ErrorAction.ABORT if code in ABORTED_BY.get(request, ()) else ErrorAction.STOP

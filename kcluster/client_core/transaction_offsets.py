@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from kcluster.basics.model import TopicPartition, by_topic
-from kcluster.client_core.coordination import Coordination
+from kcluster.basics.model import TopicPartition, partitions_by_topic
+from kcluster.client_core.coordination import CoordinatorConnection
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.producer_id import ProducerId
 from kcluster.errors import RETRIABLE, ErrorCode
@@ -59,7 +59,7 @@ class TransactionOffsets:
         self._transactional_id = transactional_id
         self._pump = pump
         self._refused = refused
-        self._coordination: Coordination | None = None
+        self._coordination: CoordinatorConnection | None = None
         self._is_asking = False
         self._ask_at_ms = 0
 
@@ -81,7 +81,7 @@ class TransactionOffsets:
             return
         coordination = self._coordination
         if coordination is None or coordination.key != member.group:
-            coordination = Coordination(self._exchange, member.group, has_fetches=False)
+            coordination = CoordinatorConnection(self._exchange, member.group, has_fetches=False)
             coordination.on_found = self._pump
             self._coordination = coordination
         if coordination.problem is not None:
@@ -89,12 +89,16 @@ class TransactionOffsets:
             problem = coordination.problem
             self._refused(FindCoordinatorRequest, problem.code, str(problem), now_ms)
         elif coordination.is_known:
-            self._ask(member, coordination, producer, now_ms)
+            self._send_txn_offset_commit(member, coordination, producer, now_ms)
         else:
             coordination.find(now_ms)
 
-    def _ask(
-        self, member: GroupMember, coordination: Coordination, producer: ProducerId, now_ms: int
+    def _send_txn_offset_commit(
+        self,
+        member: GroupMember,
+        coordination: CoordinatorConnection,
+        producer: ProducerId,
+        now_ms: int,
     ) -> None:
         self._is_asking = True
 
@@ -104,7 +108,10 @@ class TransactionOffsets:
                 self._on_response(coordination, response, now_ms)
             self._pump(now_ms)
 
-        topics = {name: TxnOffsetCommitRequestTopic(name=name) for name in by_topic(self._offsets)}
+        topics = {
+            name: TxnOffsetCommitRequestTopic(name=name)
+            for name in partitions_by_topic(self._offsets)
+        }
         for (name, index), offset in sorted(self._offsets.items()):
             entry = TxnOffsetCommitRequestPartition(partition_index=index, committed_offset=offset)
             topics[name].partitions.append(entry)
@@ -121,7 +128,7 @@ class TransactionOffsets:
         coordination.ask(request, self.version, on_response, now_ms=now_ms)
 
     def _on_response(
-        self, coordination: Coordination, response: TxnOffsetCommitResponse, now_ms: int
+        self, coordination: CoordinatorConnection, response: TxnOffsetCommitResponse, now_ms: int
     ) -> None:
         codes = {
             ErrorCode(partition.error_code)
@@ -131,10 +138,10 @@ class TransactionOffsets:
         if codes and codes <= RETRIABLE:
             waited_ms = 0
             for code in codes:
-                waited_ms = self._exchange.waits.note(coordination.name, now_ms, code)
-                coordination.refused(code, now_ms)
+                waited_ms = self._exchange.waits.record_failure(coordination.name, now_ms, code)
+                coordination.on_error(code, now_ms)
             self._ask_at_ms = now_ms + self._exchange.timeouts.pause_ms(waited_ms)
-            self._exchange.later(self._ask_at_ms, self._pump)
+            self._exchange.call_at(self._ask_at_ms, self._pump)
             return
         self._exchange.waits.end(coordination.name)
         self.member = None

@@ -20,11 +20,17 @@ from kcluster.client_core.coordination import NOT_YET
 from kcluster.client_core.coordinator_operations import (
     FIRST_TIMEOUT_MS,
     TRANSACTIONS,
-    at_all_coordinators,
-    at_coordinator,
-    in_parts,
+    send_to_all_coordinators,
+    send_to_coordinator,
+    split_keys,
 )
-from kcluster.client_core.operations import Reason, at_leaders, per_topic, refuse, topics
+from kcluster.client_core.operations import (
+    RetryReason,
+    build_request_topics,
+    raise_for_error,
+    send_to_leaders,
+    topics,
+)
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import describe_producers as dp
@@ -54,7 +60,7 @@ def transactions() -> Operation[list[r.TransactionListing]]:
 
     The list is always complete. Raises ApiError when some ids have no coordinator until the
     operation times out."""
-    responses = yield from at_all_coordinators(TRANSACTIONS, lt.ListTransactionsRequest())
+    responses = yield from send_to_all_coordinators(TRANSACTIONS, lt.ListTransactionsRequest())
     listings = [
         r.TransactionListing(
             state.transactional_id, state.transaction_state, state.producer_id, broker
@@ -69,18 +75,22 @@ def describe_transactions(ids: Iterable[str] | None = None) -> Operation[list[r.
     """Describe all transactional ids, or those of `ids` that exist, sorted."""
     wanted = None if ids is None else frozenset(ids)
     return (
-        yield from _describe(lambda listing: wanted is None or listing.transactional_id in wanted)
+        yield from _describe_matching(
+            lambda listing: wanted is None or listing.transactional_id in wanted
+        )
     )
 
 
-def _describe(is_wanted: Callable[[r.TransactionListing], bool]) -> Operation[list[r.Transaction]]:
-    with Reason() as reason:
+def _describe_matching(
+    is_wanted: Callable[[r.TransactionListing], bool],
+) -> Operation[list[r.Transaction]]:
+    with RetryReason() as reason:
         while True:
             ids: dict[int, list[str]] = {}
             for listing in (yield from transactions()):
                 if is_wanted(listing):
                     ids.setdefault(listing.coordinator, []).append(listing.transactional_id)
-            parts = in_parts(ids)
+            parts = split_keys(ids)
             requests = [(id, dt.DescribeTransactionsRequest(some)) for id, some in parts]
             responses = yield [Ask(*request, timeout_ms=FIRST_TIMEOUT_MS) for request in requests]
             if None in responses:
@@ -97,14 +107,14 @@ def _describe(is_wanted: Callable[[r.TransactionListing], bool]) -> Operation[li
                 continue
             # An id that was listed may have expired since.
             for code in codes - {ErrorCode.TRANSACTIONAL_ID_NOT_FOUND}:
-                refuse(code)
+                raise_for_error(code)
             results = [
-                _transaction(state, broker) for state, broker in states if not state.error_code
+                _to_transaction(state, broker) for state, broker in states if not state.error_code
             ]
             return sorted(results, key=lambda transaction: transaction.transactional_id)
 
 
-def _transaction(state: dt.TransactionState, coordinator: int) -> r.Transaction:
+def _to_transaction(state: dt.TransactionState, coordinator: int) -> r.Transaction:
     is_open = state.transaction_state in OPEN_STATES
     return r.Transaction(
         state.transactional_id,
@@ -132,12 +142,12 @@ def fence_producer(transactional_id: str) -> Operation[None]:
         request = ip.InitProducerIdRequest(
             transactional_id=transactional_id, transaction_timeout_ms=timeout_ms
         )
-        response, _ = yield from at_coordinator(
+        response, _ = yield from send_to_coordinator(
             TRANSACTIONS, transactional_id, request, lambda reply: reply.error_code
         )
         is_too_long = response.error_code == ErrorCode.INVALID_TRANSACTION_TIMEOUT
         if not is_too_long or timeout_ms == 1:
-            refuse(response.error_code, None, f"transactional id {transactional_id}")
+            raise_for_error(response.error_code, None, f"transactional id {transactional_id}")
             return
         timeout_ms //= 2
 
@@ -150,23 +160,25 @@ def open_transactions(
 ) -> Operation[list[r.OpenTransaction]]:
     """The transactions that are open in the logs of these partitions, or of all that have a leader.
     They are sorted by partition and offset."""
-    wanted = list(partitions) if partitions is not None else (yield from _all_partitions())
-    in_logs = yield from _open_in_logs(wanted)
+    wanted = list(partitions) if partitions is not None else (yield from _all_online_partitions())
+    in_logs = yield from _find_open_in_logs(wanted)
     if not in_logs:
         return []
     producers = {producer.producer_id for _, producer in in_logs}
-    described = yield from _describe(lambda listing: listing.producer_id in producers)
+    described = yield from _describe_matching(lambda listing: listing.producer_id in producers)
     known = {entry.producer_id: entry for entry in described}
     results = []
     for tp, producer in in_logs:
         transaction = known.get(producer.producer_id)
         if transaction is not None and tp not in transaction.partitions:
             transaction = None
-        results.append(_open(tp, producer, transaction))
-    return (yield from _without_ended(results))
+        results.append(_to_open_transaction(tp, producer, transaction))
+    return (yield from _drop_ended_transactions(results))
 
 
-def _without_ended(candidates: list[r.OpenTransaction]) -> Operation[list[r.OpenTransaction]]:
+def _drop_ended_transactions(
+    candidates: list[r.OpenTransaction],
+) -> Operation[list[r.OpenTransaction]]:
     """Leave out transactions that have ended since the leaders were asked. They would seem to hang,
     because their coordinator has forgotten their partitions."""
     doubtful = {
@@ -178,7 +190,7 @@ def _without_ended(candidates: list[r.OpenTransaction]) -> Operation[list[r.Open
         return candidates
     still_open = {
         (tp, producer.producer_id, producer.current_txn_start_offset)
-        for tp, producer in (yield from _open_in_logs(doubtful))
+        for tp, producer in (yield from _find_open_in_logs(doubtful))
     }
     return [
         transaction
@@ -193,7 +205,7 @@ def _without_ended(candidates: list[r.OpenTransaction]) -> Operation[list[r.Open
     ]
 
 
-def _open(
+def _to_open_transaction(
     tp: TopicPartition, producer: dp.ProducerState, transaction: r.Transaction | None
 ) -> r.OpenTransaction:
     return r.OpenTransaction(
@@ -208,7 +220,7 @@ def _open(
     )
 
 
-def _all_partitions() -> Operation[list[TopicPartition]]:
+def _all_online_partitions() -> Operation[list[TopicPartition]]:
     return [
         TopicPartition(topic.name, partition.index)
         for topic in (yield from topics(internal=True))
@@ -217,17 +229,17 @@ def _all_partitions() -> Operation[list[TopicPartition]]:
     ]
 
 
-def _open_in_logs(
+def _find_open_in_logs(
     partitions: Iterable[TopicPartition],
 ) -> Operation[list[tuple[TopicPartition, dp.ProducerState]]]:
-    def request(some: list[TopicPartition]) -> Message:
-        topics = per_topic(some, dp.TopicRequest, lambda tp: tp.partition)
+    def build_request(some: list[TopicPartition]) -> Message:
+        topics = build_request_topics(some, dp.TopicRequest, lambda tp: tp.partition)
         return dp.DescribeProducersRequest(topics=topics)
 
     results: dict[TopicPartition, tuple[Any, int]] = {}
     left = sorted(partitions)
     while left:
-        results |= yield from at_leaders(left[:PARTITIONS_PER_REQUEST], request)
+        results |= yield from send_to_leaders(left[:PARTITIONS_PER_REQUEST], build_request)
         left = left[PARTITIONS_PER_REQUEST:]
     return [
         (tp, producer)
@@ -259,17 +271,17 @@ def abort_transaction(partition: TopicPartition, first_offset: int) -> Operation
             f" {hanging.transaction.transactional_id}",
         )
 
-    def request(some: list[TopicPartition]) -> Message:
+    def build_request(some: list[TopicPartition]) -> Message:
         marker = wm.WritableTxnMarker(
             producer_id=hanging.producer_id,
             producer_epoch=hanging.producer_epoch,
             transaction_result=False,
-            topics=per_topic(some, wm.WritableTxnMarkerTopic, lambda tp: tp.partition),
+            topics=build_request_topics(some, wm.WritableTxnMarkerTopic, lambda tp: tp.partition),
             # A producer without a marker has the epoch -1, which leaders would refuse.
             coordinator_epoch=max(hanging.coordinator_epoch, 0),
         )
         return wm.WriteTxnMarkersRequest(markers=[marker])
 
-    yield from at_leaders(
-        [partition], request, topics_of=lambda response: response.markers[0].topics
+    yield from send_to_leaders(
+        [partition], build_request, topics_of=lambda response: response.markers[0].topics
     )

@@ -15,7 +15,7 @@ REFRESH_MS: Final = 500
 """How often Metadata about the topics is requested, because no response names a new leader."""
 
 
-class Unacknowledged:
+class AcksZeroTracker:
     def __init__(self, exchange: Exchange) -> None:
         self._exchange = exchange
         self._brokers: set[int] = set()
@@ -31,13 +31,13 @@ class Unacknowledged:
         received."""
         return bool(self._asked or (self._is_wanted and self._brokers))
 
-    def sent(self, broker: int, now_ms: int) -> None:
+    def on_records_sent(self, broker: int, now_ms: int) -> None:
         self._brokers.add(broker)
         if now_ms - self._refreshed_at_ms >= REFRESH_MS:
             self._refreshed_at_ms = now_ms
-            self._exchange.refresh(now_ms)
+            self._exchange.refresh_metadata(now_ms)
 
-    def confirm(self) -> None:
+    def request_confirmation(self) -> None:
         """Make the next `pump` check whether the brokers have received all records."""
         self._is_wanted = True
 
@@ -51,7 +51,7 @@ class Unacknowledged:
 
         for broker in sorted(self._brokers):
             self._asked += 1
-            self._exchange.ask(
+            self._exchange.send_request(
                 broker, MetadataRequest(topics=[]), METADATA_VERSION, MetadataResponse, on_response,
                 now_ms=now_ms,
             )  # fmt: skip

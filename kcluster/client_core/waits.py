@@ -27,18 +27,18 @@ Subject = TopicPartition | str
 
 
 @dataclass(slots=True)
-class Wait:
+class RetryWait:
     since_ms: int
     last_ms: int
     code: ErrorCode
     why: str
 
 
-class Waits:
+class RetryWaits:
     def __init__(self) -> None:
-        self.open: dict[Subject, Wait] = {}
+        self.open: dict[Subject, RetryWait] = {}
 
-    def note(
+    def record_failure(
         self, subject: Subject, now_ms: int, code: ErrorCode = ErrorCode.NONE, why: str = ""
     ) -> int:
         """Record that a request about this subject has failed and will be retried. Returns for how
@@ -47,7 +47,7 @@ class Waits:
         `code` is NONE if there was no response. `why` explains more than the code, if given."""
         wait = self.open.get(subject)
         if wait is None or now_ms - wait.last_ms > GAP_MS:
-            self.open[subject] = Wait(now_ms, now_ms, code, why)
+            self.open[subject] = RetryWait(now_ms, now_ms, code, why)
             return 0
         wait.last_ms, wait.code, wait.why = now_ms, code, why
         return now_ms - wait.since_ms
@@ -61,7 +61,7 @@ class Waits:
         callers check first that `open` is not empty."""
         self.open.pop(subject, None)
 
-    def longer_than(self, wait_ms: int, now_ms: int) -> tuple[Subject, Wait] | None:
+    def first_longer_than(self, wait_ms: int, now_ms: int) -> tuple[Subject, RetryWait] | None:
         """Return the first subject for which the client has been waiting for `wait_ms`, and still
         is."""
         for subject, wait in list(self.open.items()):

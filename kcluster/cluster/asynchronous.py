@@ -19,7 +19,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar, cast
 
-from kcluster.basics.forks import watch
+from kcluster.basics.forks import watch_for_fork
 from kcluster.client.asynchronous import AsyncAdmin, AsyncConsumer, AsyncProducer
 from kcluster.cluster.cluster import Cluster
 from kcluster.cluster.copying import IS_CANCELLED
@@ -39,13 +39,13 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class _Calls:
+class _ThreadRunner:
     """Runs blocking calls in a thread pool, so that coroutines can await them."""
 
     def __init__(self) -> None:
         self._threads = ThreadPoolExecutor(CALLS_MAX, "kcluster")
         self._is_open = True
-        watch(self)
+        watch_for_fork(self)
 
     def forked(self) -> None:
         self._threads = ThreadPoolExecutor(CALLS_MAX, "kcluster")
@@ -70,7 +70,7 @@ class _Calls:
         self._threads.shutdown()
 
 
-class _Attribute(Generic[T]):
+class _ForwardedAttribute(Generic[T]):
     """An attribute of `AsyncCluster` that has the value of the same attribute of `Cluster`."""
 
     def __set_name__(self, owner: type, name: str) -> None:
@@ -80,7 +80,7 @@ class _Attribute(Generic[T]):
         return cast(T, self if instance is None else getattr(instance._cluster, self._name))
 
 
-def _of_cluster(
+def _wrap_cluster_method(
     method: Callable[Concatenate[Cluster, P], T],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, T]]:
     """Turn a method of `Cluster` into a coroutine method."""
@@ -94,7 +94,7 @@ def _of_cluster(
     return call
 
 
-def _cancellable(
+def _wrap_cancellable(
     method: Callable[Concatenate[Cluster, P], T],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, T]]:
     """Like `_wrap_cluster_method`, for a method that reads `IS_CANCELLED`. A cancelled call waits
@@ -118,7 +118,7 @@ def _cancellable(
     return call
 
 
-def _of_topic(
+def _wrap_topic_method(
     method: Callable[Concatenate[Topic, P], T],
 ) -> Callable[Concatenate[AsyncTopic, P], Coroutine[Any, Any, T]]:
     """Turn a method of `Topic` into a coroutine method."""
@@ -130,7 +130,7 @@ def _of_topic(
     return call
 
 
-def _of_faults(
+def _wrap_fault_method(
     method: Callable[Concatenate[Faults, P], BegunFault],
 ) -> Callable[Concatenate[AsyncFaults, P], Coroutine[Any, Any, AsyncBegunFault]]:
     """Turn a method of `Faults` into a coroutine method."""
@@ -149,7 +149,7 @@ class AsyncCluster:
     def __init__(self, *args: Any, **given: Any) -> None:
         """Takes the arguments of `Cluster`. The cluster starts with `async with`."""
         self._start: Callable[[], Cluster] = functools.partial(Cluster, *args, **given)
-        self._calls = _Calls()
+        self._calls = _ThreadRunner()
 
     @functools.cached_property
     def _cluster(self) -> Cluster:
@@ -183,18 +183,18 @@ class AsyncCluster:
         await self.close()
         self._calls.close()
 
-    name = _Attribute[str]()
-    bootstrap = _Attribute[str]()
+    name = _ForwardedAttribute[str]()
+    bootstrap = _ForwardedAttribute[str]()
     """The addresses of all brokers, separated by commas."""
-    host = _Attribute[str]()
-    port = _Attribute[int]()
+    host = _ForwardedAttribute[str]()
+    port = _ForwardedAttribute[int]()
     """The port of the first broker."""
-    directory = _Attribute[Path]()
-    security = _Attribute[Security]()
-    security_dir = _Attribute[Path]()
-    schemas = _Attribute[Path | None]()
-    schema_registry_url = _Attribute[str]()
-    metrics_url = _Attribute[str]()
+    directory = _ForwardedAttribute[Path]()
+    security = _ForwardedAttribute[Security]()
+    security_dir = _ForwardedAttribute[Path]()
+    schemas = _ForwardedAttribute[Path | None]()
+    schema_registry_url = _ForwardedAttribute[str]()
+    metrics_url = _ForwardedAttribute[str]()
 
     @property
     def fault(self) -> AsyncFaults:
@@ -242,53 +242,53 @@ class AsyncCluster:
         )
         return AsyncTopic(topic, self._calls)
 
-    close = _of_cluster(Cluster.close)
-    image = _of_cluster(Cluster.image)
-    sessions_left_s = _of_cluster(Cluster.sessions_left_s)
-    add_user = _of_cluster(Cluster.add_user)
-    allow = _of_cluster(Cluster.allow)
-    deny = _of_cluster(Cluster.deny)
-    show_certificate = _of_cluster(Cluster.show_certificate)
-    status = _of_cluster(Cluster.status)
-    clients = _of_cluster(Cluster.clients)
-    producer_connections = _of_cluster(Cluster.producer_connections)
-    events = _of_cluster(Cluster.events)
-    kill = _of_cluster(Cluster.kill)
-    failover = _of_cluster(Cluster.failover)
-    pause = _of_cluster(Cluster.pause)
-    stop = _of_cluster(Cluster.stop)
-    restart = _of_cluster(Cluster.restart)
-    start = _of_cluster(Cluster.start)
-    resume = _of_cluster(Cluster.resume)
-    evict = _of_cluster(Cluster.evict)
-    chaos = _of_cluster(Cluster.chaos)
-    copy = _cancellable(Cluster.copy)
-    repair = _of_cluster(Cluster.repair)
-    reset = _of_cluster(Cluster.reset)
-    rolling_restart = _of_cluster(Cluster.rolling_restart)
-    add_broker = _of_cluster(Cluster.add_broker)
-    remove_broker = _of_cluster(Cluster.remove_broker)
-    reassign = _of_cluster(Cluster.reassign)
-    reassignments = _of_cluster(Cluster.reassignments)
-    cancel_reassignments = _of_cluster(Cluster.cancel_reassignments)
-    throttle_reassignments = _of_cluster(Cluster.throttle_reassignments)
-    wait_for_reassignments = _of_cluster(Cluster.wait_for_reassignments)
-    advance = _of_cluster(Cluster.advance)
-    clean_up = _of_cluster(Cluster.clean_up)
-    snapshot = _of_cluster(Cluster.snapshot)
-    restore = _of_cluster(Cluster.restore)
-    delete_snapshot = _of_cluster(Cluster.delete_snapshot)
-    wait_for_leader = _of_cluster(Cluster.wait_for_leader)
-    wait_for_isr = _of_cluster(Cluster.wait_for_isr)
-    wait_for_group = _of_cluster(Cluster.wait_for_group)
-    wait_for_no_lag = _of_cluster(Cluster.wait_for_no_lag)
-    wait_for_records = _of_cluster(Cluster.wait_for_records)
+    close = _wrap_cluster_method(Cluster.close)
+    image = _wrap_cluster_method(Cluster.image)
+    sessions_left_s = _wrap_cluster_method(Cluster.sessions_left_s)
+    add_user = _wrap_cluster_method(Cluster.add_user)
+    allow = _wrap_cluster_method(Cluster.allow)
+    deny = _wrap_cluster_method(Cluster.deny)
+    show_certificate = _wrap_cluster_method(Cluster.show_certificate)
+    status = _wrap_cluster_method(Cluster.status)
+    clients = _wrap_cluster_method(Cluster.clients)
+    producer_connections = _wrap_cluster_method(Cluster.producer_connections)
+    events = _wrap_cluster_method(Cluster.events)
+    kill = _wrap_cluster_method(Cluster.kill)
+    failover = _wrap_cluster_method(Cluster.failover)
+    pause = _wrap_cluster_method(Cluster.pause)
+    stop = _wrap_cluster_method(Cluster.stop)
+    restart = _wrap_cluster_method(Cluster.restart)
+    start = _wrap_cluster_method(Cluster.start)
+    resume = _wrap_cluster_method(Cluster.resume)
+    evict = _wrap_cluster_method(Cluster.evict)
+    chaos = _wrap_cluster_method(Cluster.chaos)
+    copy = _wrap_cancellable(Cluster.copy)
+    repair = _wrap_cluster_method(Cluster.repair)
+    reset = _wrap_cluster_method(Cluster.reset)
+    rolling_restart = _wrap_cluster_method(Cluster.rolling_restart)
+    add_broker = _wrap_cluster_method(Cluster.add_broker)
+    remove_broker = _wrap_cluster_method(Cluster.remove_broker)
+    reassign = _wrap_cluster_method(Cluster.reassign)
+    reassignments = _wrap_cluster_method(Cluster.reassignments)
+    cancel_reassignments = _wrap_cluster_method(Cluster.cancel_reassignments)
+    throttle_reassignments = _wrap_cluster_method(Cluster.throttle_reassignments)
+    wait_for_reassignments = _wrap_cluster_method(Cluster.wait_for_reassignments)
+    advance = _wrap_cluster_method(Cluster.advance)
+    clean_up = _wrap_cluster_method(Cluster.clean_up)
+    snapshot = _wrap_cluster_method(Cluster.snapshot)
+    restore = _wrap_cluster_method(Cluster.restore)
+    delete_snapshot = _wrap_cluster_method(Cluster.delete_snapshot)
+    wait_for_leader = _wrap_cluster_method(Cluster.wait_for_leader)
+    wait_for_isr = _wrap_cluster_method(Cluster.wait_for_isr)
+    wait_for_group = _wrap_cluster_method(Cluster.wait_for_group)
+    wait_for_no_lag = _wrap_cluster_method(Cluster.wait_for_no_lag)
+    wait_for_records = _wrap_cluster_method(Cluster.wait_for_records)
 
 
 class AsyncFaults:
     """`cluster.fault` of an `AsyncCluster`. See `Faults`."""
 
-    def __init__(self, faults: Faults, calls: _Calls) -> None:
+    def __init__(self, faults: Faults, calls: _ThreadRunner) -> None:
         self._faults = faults
         self._calls = calls
 
@@ -297,16 +297,16 @@ class AsyncFaults:
         faults = await self._calls.run(self._faults.active)
         return [AsyncBegunFault(fault, self._calls) for fault in faults]
 
-    link = _of_faults(Faults.link)
-    clients = _of_faults(Faults.clients)
-    request = _of_faults(Faults.request)
-    disk = _of_faults(Faults.disk)
+    link = _wrap_fault_method(Faults.link)
+    clients = _wrap_fault_method(Faults.clients)
+    request = _wrap_fault_method(Faults.request)
+    disk = _wrap_fault_method(Faults.disk)
 
 
 class AsyncBegunFault:
     """A fault that was injected into an `AsyncCluster`. See `BegunFault`."""
 
-    def __init__(self, fault: BegunFault, calls: _Calls) -> None:
+    def __init__(self, fault: BegunFault, calls: _ThreadRunner) -> None:
         self.number = fault.number
         self.text = fault.text
         self.begun = fault
@@ -338,7 +338,7 @@ class AsyncBegunFault:
 class AsyncTopic:
     """A topic of an `AsyncCluster`. See `Topic`."""
 
-    def __init__(self, topic: Topic, calls: _Calls) -> None:
+    def __init__(self, topic: Topic, calls: _ThreadRunner) -> None:
         self._topic = topic
         self._calls = calls
 
@@ -351,8 +351,8 @@ class AsyncTopic:
         """The number of partitions."""
         return self._topic.partitions
 
-    send = _of_topic(Topic.send)
-    records = _of_topic(Topic.records)
+    send = _wrap_topic_method(Topic.send)
+    records = _wrap_topic_method(Topic.records)
 
     async def leader(self, partition: int = 0) -> int:
         """The id of the broker that leads the partition; -1 when there is none."""

@@ -10,17 +10,17 @@ from typing import Any, Final, Unpack
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR, output_id
+from kcluster.basics.model import COORDINATOR, process_output_id
 from kcluster.cluster import roles
 from kcluster.cluster.chaos import Chaos
-from kcluster.cluster.faults import BegunFault, Faults, in_ms
+from kcluster.cluster.faults import BegunFault, Faults, seconds_to_ms
 from kcluster.cluster.operations import kill
 from kcluster.cluster.operations.repair import ENDED
 from kcluster.cluster.roles import Role
 from kcluster.cluster.running import RunningCluster
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.errors import ArgumentError, TimedOut
-from kcluster.observe.timeline import Step
+from kcluster.observe.timeline import FailoverStep
 from kcluster.supervisor_client.process_commands import ProcessCommand
 from kcluster.wire.bus import control as c
 
@@ -47,14 +47,14 @@ class Killed(msgspec.Struct, frozen=True):
 
     ids: list[int]
     """The processes that were killed."""
-    steps: list[Step]
+    steps: list[FailoverStep]
     """The steps of the failover, up to the one that `wait` names. Each has its `event`, and the
     `ms` since the kill."""
     lost: int | None = None
     """With `pause_followers`, how many records the leader has truncated from its log afterwards."""
 
 
-class BreakingMethods(RunningCluster):
+class FaultInjectionMethods(RunningCluster):
     """The methods of `Cluster` that kill, pause, stop and start processes, and inject faults. Each
     returns when the supervisor has carried it out."""
 
@@ -82,21 +82,21 @@ class BreakingMethods(RunningCluster):
         role: Any = {name: value for name, value in options.items() if name not in _NO_ROLES}
         is_random, is_ahead = options.get("random"), options.get("pause_followers", False)
         if is_ahead:
-            roles.check_one(broker=broker, **role)
+            roles.check_one_selector(broker=broker, **role)
         is_chosen = is_ahead or (is_random and broker is None and not role)
         plan = kill.KillPlan(
-            ids=[*more] if is_chosen else [self._process(broker, role), *more],
+            ids=[*more] if is_chosen else [self._resolve_process(broker, role), *more],
             seed=options.get("seed", random.SystemRandom().getrandbits(32)) if is_random else None,
             leader_of=role.get("leader_of") if is_ahead else None,
             pauses_followers=is_ahead,
             signal=options.get("signal", "KILL"),
             loses_power=options.get("power_loss", False),
             is_silent=options.get("silent", False),
-            restart_after_ms=in_ms(options.get("restart_after")),
+            restart_after_ms=seconds_to_ms(options.get("restart_after")),
             until=options.get("wait", "none"),
-            timeout_ms=in_ms(options.get("timeout")),
+            timeout_ms=seconds_to_ms(options.get("timeout")),
         )
-        result = kill.carry_out(self._connections, self._file(), plan)
+        result = kill.execute_plan(self._connections, self._read_cluster_file(), plan)
         if isinstance(error := result.error, TimedOut):
             raise ClusterTimeout(error.what, error.why, error.hint)
         if error is not None:
@@ -104,7 +104,7 @@ class BreakingMethods(RunningCluster):
         if result.ahead is not None:
             return Killed([result.ahead.killed], [], result.ahead.lost)
         [timeline] = result.timelines
-        ids = [output_id(id, self._first_id) for id in timeline.victims]
+        ids = [process_output_id(id, self._first_id) for id in timeline.victims]
         return Killed(ids, kill.steps_of(timeline, self._first_id))
 
     def pause(
@@ -113,19 +113,25 @@ class BreakingMethods(RunningCluster):
     ) -> int:  # fmt: skip
         """Stop processes with SIGSTOP, until `resume` or for `duration`. They keep their
         connections, and do nothing."""
-        return self._signal(c.Pause([self._process(broker, role), *more], in_ms(duration)))
+        return self._send_process_command(
+            c.Pause([self._resolve_process(broker, role), *more], seconds_to_ms(duration))
+        )
 
     def stop(
         self, broker: int | None = None, *more: int, timeout: float = 30, **role: Unpack[Role]
     ) -> int:
         """End processes with a controlled shutdown. One that runs after `timeout` is killed."""
-        return self._signal(c.Stop([self._process(broker, role), *more], round(timeout * 1000)))
+        return self._send_process_command(
+            c.Stop([self._resolve_process(broker, role), *more], round(timeout * 1000))
+        )
 
     def restart(
         self, broker: int | None = None, *more: int, timeout: float = 30, **role: Unpack[Role]
     ) -> int:
         """End processes with a controlled shutdown, all at once, and start them again."""
-        return self._signal(c.Restart([self._process(broker, role), *more], round(timeout * 1000)))
+        return self._send_process_command(
+            c.Restart([self._resolve_process(broker, role), *more], round(timeout * 1000))
+        )
 
     def start(
         self, broker: int | None = None, *, timeout: float = 30, **role: Unpack[Role]
@@ -133,11 +139,13 @@ class BreakingMethods(RunningCluster):
         """Start a process that has exited, or all of them. Returns when they serve requests.
 
         A leader or coordinator loses its role when it ends, so name it by its id."""
-        return self._repair(broker, role, ENDED, partial(c.Start, timeout_ms=round(timeout * 1000)))
+        return self._revive_processes(
+            broker, role, ENDED, partial(c.Start, timeout_ms=round(timeout * 1000))
+        )
 
     def resume(self, broker: int | None = None, **role: Unpack[Role]) -> list[int]:
         """Continue a paused process, or all of them."""
-        return self._repair(broker, role, ("paused",), c.Resume)
+        return self._revive_processes(broker, role, ("paused",), c.Resume)
 
     @property
     def fault(self) -> Faults:
@@ -147,7 +155,7 @@ class BreakingMethods(RunningCluster):
     def heal(self, *faults: BegunFault) -> None:
         """End these faults. Without arguments, end all faults, continue paused processes, and
         restart brokers whose logs have failed."""
-        self._control.command(c.Heal([fault.number for fault in faults]))
+        self._control.run_command(c.Heal([fault.number for fault in faults]))
 
     def evict(self, group: str, *members: str) -> list[str]:
         """Remove these members from a group, or all, and return their member ids. A member is named
@@ -171,11 +179,11 @@ class BreakingMethods(RunningCluster):
         self._scenarios += (scenario_run,)
         return scenario_run
 
-    def _signal(self, command: ProcessCommand) -> int:
-        self._control.command(command)
-        return output_id(command.ids[0], self._first_id)
+    def _send_process_command(self, command: ProcessCommand) -> int:
+        self._control.run_command(command)
+        return process_output_id(command.ids[0], self._first_id)
 
-    def _repair(
+    def _revive_processes(
         self,
         broker: int | None,
         role: Role,
@@ -185,19 +193,25 @@ class BreakingMethods(RunningCluster):
         """Send the command for the named process, or else for all in one of these states."""
         is_named = broker is not None or bool(role)
         ids = (
-            [self._process(broker, role, states)] if is_named else self._connections.ids_in(*states)
+            [self._resolve_process(broker, role, states)]
+            if is_named
+            else self._connections.ids_in_state(*states)
         )
         if ids:
-            self._control.command(command(ids))
-        return [output_id(id, self._first_id) for id in ids]
+            self._control.run_command(command(ids))
+        return [process_output_id(id, self._first_id) for id in ids]
 
-    def _process(self, broker: int | None, role: Role, states: Iterable[str] = ("running",)) -> int:
+    def _resolve_process(
+        self, broker: int | None, role: Role, states: Iterable[str] = ("running",)
+    ) -> int:
         """Return the id of the named process. A follower has to be in one of these states."""
-        roles.check_one(broker=broker, **role)
+        roles.check_one_selector(broker=broker, **role)
         if isinstance(broker, bool | str):
             raise ArgumentError(f"a broker id is a number, not {broker!r}")
         if broker is not None:
-            return COORDINATOR if broker == output_id(COORDINATOR, self._first_id) else broker
+            return (
+                COORDINATOR if broker == process_output_id(COORDINATOR, self._first_id) else broker
+            )
         if role.get("controller"):
             return COORDINATOR
         if role.get("coordinator_of") is not None:
@@ -205,5 +219,5 @@ class BreakingMethods(RunningCluster):
         image = self.image()
         if role.get("leader_of") is not None:
             return roles.leader_of(role["leader_of"], image)
-        among = self._connections.ids_in(*states)
+        among = self._connections.ids_in_state(*states)
         return roles.followers_of(role["follower_of"], image, among, " or ".join(states))[0]

@@ -21,10 +21,10 @@ from typing import Any, Final, Self
 
 import msgspec
 
-from kcluster.basics.model import counted
-from kcluster.basics.quantities import milliseconds
+from kcluster.basics.model import pluralize
+from kcluster.basics.quantities import parse_duration_ms
 from kcluster.errors import InvalidInput, KclusterError, NotRunning, Unhealthy
-from kcluster.supervisor_client.find import holder, recorded_cluster
+from kcluster.supervisor_client.find import lock_holder_pid, recorded_cluster
 
 SEEN_MS: Final = 250
 """`faults_struck` counts a fault only after this delay, so that the report has it too if the block
@@ -84,19 +84,19 @@ class Chaos:
             scenario=str(scenario),  # it may be a Path
             seed=seed,
             cluster=cluster,
-            duration_ms=None if duration is None else milliseconds(f"{duration}s"),
+            duration_ms=None if duration is None else parse_duration_ms(f"{duration}s"),
             min_faults=min_faults,
             command=shlex.join([*words, str(scenario)]),
         )
         self.report: dict[str, Any] = {}
         """What `kcluster chaos run -o json` prints; empty until the scenario has ended."""
         self._directory, _ = recorded_cluster(cluster)
-        if holder(self._directory) is None:
+        if lock_holder_pid(self._directory) is None:
             raise NotRunning(f"cluster {cluster} does not run", "", f"kcluster up -c {cluster}")
         self._begun_ms = time.time_ns() // 1_000_000
         self._error: KclusterError | None = None
         self._worker = Worker[dict[str, Any]](
-            "scenario", RUNNER, options, partial(holder, self._directory)
+            "scenario", RUNNER, options, partial(lock_holder_pid, self._directory)
         )
         self._has_begun = threading.Event()
         self._thread = threading.Thread(target=self._follow_worker, name="chaos", daemon=True)
@@ -119,13 +119,13 @@ class Chaos:
     def faults_struck(self) -> int:
         """How many faults have been triggered so far. When the scenario has ended, it raises
         UsageError as `wait` does, so that a loop does not wait for faults that cannot come."""
-        from kcluster.observe.fault_history import count_struck  # noqa: PLC0415 - rarely needed
+        from kcluster.observe.fault_history import count_injected_faults  # noqa: PLC0415 - rarely needed
         from kcluster.processes.datadir.journal import read_events  # noqa: PLC0415
 
         if not self._thread.is_alive():
             return int(self.wait()["faults_struck"])
         events = read_events(self._directory / "logs")
-        return count_struck(events, self._begun_ms, time.time_ns() // 1_000_000 - SEEN_MS)
+        return count_injected_faults(events, self._begun_ms, time.time_ns() // 1_000_000 - SEEN_MS)
 
     def wait(self) -> dict[str, Any]:
         """Wait until the duration of the scenario is over. Returns the report, and warns if no
@@ -138,7 +138,8 @@ class Chaos:
         struck, least = report["faults_struck"], report["min_faults"]
         if struck < least and report["verdict"] in ("untested", "incomplete"):
             raise Unhealthy(
-                f"{counted(struck, 'fault')} struck during the scenario, but min_faults is {least}",
+                f"{pluralize(struck, 'fault')} struck during the scenario,"
+                f" but min_faults is {least}",
                 "the scenario ended too early, or its steps failed",
                 f"go on with the work while chaos.faults_struck < {least}",
             )

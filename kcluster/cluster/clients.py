@@ -26,7 +26,7 @@ class ClientMethods(RunningCluster):
         """Return the settings for clients of other libraries, such as
         `Producer(settings.librdkafka)` of confluent-kafka. If clients have to authenticate, they do
         so as `user`, by default `admin`."""
-        return client_settings(self.directory, self._file(), user)
+        return client_settings(self.directory, self._read_cluster_file(), user)
 
     @checked
     def add_user(self, user: str, password: str | None = None) -> ClientSettings:
@@ -69,7 +69,7 @@ class ClientMethods(RunningCluster):
     def show_certificate(self, kind: str) -> None:
         """Make the brokers present another certificate to new connections: "expired", "wrong-host",
         "other-ca" or "good"."""
-        security.show_certificate(self.security_dir, self._file(), kind)
+        security.show_certificate(self.security_dir, self._read_cluster_file(), kind)
 
     def producer(self, **settings: Any) -> Producer:
         """Return a new `kcluster.client.Producer` for this cluster, with these arguments."""

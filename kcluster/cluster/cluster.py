@@ -12,41 +12,41 @@ from typing import Any, Self
 
 import msgspec
 
-from kcluster.basics.forks import watch
-from kcluster.basics.model import counted
+from kcluster.basics.forks import watch_for_fork
+from kcluster.basics.model import pluralize
 from kcluster.client.arguments import checked
 from kcluster.cluster import security, starting, unclosed
-from kcluster.cluster.breaking import BreakingMethods
+from kcluster.cluster.breaking import FaultInjectionMethods
 from kcluster.cluster.copying import CopyMethods
-from kcluster.cluster.description import Description, new_topic
-from kcluster.cluster.faults import in_ms
+from kcluster.cluster.description import ClusterSpec, parse_topic_option
+from kcluster.cluster.faults import seconds_to_ms
 from kcluster.cluster.maintenance import MaintenanceMethods
 from kcluster.cluster.operations.repair import repair
-from kcluster.cluster.project.content import Content
-from kcluster.cluster.project.origin import Origin
-from kcluster.cluster.reset import reset, topic_exists
+from kcluster.cluster.project.content import InitialContent
+from kcluster.cluster.project.origin import ClusterOrigin
+from kcluster.cluster.reset import reset, topic_exists_error
 from kcluster.cluster.topic import Topic
 from kcluster.cluster.waiting import WAIT_S, WaitingMethods
 from kcluster.config import Settings
-from kcluster.config.values import texts
+from kcluster.config.values import stringify_configs
 from kcluster.errors import ApiError, ArgumentError, ErrorCode, InvalidInput, UsageError
 from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.snapshot_files import Snapshot, delete_snapshot, list_snapshots
-from kcluster.processes.launch import Launch
-from kcluster.supervisor_client.cleanup import CleanedPartition, clean_up
+from kcluster.processes.launch import SupervisorProcess
+from kcluster.supervisor_client.cleanup import CleanedPartition, clean_up_logs
 from kcluster.supervisor_client.find import ClusterFile, locate, read_cluster, running_cluster
-from kcluster.supervisor_client.wording import command, worded_for
+from kcluster.supervisor_client.wording import option_spelling_for, start_command
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 
 # Before any thread needs these classes: see `_DECODER` in supervisor_client/find.py.
-msgspec.json.Decoder(tuple[Origin, Snapshot, certificates.BrokerCertificate])
+msgspec.json.Decoder(tuple[ClusterOrigin, Snapshot, certificates.BrokerCertificate])
 
 _numbers = itertools.count(1)
 _warn = logging.getLogger("kcluster.cluster").warning
 
 
-class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
+class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
     """A local cluster that belongs to this program. It runs when the constructor returns. It ends
     with `close`, at the end of a `with` block, or when this process exits in any way. Its data is
     then deleted, unless `directory` was given.
@@ -99,8 +99,8 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
         if name is None and directory is not None and (recorded := read_cluster(Path(directory))):
             name = recorded.name
         options["name"] = name or f"python-{os.getpid()}-{next(_numbers)}"
-        options["topics"] = [*map(new_topic, topics)]
-        self._start(Description(**options, warn=_warn), metrics)
+        options["topics"] = [*map(parse_topic_option, topics)]
+        self._start(ClusterSpec(**options, warn=_warn), metrics)
 
     schemas: Path | None = None
     """The directory with the schemas that are registered at the start and after each reset."""
@@ -108,7 +108,7 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
     metrics_url = ""
     """The address at which the Prometheus metrics are served, if `metrics` has given a port."""
 
-    _content: Content | None = None
+    _content: InitialContent | None = None
     """The topics, users and so on that this object has created in the cluster. If another process
     has started the cluster, its files are read again for each reset."""
 
@@ -118,33 +118,37 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
     _allows_reset = True
 
     @classmethod
-    def _described(cls, description: Description) -> Self:
+    def _from_description(cls, description: ClusterSpec) -> Self:
         """Start the cluster that a command has described."""
         self = cls.__new__(cls)
         self._start(description)
         return self
 
-    def _start(self, description: Description, metrics: int | None = None) -> None:
+    def _start(self, description: ClusterSpec, metrics: int | None = None) -> None:
         def on_line(line: starting.Line) -> None:
             if line["type"] == "Running":
                 what, why = f"cluster {self.name} is already running", line["directory"]
-                raise UsageError(what, f"its data is in {why}", command(name="OTHER"))
+                raise UsageError(what, f"its data is in {why}", start_command(name="OTHER"))
             if line["event"] == "up":
-                self._reach(Path(line["text"]))
+                self._use_directory(Path(line["text"]))
 
         self.name, self._is_ephemeral = description.name, description.directory is None
         self.schemas = Path(description.schemas) if description.schemas else None
-        self._content = description.content or Content([], Origin())
-        self._place, self._launch, self._is_open = unclosed.caller(), Launch(), False
+        self._content = description.content or InitialContent([], ClusterOrigin())
+        self._place, self._launch, self._is_open = (
+            unclosed.caller_location(),
+            SupervisorProcess(),
+            False,
+        )
         self._metrics = ExitStack()
-        watch(self)
+        watch_for_fork(self)
         try:
-            with worded_for(description.reader):
+            with option_spelling_for(description.reader):
                 starting.start(description, self._launch, on_line)
             if metrics is not None:
-                from kcluster.observe.metrics_server import serving  # noqa: PLC0415 - rarely needed
+                from kcluster.observe.metrics_server import serve_metrics  # noqa: PLC0415 - rarely needed
 
-                self.metrics_url, _ = self._metrics.enter_context(serving(self.name, metrics))
+                self.metrics_url, _ = self._metrics.enter_context(serve_metrics(self.name, metrics))
         except BaseException:
             self.close()
             self._launch.close()
@@ -158,17 +162,17 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
         UsageError unless `allow_reset` is given.
 
         Raises NotRunning when there is no cluster with this name, or when it is stopped."""
-        return cls._attached(running_cluster(name), locate(name), allow_reset=allow_reset)
+        return cls._attach_to(running_cluster(name), locate(name), allow_reset=allow_reset)
 
     @classmethod
-    def _attached(cls, recorded: ClusterFile, directory: Path, *, allow_reset: bool) -> Self:
+    def _attach_to(cls, recorded: ClusterFile, directory: Path, *, allow_reset: bool) -> Self:
         self = cls.__new__(cls)
         self._is_owner, self._is_ephemeral = False, recorded.is_ephemeral
         self.name, self._allows_reset = recorded.name, allow_reset
-        self._reach(directory)
-        schemas = Origin.of(directory).schemas
+        self._use_directory(directory)
+        schemas = ClusterOrigin.load(directory).schemas
         self.schemas = Path(schemas) if schemas else None
-        watch(self)
+        watch_for_fork(self)
         return self
 
     def __repr__(self) -> str:
@@ -185,7 +189,7 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
     def close(self) -> None:
         """End all processes, and delete the data unless `directory` was given. After `attach`, and
         in a forked child process, this only closes the connections of this object."""
-        is_copy = self._is_copy
+        is_copy = self._is_forked_copy
         if not self._is_open:
             return
         self._is_open = False
@@ -202,7 +206,7 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
         self._launch.close()
 
     def __del__(self) -> None:
-        if self._is_owner and getattr(self, "_is_open", False) and not self._is_copy:
+        if self._is_owner and getattr(self, "_is_open", False) and not self._is_forked_copy:
             unclosed.warn(self, self._place)  # closing it could hang in the garbage collector
 
     def forked(self) -> None:
@@ -229,7 +233,7 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
         for a config that is not valid."""
         try:
             created = self.own_admin.create_topic(
-                name, partitions or -1, replicas or -1, texts(config)
+                name, partitions or -1, replicas or -1, stringify_configs(config)
             )
             return Topic(self, name, created.partitions)
         except ApiError as error:
@@ -237,17 +241,17 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
                 raise
         [topic] = self.own_admin.topics([name])
         if partitions not in (None, len(topic.partitions)):
-            raise self._topic_exists(name, len(topic.partitions))
+            raise self._topic_exists_error(name, len(topic.partitions))
         present = len(topic.partitions[0].replicas)
         if replicas not in (None, -1, 0, present):
-            why = f"it has {counted(present, 'replica')}"
+            why = f"it has {pluralize(present, 'replica')}"
             raise InvalidInput(f"topic {name} exists", why)
         if config:
-            self.own_admin.alter_configs(name, texts(config))
+            self.own_admin.alter_configs(name, stringify_configs(config))
         return Topic(self, name, len(topic.partitions))
 
-    def _topic_exists(self, name: str, partitions: int) -> UsageError:
-        return topic_exists(name, partitions, self.clients())
+    def _topic_exists_error(self, name: str, partitions: int) -> UsageError:
+        return topic_exists_error(name, partitions, self.clients())
 
     def repair(self, timeout: float | None = None) -> None:
         """End all faults, start all processes, and wait until all replicas are in sync. Topics,
@@ -255,17 +259,21 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
         the wait for the replicas."""
         self._end_faults(timeout)
         self.wait_for_isr(timeout=timeout)
-        Origin.of(self.directory).save(self.directory)  # The next report of events begins here.
+        ClusterOrigin.load(self.directory).save(
+            self.directory
+        )  # The next report of events begins here.
 
     def _end_faults(self, timeout: float | None = None) -> None:
         for scenario in self._scenarios:
             scenario._stop()
         self._scenarios = ()
-        repair(self._connections, in_ms(timeout))
+        repair(self._connections, seconds_to_ms(timeout))
         if self.security.has_tls:  # `show_certificate` may have replaced the good one.
-            file = self._file()
-            certificates.prepare(
-                self.security_dir, certificates.hosts_of(file), certificates.addresses_of(file)
+            file = self._read_cluster_file()
+            certificates.ensure_certificate(
+                self.security_dir,
+                certificates.certificate_hosts(file),
+                certificates.listen_addresses(file),
             )
 
     def reset(self, *, file: str | Path | None = None) -> None:
@@ -283,15 +291,15 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
                 f"Cluster.attach({self.name!r}, allow_reset=True)",
             )
         content = self._content_of_reset(Path(file).expanduser().absolute() if file else None)
-        content.plan_for_empty(self._file())
-        content.warn_of_changed_brokers(self._file(), self.directory)
+        content.plan_for_empty(self._read_cluster_file())
+        content.warn_of_changed_brokers(self._read_cluster_file(), self.directory)
         self._end_faults()
         image = self.image()
-        reset(image, self.own_admin, Settings(self._file().settings))
+        reset(image, self.own_admin, Settings(self._read_cluster_file().settings))
         if self.security.mechanisms:
             users = [name for project in content.projects for name in project.users]
             security.reset_users(image, self.own_admin, self.security_dir, users)
-        self._forget()
+        self._drop_test_connections()
         self._unawaited_moves = ()
         try:
             content.apply(self, _warn)
@@ -299,14 +307,14 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
             emptied = f"cluster {self.name} was emptied before, and is only filled in part"
             raise error.reworded(why="\n".join(filter(None, (error.why, emptied)))) from None
 
-    def _content_of_reset(self, added: Path | None) -> Content:
-        content, origin = self._content, Origin.of(self.directory)
+    def _content_of_reset(self, added: Path | None) -> InitialContent:
+        content, origin = self._content, ClusterOrigin.load(self.directory)
         if content is not None:
             origin = content.origin.with_files(
                 project.path for project in content.projects if project.path
             )
         origin = msgspec.structs.replace(origin, schemas=str(self.schemas or ""))
-        return Content.of_reset(origin, added, content.projects if content else ())
+        return InitialContent.for_reset(origin, added, content.projects if content else ())
 
     # --- time -----------------------------------------------------------------------------
 
@@ -340,7 +348,7 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
         as that is due; without `topics`, of all. Brokers do this by themselves only now and then.
 
         Returns what was deleted from each partition, or in `text` why nothing was."""
-        done = clean_up(self._control, self._servers, topics, int(timeout * 1000))
+        done = clean_up_logs(self._control, self._servers, topics, int(timeout * 1000))
         if done.unfinished:
             raise self.timed_out(f"brokers {done.unfinished} still delete or compact", timeout)
         return done.partitions
@@ -353,15 +361,15 @@ class Cluster(BreakingMethods, MaintenanceMethods, WaitingMethods, CopyMethods):
         if name is None:
             taken = {snapshot.name for snapshot in list_snapshots(self.directory)}
             name = next(str(number) for number in itertools.count(1) if str(number) not in taken)
-        self._control.command(c.SaveSnapshot(name))
+        self._control.run_command(c.SaveSnapshot(name))
         return name
 
     def restore(self, snapshot: str) -> None:
         """Bring the cluster back to the state of a snapshot, which can be used again. Clients lose
         their connections, and continue in the restored cluster. Only producers with a transactional
         id have to be created anew. No other thread may use this object meanwhile."""
-        self._forget()
-        self._control.command(c.RestoreSnapshot(snapshot))
+        self._drop_test_connections()
+        self._control.run_command(c.RestoreSnapshot(snapshot))
 
     def delete_snapshot(self, snapshot: str) -> None:
         """Delete a snapshot. The cluster keeps its data. Raises NotFound for an unknown name."""

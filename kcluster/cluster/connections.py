@@ -13,7 +13,7 @@ from typing import Final
 from kcluster.client.admin import QUOTA_MS, Admin
 from kcluster.client.producer import Producer
 from kcluster.client.security.settings import ClientSecurity
-from kcluster.client.transport.connect import Where, over_bus
+from kcluster.client.transport.connect import Where, connect_over_bus
 from kcluster.client_core.exchange import Timeouts
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.cluster.process_connections import ProcessConnections
@@ -26,7 +26,7 @@ they wait for."""
 PATIENCE: Final = Timeouts(request_ms=REQUEST_MS, quota_ms=QUOTA_MS)
 
 
-class Connections(ProcessConnections):
+class ThreadConnections(ProcessConnections):
     """Adds a producer and an admin client to the connections of one thread."""
 
     _NAMES = ("producer", "admin", "servers", "control")
@@ -46,18 +46,18 @@ class Connections(ProcessConnections):
 
     @cached_property
     def admin(self) -> Admin:
-        return Admin(self._where(), security=self._security, timeouts=PATIENCE)
+        return Admin(self._client_target(), security=self._security, timeouts=PATIENCE)
 
     @cached_property
     def producer(self) -> Producer:
         settings = ProducerSettings(request_ms=REQUEST_MS)
         return Producer(
-            self._where(),
+            self._client_target(),
             settings,
             security=self._security,
             timeouts=PATIENCE,
             allow_auto_create_topics=False,
         )
 
-    def _where(self) -> Where:
-        return self._bootstrap or over_bus(self.control)
+    def _client_target(self) -> Where:
+        return self._bootstrap or connect_over_bus(self.control)

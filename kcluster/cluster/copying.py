@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from kcluster.client.arguments import Arguments
+from kcluster.client.arguments import ArgumentChecker
 from kcluster.cluster.running import RunningCluster
 from kcluster.errors import ArgumentError
 
 if TYPE_CHECKING:
     from kcluster.client.security.settings import ClientSecurity
-    from kcluster.tools.copy.report import Report
+    from kcluster.tools.copy.report import CopyReport
 
 IS_CANCELLED: Final = ContextVar[Callable[[], bool]]("is_cancelled", default=lambda: False)
 """`AsyncCluster` sets this function, which says whether the task of a copy was cancelled."""
@@ -39,7 +39,7 @@ class CopyMethods(RunningCluster):
         dry_run: bool = False,
         check: bool = True,
         **options: Any,
-    ) -> Report:
+    ) -> CopyReport:
         """Copy topics from `source` into this cluster, or from this cluster to `target`, as
         `kcluster copy` does. Without `topics`, all are copied except internal ones.
 
@@ -74,17 +74,19 @@ class CopyMethods(RunningCluster):
             raise ArgumentError(
                 f"copy: follow_until must be a function, such as event.is_set, not {follow_until!r}"
             )
-        _, options = Arguments(request.Request, "copy", has_self=False).taken(
+        _, options = ArgumentChecker(request.CopyRequest, "copy", has_self=False).convert_all(
             (), {"topics": topics, **options}
         )
         if "follow" in options:
             raise ArgumentError("copy has follow_until in place of follow")
-        wanted = request.Request(follow=follow_until is not None, **options)
-        ours = request.Side.of(self.name)
-        theirs = request.Side.of(name, security, registry)
+        wanted = request.CopyRequest(follow=follow_until is not None, **options)
+        ours = request.CopyEndpoint.of(self.name)
+        theirs = request.CopyEndpoint.of(name, security, registry)
         sides = (ours, theirs) if source is None else (theirs, ours)
         is_cancelled = IS_CANCELLED.get()
-        watcher = report.Watcher(lambda: is_cancelled() or bool(follow_until and follow_until()))
+        watcher = report.CopyWatcher(
+            lambda: is_cancelled() or bool(follow_until and follow_until())
+        )
         copied = run.copy_topics(*sides, wanted, dry_run=dry_run, watcher=watcher)
         if check:
             copied.check()

@@ -13,38 +13,38 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from kcluster.basics.command_hints import PROJECT_FILE, unused_parent_file
+from kcluster.basics.command_hints import PROJECT_FILE, unused_project_file_note
 from kcluster.basics.limits import DEFAULT_BROKERS, FIRST_ID_MAX
-from kcluster.basics.quantities import whole
-from kcluster.config.values import texts
+from kcluster.basics.quantities import parse_integer
+from kcluster.config.values import stringify_configs
 from kcluster.errors import ArgumentError, InvalidInput, check_choice
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile, locate, read_cluster
 from kcluster.supervisor_client.like_kafka import checked_release
 from kcluster.supervisor_client.mechanisms import parse_mechanisms
 from kcluster.supervisor_client.wording import (
     Reader,
-    checked_configs,
-    command,
-    option,
-    worded_for,
+    check_start_configs,
+    option_name,
+    option_spelling_for,
+    start_command,
 )
 from kcluster.wire.security import Security
 
 if TYPE_CHECKING:
-    from kcluster.cluster.project.content import Content
-    from kcluster.observe.files.jsonl import Input
+    from kcluster.cluster.project.content import InitialContent
+    from kcluster.observe.files.jsonl import InputRecord
 
 CHOICES: Final = {"restart": ("no", "on-failure", "always"), "transport": ("ipc", "tcp")}
 
 
-def new_topic(text: str) -> tuple[str, int, int]:
+def parse_topic_option(text: str) -> tuple[str, int, int]:
     """Parse `--topic orders:6:3` into (name, partitions, replication factor).
 
     A number that is left out is -1, which means the cluster's default.
     """
     name, *numbers = text.split(":")
     with contextlib.suppress(ValueError):
-        counts = [whole(number) for number in numbers]
+        counts = [parse_integer(number) for number in numbers]
         if name and len(counts) <= 2 and all(count > 0 for count in counts):
             partitions, replicas = (*counts, -1, -1)[:2]
             return name, partitions, replicas
@@ -55,7 +55,7 @@ def new_topic(text: str) -> tuple[str, int, int]:
     ).about(text)
 
 
-class Description(msgspec.Struct, kw_only=True):
+class ClusterSpec(msgspec.Struct, kw_only=True):
     """The settings with which a cluster is started. The fields are the arguments of `Cluster` and
     the options of `kcluster up`. The constructor adds what the project's file says, and raises
     UsageError for what is not possible. None keeps the setting of an existing cluster, and stands
@@ -101,18 +101,18 @@ class Description(msgspec.Struct, kw_only=True):
     fresh: bool = False
     detached: bool = False
     timeout: float = 30.0
-    content: Content | None = None
+    content: InitialContent | None = None
     """The topics, users, schemas and so on to create in the cluster; None if there are none. The
     constructor sets it."""
 
     def __post_init__(self) -> None:
-        with worded_for(self.reader):
+        with option_spelling_for(self.reader):
             self._check_options()
-            self.config = texts(self.config) if self.config else None
-            self._read_file()
+            self.config = stringify_configs(self.config) if self.config else None
+            self._apply_project_file()
             if self.config:
-                start = checked_configs(self.config)
-                for note in start.notes():
+                start = check_start_configs(self.config)
+                for note in start.no_effect_warnings():
                     self.warn(note)
                 self.config = start.options
                 self._take_first_id(start.options)
@@ -124,7 +124,9 @@ class Description(msgspec.Struct, kw_only=True):
             raise ArgumentError(f"a cluster needs at least 1 broker, not {self.brokers}")
         for name, valid in CHOICES.items():
             if value := getattr(self, name):
-                check_choice(option(name), value.lower(), valid, command(**{name: valid[0]}))
+                check_choice(
+                    option_name(name), value.lower(), valid, start_command(**{name: valid[0]})
+                )
                 setattr(self, name, value.lower())
         parse_mechanisms("none" if self.auth is None else self.auth)
         if self.schemas is not None:
@@ -132,25 +134,25 @@ class Description(msgspec.Struct, kw_only=True):
                 raise ArgumentError("schemas cannot be registered with schema_registry=False")
             if not (path := Path(self.schemas).expanduser().resolve()).is_dir():
                 raise InvalidInput(
-                    f"{option('schemas')} {self.schemas}: there is no such directory",
+                    f"{option_name('schemas')} {self.schemas}: there is no such directory",
                     "it has to be a directory with schema files, such as orders-value.avsc",
                 )
             self.schemas, self.schema_registry = path, True
 
-    def _read_file(self) -> None:
+    def _apply_project_file(self) -> None:
         """Take the settings that no option has set from the project's file."""
         if (file := self.file) is True:
             file = Path(PROJECT_FILE).is_file() and PROJECT_FILE
-            if self.reader == "python" and (note := unused_parent_file()):
+            if self.reader == "python" and (note := unused_project_file_note()):
                 self.warn(note)
         if not (file or self.topics or self.schemas):
             return
-        from kcluster.cluster.project.content import Content  # noqa: PLC0415 - slow to import
-        from kcluster.cluster.project.origin import Origin  # noqa: PLC0415
+        from kcluster.cluster.project.content import InitialContent  # noqa: PLC0415 - slow to import
+        from kcluster.cluster.project.origin import ClusterOrigin  # noqa: PLC0415
 
-        self.content = Content.of_start(
+        self.content = InitialContent.for_start(
             self.name,
-            Origin() if self.is_new else Origin.of(self.place),
+            ClusterOrigin() if self.is_new else ClusterOrigin.load(self.data_dir),
             Path(file).expanduser().absolute() if file else None,
             self.topics,
             Path(self.schemas) if self.schemas else None,
@@ -161,10 +163,10 @@ class Description(msgspec.Struct, kw_only=True):
             project.users, project.acls, project.quotas = {}, [], {}
         self.brokers = self.brokers or project.brokers.count
         self.like_kafka = self.like_kafka or project.brokers.like_kafka
-        stored = None if self.is_new else self.recorded.options
+        stored = None if self.is_new else self.last_start.options
         configs = dict(self.config or {}) if self.config or self.reader != "up" else None
         self.config = self.content.broker_configs(self.name, configs, stored)
-        if project.users and not self.expected().security.mechanisms and self.auth is None:
+        if project.users and not self.expected_state().security.mechanisms and self.auth is None:
             self.auth = "scram"
         if project.acls and self.acls is None:
             self.acls = True
@@ -178,29 +180,31 @@ class Description(msgspec.Struct, kw_only=True):
                 continue
             if not (value.isascii() and value.isdigit()) or int(value) > FIRST_ID_MAX:
                 why = f"a broker id is a number from 0 to {FIRST_ID_MAX}"
-                raise InvalidInput(f"-X {name}={value} is not valid", why, command(first_id=0))
+                raise InvalidInput(
+                    f"-X {name}={value} is not valid", why, start_command(first_id=0)
+                )
             if self.first_id not in (None, int(value)):
                 raise InvalidInput(
                     f"-X {name}={value} contradicts another option",
                     f"the other option sets the id of the first broker to {self.first_id}",
-                    command(first_id=int(value)),
+                    start_command(first_id=int(value)),
                 )
             self.first_id = int(value)
 
-    def with_safe_defaults(self, **config: object) -> Description:
+    def with_safe_defaults(self, **config: object) -> ClusterSpec:
         """Set these broker configs and `min.insync.replicas`, unless an option or the file has
         them, and return this description. kcluster's guarantees need two in-sync replicas."""
-        least = {"min.insync.replicas": min(len(self.expected().brokers), 2)}
-        self.config = {**texts(least | config), **(self.config or {})}
+        least = {"min.insync.replicas": min(len(self.expected_state().brokers), 2)}
+        self.config = {**stringify_configs(least | config), **(self.config or {})}
         return self
 
     @property
-    def place(self) -> Path:
+    def data_dir(self) -> Path:
         """The directory that has the cluster's data, if it has any."""
         return Path(self.directory).expanduser().resolve() if self.directory else locate(self.name)
 
     @property
-    def records(self) -> dict[str, list[Input]]:
+    def records(self) -> dict[str, list[InputRecord]]:
         """The seed records of the project's file, by topic. This is not a copy, so callers can
         change them."""
         return self.content.projects[-1].records if self.content else {}
@@ -208,22 +212,22 @@ class Description(msgspec.Struct, kw_only=True):
     @property
     def is_new(self) -> bool:
         """Whether the cluster begins without data."""
-        return self.fresh or read_cluster(self.place) is None
+        return self.fresh or read_cluster(self.data_dir) is None
 
     @property
-    def recorded(self) -> ClusterFile:
+    def last_start(self) -> ClusterFile:
         """What the cluster keeps from its last start. It is empty for a new cluster."""
-        return (None if self.fresh else read_cluster(self.place)) or ClusterFile(self.name)
+        return (None if self.fresh else read_cluster(self.data_dir)) or ClusterFile(self.name)
 
     def dropped_configs(self) -> dict[str, str]:
         """Return the broker configs of the last start that this start does not have any more."""
-        configs = self.expected().options
-        return {name: old for name, old in self.recorded.options.items() if name not in configs}
+        configs = self.expected_state().options
+        return {name: old for name, old in self.last_start.options.items() if name not in configs}
 
-    def expected(self) -> ClusterFile:
+    def expected_state(self) -> ClusterFile:
         """Return the brokers, configs, security and registry that the cluster has after its start.
         The ids and ports in the result mean nothing."""
-        old = self.recorded
+        old = self.last_start
         has_registry = old.registry_port if self.schema_registry is None else self.schema_registry
         return ClusterFile(
             self.name,
@@ -239,14 +243,14 @@ class Description(msgspec.Struct, kw_only=True):
             like_kafka=checked_release(self.like_kafka) or old.like_kafka,
         )
 
-    def request(self) -> dict[str, Any]:
+    def up_request(self) -> dict[str, Any]:
         """Return the request `Up` of `wire/bus/control.py` in plain values. That module is not
         imported, because this would take processor time from the supervisor's start."""
         request = {name: getattr(self, name) for name in _REQUESTED_AS_THEY_ARE}
         request |= {f"has_{name}": getattr(self, name) for name in ("containers", "tls", "acls")}
         return request | {
             "type": "Up",
-            "directory": str(self.place) if self.directory else None,
+            "directory": str(self.data_dir) if self.directory else None,
             "is_any_port": self.port is None if self.any_port is None else self.any_port,
             "options": self.config,
             "is_ephemeral": self.directory is None if self.ephemeral is None else self.ephemeral,

@@ -18,7 +18,7 @@ from typing import Final, Self, TypeAlias
 import msgspec
 
 from kcluster.basics import clock
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.client.arguments import checked
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.errors import ArgumentError, InvalidInput
@@ -58,7 +58,7 @@ class BegunFault:
     def struck(self) -> int:
         """How many requests have triggered the fault, also after its end. A late request counts
         from the start of its delay. Raises InvalidInput unless it is a request fault."""
-        return self._strikes()[0]
+        return self._request_hits()[0]
 
     def wait(self, count: int = 1, timeout: float = 30.0) -> list[str]:
         """Wait until `count` requests have triggered the fault, and return the first 20 client ids
@@ -66,16 +66,16 @@ class BegunFault:
         ended before."""
         deadline = clock.monotonic() + timeout
         while True:
-            struck, client_ids, is_active = self._strikes()
+            struck, client_ids, is_active = self._request_hits()
             if struck >= count:
                 return client_ids
             if not is_active or clock.monotonic() >= deadline:
                 when = f"after {timeout:g} s" if is_active else "at its end"
-                met = f"{struck:,} of {counted(count, 'request')}"
+                met = f"{struck:,} of {pluralize(count, 'request')}"
                 raise ClusterTimeout(f"{when}, fault {self.number} had struck {met}", self.text)
             clock.sleep(POLL_S)
 
-    def _strikes(self) -> tuple[int, list[str], bool]:
+    def _request_hits(self) -> tuple[int, list[str], bool]:
         done = self._command(c.DescribeFault(self.number))
         [shown] = done.faults
         if shown.struck is None:
@@ -104,18 +104,18 @@ class Faults:
         """`connect` is called for each request, because each thread needs its own connection."""
         self._connect = connect
 
-    def _command(self, command: c.Command) -> c.Done:
+    def _send_command(self, command: c.Command) -> c.Done:
         with self._connect() as control:
-            return control.command(command)
+            return control.run_command(command)
 
     def active(self) -> list[BegunFault]:
         """Return the faults that are active, whoever has injected them."""
         with self._connect() as control:
-            return [BegunFault(shown, self._command) for shown in control.describe().faults]
+            return [BegunFault(shown, self._send_command) for shown in control.describe().faults]
 
-    def _begin(self, fault: Fault, duration: float | None) -> BegunFault:
-        [shown] = self._command(c.SetFault(fault, in_ms(duration))).faults
-        return BegunFault(shown, self._command)
+    def _inject(self, fault: Fault, duration: float | None) -> BegunFault:
+        [shown] = self._send_command(c.SetFault(fault, seconds_to_ms(duration))).faults
+        return BegunFault(shown, self._send_command)
 
     def link(
         self,
@@ -134,7 +134,11 @@ class Faults:
         """Lose, delay or repeat messages between processes. Without another effect, all are lost.
         `rate` is in bytes per second, and `share` between 0 and 1. Without `right`, `left` is a
         whole link such as "1-2"."""
-        fault = parse_link(_side(left) if right is None else f"{_side(left)}/{_side(right)}")
+        fault = parse_link(
+            _format_link_side(left)
+            if right is None
+            else f"{_format_link_side(left)}/{_format_link_side(right)}"
+        )
         fault = msgspec.structs.replace(
             fault,
             is_one_way=one_way or fault.is_one_way,
@@ -145,7 +149,7 @@ class Faults:
             repeat=repeat,
             share=share,
         )
-        return self._begin(fault, duration)
+        return self._inject(fault, duration)
 
     def clients(
         self,
@@ -170,7 +174,7 @@ class Faults:
             bytes_per_s=rate,
             share=share,
         )
-        return self._begin(fault, duration)
+        return self._inject(fault, duration)
 
     def request(
         self,
@@ -211,7 +215,7 @@ class Faults:
             times=times,
             share=share,
         )
-        return self._begin(fault, duration)
+        return self._inject(fault, duration)
 
     @checked
     def disk(
@@ -227,14 +231,14 @@ class Faults:
         much longer each write takes, and `error` a name such as EIO. When the fault ends, brokers
         whose logs have failed are restarted."""
         fault = DiskFault([*brokers], full, error.upper(), round(slow * 1000), topic)
-        return self._begin(fault, duration)
+        return self._inject(fault, duration)
 
 
-def in_ms(seconds: float | None) -> int | None:
+def seconds_to_ms(seconds: float | None) -> int | None:
     if seconds is not None and seconds < 0:
         raise ArgumentError(f"a time must not be negative, but is {seconds}")
     return None if seconds is None else round(seconds * 1000)
 
 
-def _side(side: Side) -> str:
+def _format_link_side(side: Side) -> str:
     return ",".join(map(str, [side] if isinstance(side, int | str) else side))

@@ -48,7 +48,7 @@ class MaintenanceMethods(RunningCluster):
         Raises UsageError when the broker does not start in time. It is then still a part of the
         cluster and of `bootstrap`, and may join later."""
         try:
-            return self._control.command(c.AddBroker(int(timeout * 1000), rack)).ids[0]
+            return self._control.run_command(c.AddBroker(int(timeout * 1000), rack)).ids[0]
         finally:
             self._read_addresses()
 

@@ -13,18 +13,18 @@ from pathlib import Path
 from typing import Final
 
 from kcluster.cluster.cluster import Cluster
-from kcluster.cluster.project.origin import Origin
+from kcluster.cluster.project.origin import ClusterOrigin
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.client_settings import variables_of_other_cluster
-from kcluster.supervisor_client.find import holder, read_cluster
+from kcluster.supervisor_client.find import lock_holder_pid, read_cluster
 
 VARIABLE: Final = "KCLUSTER_RUN"
 
 
-def environment_of(cluster: Cluster, names: Sequence[str] = ()) -> dict[str, str]:
+def program_environment(cluster: Cluster, names: Sequence[str] = ()) -> dict[str, str]:
     """Return the environment of this process, with the variables that lead a program to the
     cluster. `names` are further variables for the bootstrap addresses."""
-    origin = Origin.of(cluster.directory)
+    origin = ClusterOrigin.load(cluster.directory)
     # The pytest plugin of an earlier release reads the topics and the schemas here.
     run = {"directory": str(cluster.directory), "topics": origin.topics, "schemas": origin.schemas}
     stale = variables_of_other_cluster(os.environ)
@@ -36,13 +36,13 @@ def environment_of(cluster: Cluster, names: Sequence[str] = ()) -> dict[str, str
     )
 
 
-def cluster_of_run() -> Cluster:
+def attach_from_environment() -> Cluster:
     """Attach to the cluster that `VARIABLE` names. Raises UsageError when that has ended."""
     directory = Path(json.loads(os.environ[VARIABLE])["directory"])
-    if holder(directory) is None or (recorded := read_cluster(directory)) is None:
+    if lock_holder_pid(directory) is None or (recorded := read_cluster(directory)) is None:
         raise UsageError(
             "the cluster of `kcluster run` has ended",
             "a test or a command has stopped it",
             "kcluster run -- COMMAND",
         )
-    return Cluster._attached(recorded, directory, allow_reset=True)
+    return Cluster._attach_to(recorded, directory, allow_reset=True)

@@ -28,7 +28,7 @@ class ProcessConnections:
         self.connect: Final = connect
 
     @classmethod
-    def to(cls, cluster: str) -> Self:
+    def for_cluster(cls, cluster: str) -> Self:
         """Return connections to the cluster of this name, for a `with` block."""
         return cls(partial(find.connect, cluster))
 
@@ -58,7 +58,7 @@ class ProcessConnections:
             )
         return image
 
-    def ids_in(self, *states: str) -> list[int]:
+    def ids_in_state(self, *states: str) -> list[int]:
         """Return the ids of the processes that are in one of these states, such as "running"."""
         return [process.id for process in self.control.states() if process.state in states]
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from kcluster.basics.model import address_text, counted
+from kcluster.basics.model import format_address, pluralize
 from kcluster.cluster.running import RunningCluster
 from kcluster.errors import KclusterError
 from kcluster.observe.snapshot import ClusterSnapshot
@@ -24,7 +24,7 @@ def report_lines(cluster: RunningCluster, since_ns: int, copies: Path | None) ->
     """Return the state of the cluster, and its events since a monotonic time. The log files are
     copied into the directory `copies`, so that they outlast the cluster."""
     try:
-        lines = list(_state(cluster.status()))
+        lines = list(_state_lines(cluster.status()))
     except KclusterError as error:
         lines = [f"its state is not known: {error}"]
     # Elections and changes of the ISR tell the same as events of the type `role`. The many ISRs of
@@ -49,13 +49,13 @@ def report_lines(cluster: RunningCluster, since_ns: int, copies: Path | None) ->
     return [*lines, "", f"log files of the processes: {copies or logs}"]
 
 
-def _state(status: ClusterSnapshot) -> Iterator[str]:
+def _state_lines(status: ClusterSnapshot) -> Iterator[str]:
     """Yield lines about the problems, faults, processes and partitions, without internal topics."""
     yield from status.problems or ["the cluster has no problem"]
     yield from (f"fault {f.number}: {f.target}: {f.effect}" for f in status.faults)
     yield f"coordinator  {status.coordinator.state}"
     for broker in status.brokers:
-        address = address_text(broker.host, broker.port)
+        address = format_address(broker.host, broker.port)
         yield f"broker {broker.id:<5} {broker.state:<8} {address}"
     partitions = [p for p in status.partitions if not p.topic.startswith("__")]
     for p in partitions[:PARTITIONS_MAX]:
@@ -65,4 +65,4 @@ def _state(status: ClusterSnapshot) -> Iterator[str]:
             f" end offset {ends[0] if ends else 'unknown'}"
         )
     if len(partitions) > PARTITIONS_MAX:
-        yield f"and {counted(len(partitions) - PARTITIONS_MAX, 'more partition')}"
+        yield f"and {pluralize(len(partitions) - PARTITIONS_MAX, 'more partition')}"

@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics import clock
-from kcluster.basics.model import counted, first_names
+from kcluster.basics.model import join_first_names, pluralize
 from kcluster.config import Settings
 from kcluster.config.releases import STORES_MIN_ISR, is_since
 from kcluster.config.topics import MIN_ISR
@@ -69,7 +69,8 @@ def consumers_warning(clients: Callable[[], Mapping[int, list[ClientConnection]]
         if clock.monotonic() > deadline:
             return (
                 f"the reset has deleted the topics of a consumer that is still connected:"
-                f" {first_names(sorted(names), CLIENTS_SHOWN)}. It keeps its old position, so it"
+                f" {join_first_names(sorted(names), CLIENTS_SHOWN)}. It"
+                " keeps its old position, so it"
                 " can miss the next records. Stop it before the reset, or keep the topics with a"
                 " repair in place of the reset."
             )
@@ -77,7 +78,7 @@ def consumers_warning(clients: Callable[[], Mapping[int, list[ClientConnection]]
     return ""
 
 
-def topic_exists(
+def topic_exists_error(
     name: str, partitions: int, clients: Mapping[int, list[ClientConnection]]
 ) -> UsageError:
     """Return the error for a topic that has another number of `partitions` than a test wants.
@@ -85,7 +86,7 @@ def topic_exists(
     A test that begins with a reset has no such topic. Often a client of an earlier test still reads
     the deleted one, and has thereby created it again. So the error names the connected `clients`,
     which are listed for each broker."""
-    why = f"it has {counted(partitions, 'partition')}"
+    why = f"it has {pluralize(partitions, 'partition')}"
     names = sorted({client_text(client) for conns in clients.values() for client in conns})
     if not names:
         return InvalidInput(f"topic {name} exists", why)

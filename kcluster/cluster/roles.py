@@ -84,7 +84,7 @@ def followers_of(
     return sorted(followers, key=lambda follower: follower not in state.isr)
 
 
-def check_one(**given: object) -> None:
+def check_one_selector(**given: object) -> None:
     """Raise ArgumentError unless exactly one of these arguments is given, and none is unknown."""
     unknown = sorted(given.keys() - {"broker", *Role.__annotations__})
     named = unknown or [

@@ -12,24 +12,30 @@ from functools import partial
 from pathlib import Path
 from typing import Self
 
-from kcluster.basics.forks import OfOneProcess, see_fork
+from kcluster.basics.forks import ProcessBound, check_for_fork
 from kcluster.client.admin import Admin
 from kcluster.client.producer import Producer
-from kcluster.cluster.connections import Connections
+from kcluster.cluster.connections import ThreadConnections
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, NotRunning, UsageError
 from kcluster.observe.build_status import request_snapshot
-from kcluster.observe.clients import connected_clients, producers
+from kcluster.observe.clients import connected_clients, producer_connections
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.control import BusClient, ControlClient
-from kcluster.supervisor_client.find import ClusterFile, holder, locate, read_cluster, security_dir
+from kcluster.supervisor_client.find import (
+    ClusterFile,
+    locate,
+    lock_holder_pid,
+    read_cluster,
+    security_dir,
+)
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.monitoring import ClientConnection
 from kcluster.wire.security import Security
 
 
-class RunningCluster(OfOneProcess):
+class RunningCluster(ProcessBound):
     """The base class of `Cluster`: connects to a running cluster, whoever has started it, and reads
     its state."""
 
@@ -57,7 +63,7 @@ class RunningCluster(OfOneProcess):
         """Yield an object for the running cluster of this name, and close its connections."""
         self = cls.__new__(cls)
         self.name = name
-        self._reach(locate(name))
+        self._use_directory(locate(name))
         try:
             yield self
         finally:
@@ -76,7 +82,7 @@ class RunningCluster(OfOneProcess):
             raise InvalidInput(what, "", "Cluster(schema_registry=True)")
         return self._registry_url
 
-    def _file(self) -> ClusterFile:
+    def _read_cluster_file(self) -> ClusterFile:
         """Read the present content of cluster.json. Raises NotRunning when it was deleted."""
         if (file := read_cluster(self.directory)) is None:
             raise NotRunning(f"cluster {self.name} is not running", "its data was deleted")
@@ -84,14 +90,14 @@ class RunningCluster(OfOneProcess):
 
     def _read_addresses(self) -> None:
         """Set `bootstrap`, `host` and `port`, which change when brokers are added or removed."""
-        file = self._file()
+        file = self._read_cluster_file()
         self.bootstrap, self.host, self.port = file.bootstrap, file.local_host, file.brokers[0].port
 
-    def _reach(self, directory: Path) -> None:
+    def _use_directory(self, directory: Path) -> None:
         """Read the addresses and settings of the running cluster in this directory, to connect to
         it later."""
         self.directory, self._is_open = directory, True
-        file = self._file()
+        file = self._read_cluster_file()
         self._read_addresses()
         self.security = file.security
         self._registry_url = file.registry_url
@@ -99,7 +105,7 @@ class RunningCluster(OfOneProcess):
         self._supervisor = file.control_endpoint, file.name, file.supervisor_pid
         self._has_supervisor = True
         self._local = threading.local()
-        self._connected: list[Connections] = []
+        self._connected: list[ThreadConnections] = []
 
     def forked(self) -> None:
         super().forked()
@@ -109,23 +115,23 @@ class RunningCluster(OfOneProcess):
     # --- connections ----------------------------------------------------------------------
 
     @property
-    def _connections(self) -> Connections:
+    def _connections(self) -> ThreadConnections:
         """The connections of this thread."""
-        see_fork()
+        check_for_fork()
         if not self._is_open:
             raise UsageError(
                 f"cluster {self.name} has ended", "it was closed, or its `with` block is over"
             )
-        connections: Connections | None = getattr(self._local, "connections", None)
+        connections: ThreadConnections | None = getattr(self._local, "connections", None)
         if connections is None:
             connections = self._local.connections = self._connect()
             self._connected.append(connections)
         return connections
 
-    def _connect(self) -> Connections:
+    def _connect(self) -> ThreadConnections:
         # No reference leads back to this object, so that it is deleted with its last user.
-        supervisor = partial(holder, self.directory)
-        return Connections(partial(ControlClient, *self._supervisor, supervisor))
+        supervisor = partial(lock_holder_pid, self.directory)
+        return ThreadConnections(partial(ControlClient, *self._supervisor, supervisor))
 
     @property
     def _control(self) -> ControlClient:
@@ -145,7 +151,7 @@ class RunningCluster(OfOneProcess):
         """The admin client that the methods of this object use in this thread."""
         return self._connections.admin
 
-    def _forget(self) -> None:
+    def _drop_test_connections(self) -> None:
         """Close what was opened for the last test: the connections of other threads, and the
         producer. It knows the partitions of topics that are deleted, and later topics with their
         names may have other numbers of partitions."""
@@ -173,7 +179,7 @@ class RunningCluster(OfOneProcess):
         """Return the TCP connections that have sent records, also the last 200 closed ones of each
         running broker; by the broker's id, and the `number` and `first_write_ms` of the
         connection."""
-        return producers(self._control, self._servers)
+        return producer_connections(self._control, self._servers)
 
     def events(self) -> list[ClusterEvent]:
         """Return all events of the cluster, as `kcluster events -o jsonl` has them."""
@@ -184,5 +190,5 @@ class RunningCluster(OfOneProcess):
         Raises Unhealthy when no process responds."""
         return self._connections.image()
 
-    def _running(self) -> list[int]:
-        return self._connections.ids_in("running")
+    def _running_ids(self) -> list[int]:
+        return self._connections.ids_in_state("running")

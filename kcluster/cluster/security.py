@@ -9,7 +9,7 @@ from typing import Final
 from kcluster.client.admin import Admin
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.sasl.scram import credential_of, salted_password
+from kcluster.core.sasl.scram import derive_credential, salted_password
 from kcluster.errors import ArgumentError, InvalidInput
 from kcluster.processes.datadir import certificates
 from kcluster.supervisor_client.find import ClusterFile
@@ -82,12 +82,12 @@ def acl_for(
     pattern, name = (Pattern.PREFIXED, name[:-1]) if is_prefix else (Pattern.LITERAL, name)
     principal, wanted = (
         USER_PREFIX + user.removeprefix(USER_PREFIX),
-        _operation(operation, resource),
+        _parse_operation(operation, resource),
     )
     return Acl(resource, pattern, name, principal, host, wanted, permission)
 
 
-def _operation(text: str, resource: Resource) -> Operation:
+def _parse_operation(text: str, resource: Resource) -> Operation:
     possible = (*OPERATIONS[resource], Operation.ALL)
     for operation in possible:
         if operation.name == text.strip().upper().replace("-", "_"):
@@ -96,13 +96,13 @@ def _operation(text: str, resource: Resource) -> Operation:
     raise ArgumentError(f"{text!r} is not an operation here", f"possible are {names}")
 
 
-def is_password(image: ClusterImage, user: str, password: str) -> bool:
+def matches_password(image: ClusterImage, user: str, password: str) -> bool:
     """Whether the user can authenticate with this password."""
     credentials = image.credentials.get(user, {})
     for mechanism, credential in credentials.items():
         salt, iterations = credential.salt, credential.iterations
         salted = salted_password(password, salt, iterations, mechanism)
-        return credential_of(salted, salt, iterations, mechanism) == credential
+        return derive_credential(salted, salt, iterations, mechanism) == credential
     return False
 
 
@@ -117,9 +117,9 @@ def show_certificate(security_dir: Path, cluster: ClusterFile, kind: str) -> Non
 
     issue_for_brokers(
         security_dir,
-        certificates.hosts_of(cluster),
+        certificates.certificate_hosts(cluster),
         kind,
-        addresses=certificates.addresses_of(cluster),
+        addresses=certificates.listen_addresses(cluster),
     )
 
 
@@ -134,5 +134,5 @@ def reset_users(
         delete_password(security_dir, user)
     for user in kept:
         password = read_password(security_dir, user)
-        if password is not None and not is_password(image, user, password):
+        if password is not None and not matches_password(image, user, password):
             set_password(admin, security_dir, user, password)

@@ -7,22 +7,22 @@ import json
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from kcluster.cluster.description import Description
+from kcluster.cluster.description import ClusterSpec
 from kcluster.errors import UsageError
-from kcluster.processes.launch import Launch
+from kcluster.processes.launch import SupervisorProcess
 
 Line = dict[str, Any]
 """A message from the supervisor: a `Progress` or `Running` of `wire/bus/control.py` in plain
 values. See `ClusterSpec.up_request`."""
 
 
-class SupervisorEnded(UsageError):
+class SupervisorExitedEarly(UsageError):
     """The supervisor has exited before its cluster was up, and has not said why."""
 
 
 def start(
-    description: Description,
-    launch: Launch,
+    description: ClusterSpec,
+    launch: SupervisorProcess,
     on_line: Callable[[Line], None],
     on_change: Callable[[str], None] = lambda _: None,
     warn: Callable[[str], None] | None = None,
@@ -33,14 +33,14 @@ def start(
     `on_line` gets the supervisor's lines, until one says that the cluster is up or was running
     already. `on_change` then gets a sentence about each change."""
     if (content := description.content) and description.is_new:
-        content.plan_for_empty(description.expected())
-    launch.write(json.dumps(description.request()).encode())
-    for line in lines_of(launch):
+        content.plan_for_empty(description.expected_state())
+    launch.write(json.dumps(description.up_request()).encode())
+    for line in read_supervisor_lines(launch):
         on_line(line)
         if line["type"] == "Running" or line["event"] == "up":
             break
     else:
-        raise SupervisorEnded(
+        raise SupervisorExitedEarly(
             "the supervisor ended before the cluster was up",
             f"its exit code was {launch.wait()}",
             f"kcluster logs supervisor -c {description.name}",
@@ -52,7 +52,7 @@ def start(
             content.apply(cluster, warn or description.warn, on_change)
 
 
-def lines_of(launch: Launch) -> Iterator[Line]:
+def read_supervisor_lines(launch: SupervisorProcess) -> Iterator[Line]:
     """Yield the lines of a supervisor. Raises UsageError for a line that is a refusal."""
     for line in map(json.loads, launch.lines()):
         if line["type"] != "Progress":

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from kcluster.basics import clock
-from kcluster.basics.forks import OfOneProcess
-from kcluster.basics.model import TopicPartition, counted
+from kcluster.basics.forks import ProcessBound
+from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.client_core.places import ConsumerRecord, From, Place
 from kcluster.cluster.connections import PATIENCE
 from kcluster.cluster.roles import find_partition
@@ -41,7 +41,7 @@ class ClusterOfTopic(Protocol):
     def timed_out(self, what: str, timeout: float) -> Exception: ...
 
 
-class Topic(OfOneProcess):
+class Topic(ProcessBound):
     """A topic to which a test writes records, and from which it reads them. `Cluster.topic` creates
     it."""
 
@@ -89,13 +89,13 @@ class Topic(OfOneProcess):
             while not consumer.is_at_end or len(records) < (count or 0):
                 records += consumer.poll(POLL_MS, stops_at_end=len(records) >= (count or 0))
                 if clock.monotonic() > deadline:
-                    raise self._too_few(records, count, timeout)
+                    raise self._too_few_records_error(records, count, timeout)
         return sorted(records, key=lambda record: (record.timestamp, record.tp, record.offset))
 
-    def _too_few(
+    def _too_few_records_error(
         self, records: list[ConsumerRecord], count: int | None, timeout: float
     ) -> Exception:
-        what = f"topic {self.name} has {counted(len(records), 'record')}, not {count}"
+        what = f"topic {self.name} has {pluralize(len(records), 'record')}, not {count}"
         if len(records) >= (count or 0):
             what = f"topic {self.name} was not read to its end"
         elif records:

@@ -6,7 +6,7 @@ import sys
 import warnings
 
 
-def caller() -> str:
+def caller_location() -> str:
     """Return the file and line from which the user's program has called kcluster."""
     frame = sys._getframe()
     while frame.f_globals.get("__name__", "").startswith("kcluster.") and frame.f_back is not None:

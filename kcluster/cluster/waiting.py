@@ -7,7 +7,13 @@ from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
 
 from kcluster.basics import clock
-from kcluster.basics.model import NO_LEADER, TopicPartition, counted, deleted_unread, first_names
+from kcluster.basics.model import (
+    NO_LEADER,
+    TopicPartition,
+    deleted_unread_text,
+    join_first_names,
+    pluralize,
+)
 from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import roles
@@ -34,15 +40,15 @@ class WaitingMethods(ClientMethods):
     def wait_for_leader(self, partition: PartitionName, timeout: float | None = None) -> int:
         """Wait until a running broker leads the partition, and return its id."""
 
-        def led(image: ClusterImage) -> int | str:
+        def check_leader(image: ClusterImage) -> int | str:
             tp, state = roles.find_partition(partition, image)
             if state.leader == NO_LEADER:
                 return f"{tp} has no leader"
-            if state.leader not in self._running():
+            if state.leader not in self._running_ids():
                 return f"broker {state.leader}, which led {tp}, ended"
             return state.leader
 
-        return self._wait(led, timeout)
+        return self._poll_until(check_leader, timeout)
 
     def wait_for_isr(
         self, partition: PartitionName | None = None, timeout: float | None = None
@@ -50,39 +56,41 @@ class WaitingMethods(ClientMethods):
         """Wait until all replicas of the partition are in sync. Without `partition`, wait for all
         partitions. Without `timeout`, the wait ends when no replica has joined its ISR for 30 s."""
 
-        def states(image: ClusterImage) -> Iterable[tuple[TopicPartition, PartitionChanged]]:
+        def selected_states(
+            image: ClusterImage,
+        ) -> Iterable[tuple[TopicPartition, PartitionChanged]]:
             if partition is None:
                 return roles.partition_states(image).items()
             return [roles.find_partition(partition, image)]
 
-        def in_sync(image: ClusterImage) -> str | None:
+        def check_in_sync(image: ClusterImage) -> str | None:
             unnoticed = self.sessions_left_s().keys()
-            for tp, state in states(image):
+            for tp, state in selected_states(image):
                 if missing := sorted(set(state.replicas) - set(state.isr)):
                     return f"{tp} has the ISR {sorted(state.isr)}, without {missing}"
                 if ended := sorted(unnoticed & state.isr):
                     return f"broker {ended[0]} has ended silently, and is still in the ISR of {tp}"
             return None
 
-        def out_of_sync(image: ClusterImage) -> Distances:
-            for tp, state in states(image):
+        def out_of_sync_flags(image: ClusterImage) -> Distances:
+            for tp, state in selected_states(image):
                 yield from (((tp, id), id not in state.isr) for id in state.replicas)
 
-        self._wait(in_sync, timeout, out_of_sync)
+        self._poll_until(check_in_sync, timeout, out_of_sync_flags)
 
     def wait_for_group(self, group: str, members: int = 1, timeout: float | None = None) -> Group:
         """Wait until the consumer group is stable and has this number of members, or none."""
         admin = self.own_admin
 
-        def stable(_: ClusterImage) -> Group | str:
+        def check_stable(_: ClusterImage) -> Group | str:
             described = admin.describe_group(group)
             is_stable = described.state == ("Stable" if members else "Empty")
             if is_stable and len(described.members) == members:
                 return described
             text = f"group {group} is {described.state} with {len(described.members)} members"
-            return _with_reason(text, described)
+            return _add_not_ready_reason(text, described)
 
-        return self._wait(stable, timeout)
+        return self._poll_until(check_stable, timeout)
 
     def wait_for_no_lag(
         self, group: str, timeout: float | None = None, *, topics: Iterable[str] = ()
@@ -93,7 +101,7 @@ class WaitingMethods(ClientMethods):
         admin, known = self.own_admin, {topics} if isinstance(topics, str) else {*topics}
         named = frozenset(known)
 
-        def caught_up(image: ClusterImage) -> Group | str:
+        def check_no_lag(image: ClusterImage) -> Group | str:
             described = next(iter(admin.describe_groups([group])), None)
             if described is None or not described.partitions:
                 return f"group {group} reads no partition"
@@ -101,7 +109,7 @@ class WaitingMethods(ClientMethods):
                 return f"there is no topic {min(missing)}"
             known.update(p.topic for p in described.partitions)
             if described.state not in ("Stable", "Empty"):
-                return _with_reason(f"group {group} is {described.state}", described)
+                return _add_not_ready_reason(f"group {group} is {described.state}", described)
             rows = {TopicPartition(p.topic, p.partition): p for p in described.partitions}
             partitions = [tp for tp in roles.partition_states(image) if tp.topic in known]
             behind, is_known = [], False
@@ -109,7 +117,10 @@ class WaitingMethods(ClientMethods):
                 row = rows.get(tp)
                 at = row.committed if row else None
                 if row and row.deleted:
-                    return f"group {group} has lost records: {deleted_unread(row.deleted)} in {tp}"
+                    return (
+                        f"group {group} has lost records: {deleted_unread_text(row.deleted)}"
+                        f" in {tp}"
+                    )
                 if (
                     at == end.offset
                     or not end.offset
@@ -119,12 +130,12 @@ class WaitingMethods(ClientMethods):
                 if is_known := is_known or self._has_records(tp, at or 0, end.offset):
                     behind.append(f"{tp} at {'no offset' if at is None else at} of {end.offset}")
             return (
-                f"group {group} has lag: {first_names(behind, PARTITIONS_NAMED)}"
+                f"group {group} has lag: {join_first_names(behind, PARTITIONS_NAMED)}"
                 if behind
                 else described
             )
 
-        return self._wait(caught_up, timeout)
+        return self._poll_until(check_no_lag, timeout)
 
     def _has_records(self, tp: TopicPartition, begin: int, end: int) -> bool:
         """Whether there are records between two offsets that are or may become committed."""
@@ -137,7 +148,7 @@ class WaitingMethods(ClientMethods):
         Records of a transaction count when it is committed."""
         seen = 0
 
-        def has_enough(image: ClusterImage) -> int | str:
+        def check_record_count(image: ClusterImage) -> int | str:
             nonlocal seen
             if topic not in image.topics:
                 return f"there is no topic {topic}"
@@ -150,12 +161,12 @@ class WaitingMethods(ClientMethods):
                     break
             if seen >= count and consumer.is_at_end:
                 return seen
-            return f"topic {topic} has {counted(seen, 'record')}, not {count}"
+            return f"topic {topic} has {pluralize(seen, 'record')}, not {count}"
 
         with self.consumer(timeouts=PATIENCE, isolation_level="read_committed") as consumer:
-            return self._wait(has_enough, timeout)
+            return self._poll_until(check_record_count, timeout)
 
-    def _wait(
+    def _poll_until(
         self,
         check: Callable[[ClusterImage], T | str],
         timeout: float | None,
@@ -196,5 +207,5 @@ def _has_event_loop() -> bool:
     return True
 
 
-def _with_reason(text: str, group: Group) -> str:
+def _add_not_ready_reason(text: str, group: Group) -> str:
     return f"{text}; {group.why_not_ready}" if group.why_not_ready else text

@@ -26,7 +26,7 @@ _OF_LISTENERS_OF_ALL_BROKERS: Final = (
 )  # fmt: skip
 
 
-def without_listener(name: str) -> Definition | None:
+def listener_setting(name: str) -> Definition | None:
     """Return the setting that `listener.name.LISTENER.SETTING` or
     `listener.name.LISTENER.MECHANISM.SETTING` stands for, or None for any other name."""
     match = _OF_A_LISTENER.fullmatch(name)
@@ -35,7 +35,7 @@ def without_listener(name: str) -> Definition | None:
     return BROKER_SETTINGS.get(match[1]) or BROKER_SETTINGS.get(match[1].partition(".")[2])
 
 
-def described_definition(name: str) -> Definition:
+def definition_to_describe(name: str) -> Definition:
     """Return a broker setting's definition as DescribeConfigs shows it.
 
     As in Kafka, a listener's setting has the type of the plain setting and is shown as read-only,
@@ -43,7 +43,7 @@ def described_definition(name: str) -> Definition:
     """
     if name in BROKER_SETTINGS:
         return BROKER_SETTINGS[name]
-    plain = without_listener(name)
+    plain = listener_setting(name)
     if plain is None:
         return Definition(name, Kind.UNKNOWN, None, no_effect=why_without_effect(name))
     no_effect = plain.no_effect or plain.refused or FOR_ALL_LISTENERS
@@ -59,7 +59,7 @@ def check_broker_change(name: str, value: str, *, is_for_all_brokers: bool) -> s
     of_listener = _OF_A_LISTENER.fullmatch(name)
     definition = BROKER_SETTINGS.get(of_listener[1] if of_listener else name)
     if definition is not None:
-        value = _checked_value(name, definition, value)
+        value = _parse_dynamic_value(name, definition, value)
     if name in BROKER_SETTINGS and name.startswith(_NEED_A_LISTENER):
         raise ApiError(
             ErrorCode.INVALID_REQUEST,
@@ -79,7 +79,7 @@ def check_broker_change(name: str, value: str, *, is_for_all_brokers: bool) -> s
     return value
 
 
-def _checked_value(name: str, definition: Definition, value: str) -> str:
+def _parse_dynamic_value(name: str, definition: Definition, value: str) -> str:
     if not definition.is_dynamic:
         raise ApiError(
             ErrorCode.INVALID_REQUEST, f"Cannot update these configs dynamically: [{name}]"

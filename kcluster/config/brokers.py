@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.config import unhonoured
-from kcluster.config.definition import Definition, table
+from kcluster.config.definition import Definition, index_by_name
 from kcluster.config.releases import LIKE_KAFKA
 from kcluster.config.topics import TOPIC_SETTINGS
 from kcluster.config.values import INT_MAX, LONG_MAX, Kind
@@ -68,7 +68,7 @@ _IDENTITY: Final = (
 )  # fmt: skip
 """Settings that kcluster sets itself for each broker. Clients can read them."""
 
-BROKER_SETTINGS: Final = table(
+BROKER_SETTINGS: Final = index_by_name(
     *_TOPIC_DEFAULTS,
     Definition("log.flush.scheduler.interval.ms", _L, str(LONG_MAX),
          doc="Another name of log.flush.interval.ms."),
@@ -344,8 +344,8 @@ BROKER_SETTINGS: Final = table(
     Definition("quota.window.size.seconds", _I, "1", low=1,
          doc="The length of each window of quota.window.num."),
     *_IDENTITY,
-    *unhonoured.without_effect(),
-    *unhonoured.refused(),
+    *unhonoured.ignored_settings(),
+    *unhonoured.refused_settings(),
 )  # fmt: skip
 
 

@@ -10,7 +10,9 @@ AUTO_CREATE: Final = "errors.deadletterqueue.auto.create.topics.enable"
 PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
 
 
-def objection(topic: str, is_enabled: bool | None, broker_setting: Callable[[str], str]) -> str:
+def why_topic_is_refused(
+    topic: str, is_enabled: bool | None, broker_setting: Callable[[str], str]
+) -> str:
     """Return why a topic must not get dead letters, or an empty string if it may.
 
     `is_enabled` is the topic's setting `ENABLED`, or None if the topic does not exist. Kafka checks

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from kcluster.config.values import Kind, items, normal
+from kcluster.config.values import Kind, normalize_value, split_list
 from kcluster.errors import ApiError, ErrorCode
 
 
@@ -46,18 +46,18 @@ class Definition(msgspec.Struct, frozen=True):
         """Validate a value, and return it as Kafka shows it. Raises ApiError INVALID_CONFIG, with
         Kafka's message, if the value is not allowed."""
         try:
-            value = normal(self.kind, text)
+            value = normalize_value(self.kind, text)
         except ValueError as error:
-            raise self.invalid(text, str(error)) from None
+            raise self.invalid_value_error(text, str(error)) from None
         if self.kind is Kind.LIST:
-            return self._list(value)
+            return self._parse_list(value)
         if self.kind in (Kind.INT, Kind.SHORT, Kind.LONG, Kind.DOUBLE):
             self._check_number(value)
         elif self.choices:
-            return self._choice(value)
+            return self._parse_choice(value)
         return value
 
-    def invalid(self, value: str, why: str) -> ApiError:
+    def invalid_value_error(self, value: str, why: str) -> ApiError:
         return ApiError(
             ErrorCode.INVALID_CONFIG, f"Invalid value {value} for configuration {self.name}: {why}"
         )
@@ -68,13 +68,13 @@ class Definition(msgspec.Struct, frozen=True):
             assert self.low is not None and self.high is not None
             if number != self.besides and not self.low <= number <= self.high:
                 between = f"between {self.low} and {self.high} or equal to {self.besides}"
-                raise self.invalid(value, f"Value must be {between}")
+                raise self.invalid_value_error(value, f"Value must be {between}")
         elif self.low is not None and number < self.low:
-            raise self.invalid(value, f"Value must be at least {self.low}")
+            raise self.invalid_value_error(value, f"Value must be at least {self.low}")
         elif self.high is not None and number > self.high:
-            raise self.invalid(value, f"Value must be no more than {self.high}")
+            raise self.invalid_value_error(value, f"Value must be no more than {self.high}")
 
-    def _choice(self, value: str) -> str:
+    def _parse_choice(self, value: str) -> str:
         if self.ignores_case:
             by_name = {choice.lower(): choice for choice in self.choices}
             if value.lower() in by_name:
@@ -82,14 +82,16 @@ class Definition(msgspec.Struct, frozen=True):
         elif value in self.choices:
             return value
         kind = " (case insensitive)" if self.ignores_case else ""
-        raise self.invalid(value, f"String must be one of{kind}: {', '.join(self.choices)}")
+        raise self.invalid_value_error(
+            value, f"String must be one of{kind}: {', '.join(self.choices)}"
+        )
 
-    def _list(self, value: str) -> str:
+    def _parse_list(self, value: str) -> str:
         if self.has_places:
-            self._check_places(value)
+            self._check_replica_list(value)
             return value
         # As in `ConfigDef.parseValue`, repeated items are dropped.
-        unique = list(dict.fromkeys(items(value)))
+        unique = list(dict.fromkeys(split_list(value)))
         if "" in unique:
             raise ApiError(
                 ErrorCode.INVALID_CONFIG, f"Configuration '{self.name}' values must not be empty."
@@ -102,22 +104,22 @@ class Definition(msgspec.Struct, frozen=True):
             )
         if self.choices:
             for item in unique:
-                self._choice(item)
+                self._parse_choice(item)
         return ",".join(unique)
 
-    def _check_places(self, value: str) -> None:
+    def _check_replica_list(self, value: str) -> None:
         """Check a list of replicas, like Kafka's ThrottledReplicaListValidator."""
-        places = items(value)
+        places = split_list(value)
         for place in places:
             partition, _, broker = place.partition(":")
             is_place = partition.isdecimal() and broker.isdecimal() and place.isascii()
             if place and not is_place and places != ["*"]:
-                raise self.invalid(
+                raise self.invalid_value_error(
                     f"[{', '.join(places)}]",
                     f"{self.name} must be the literal '*' or a list of replicas in the following "
                     "format: [partitionId]:[brokerId],[partitionId]:[brokerId],...",
                 )
 
 
-def table(*definitions: Definition) -> dict[str, Definition]:
+def index_by_name(*definitions: Definition) -> dict[str, Definition]:
     return {definition.name: definition for definition in definitions}

@@ -11,9 +11,9 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from kcluster.config.brokers import BROKER_SETTINGS
-from kcluster.config.definition import Definition, table
+from kcluster.config.definition import Definition, index_by_name
 from kcluster.config.unhonoured import ONLY_STICKY
-from kcluster.config.values import LONG_MAX, Kind, items
+from kcluster.config.values import LONG_MAX, Kind, split_list
 from kcluster.errors import ApiError, ErrorCode
 
 _B, _S, _I = Kind.BOOLEAN, Kind.STRING, Kind.INT
@@ -30,7 +30,7 @@ _BY_DURATION: Final = (
     r"(?:T(?=.)(?:([-+]?\d+)H)?(?:([-+]?\d+)M)?(?:([-+]?\d+)(?:[.,](\d{0,9}))?S)?)?)"
 )
 
-GROUP_SETTINGS: Final = table(
+GROUP_SETTINGS: Final = index_by_name(
     Definition("consumer.assignment.interval.ms", _I, "1000", low=0,
          synonym="group.consumer.assignment.interval.ms",
          no_effect=AT_ONCE,
@@ -104,7 +104,7 @@ GROUP_SETTINGS: Final = table(
          synonym=f"group.{kind}.assignor.offload.enable") for kind in _KINDS),
 )  # fmt: skip
 
-CLIENT_METRICS_SETTINGS: Final = table(
+CLIENT_METRICS_SETTINGS: Final = index_by_name(
     Definition(
         "interval.ms", _I, "300000", no_effect="kcluster takes no metrics from clients (KIP-714)."
     ),
@@ -128,13 +128,13 @@ def check_group_config(
     parsed = definition.parse(value)
     if name == DEAD_LETTER_TOPIC and parsed.startswith("__"):
         raise ApiError(ErrorCode.INVALID_CONFIG, f"{name}: DLQ topic name must not start with '__'")
-    if name == RACK_TAGS and items(parsed) != items(value):
+    if name == RACK_TAGS and split_list(parsed) != split_list(value):
         raise ApiError(ErrorCode.INVALID_CONFIG, f"{name} must not contain duplicate tag keys.")
     if name == "share.auto.offset.reset":
         try:
             reset_duration_ms(parsed)
         except ValueError:
-            raise definition.invalid(
+            raise definition.invalid_value_error(
                 parsed,
                 f"Invalid value `{parsed}` for configuration {name}. The value must be either "
                 "'earliest', 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'.",
@@ -161,7 +161,7 @@ def reset_duration_ms(value: str) -> int | None:
     return duration_ns // 10**6
 
 
-def bounds(name: str) -> tuple[str, str]:
+def bound_settings(name: str) -> tuple[str, str]:
     """Return the names of the broker settings that are the lower and the upper bound of a group
     setting. A name is "" if there is no such bound."""
     kind, _, rest = name.partition(".")
@@ -169,26 +169,26 @@ def bounds(name: str) -> tuple[str, str]:
     return low if low in BROKER_SETTINGS else "", high if high in BROKER_SETTINGS else ""
 
 
-def check_group_together(given: Mapping[str, str], of_broker: Callable[[str], int]) -> None:
+def check_group_bounds(given: Mapping[str, str], of_broker: Callable[[str], int]) -> None:
     """Check the settings of a group against those of the brokers (`GroupConfig.validate`).
 
     `of_broker` returns the value of a broker setting. Raises ApiError INVALID_CONFIG."""
     for name, value in sorted(given.items()):
-        low, high = bounds(name)
+        low, high = bound_settings(name)
         is_low = low and int(value) < of_broker(low)
         if not is_low and not (high and int(value) > of_broker(high)):
             continue
         if not low:
-            raise _conflict(name, f"less than or equal to {of_broker(high)}")
+            raise _out_of_range_error(name, f"less than or equal to {of_broker(high)}")
         if not high:
-            raise _conflict(name, f"greater than or equal to {of_broker(low)}")
+            raise _out_of_range_error(name, f"greater than or equal to {of_broker(low)}")
         allowed = f"in the range {of_broker(low)} to {of_broker(high)} inclusive."
         if is_low and name == "share.record.lock.duration.ms":
             # Tests want short locks, so Kafka's message is followed by the way to get them.
             allowed += (
                 f" To allow this value, start the cluster with `kcluster up -X {low}={value}`."
             )
-        raise _conflict(name, allowed)
+        raise _out_of_range_error(name, allowed)
     for kind in _KINDS:
         session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
         if session not in given and heartbeat not in given:
@@ -197,8 +197,8 @@ def check_group_together(given: Mapping[str, str], of_broker: Callable[[str], in
             int(given.get(name) or of_broker(f"group.{name}")) for name in (session, heartbeat)
         ]
         if times[0] <= times[1]:
-            raise _conflict(session, f"greater than {heartbeat}")
+            raise _out_of_range_error(session, f"greater than {heartbeat}")
 
 
-def _conflict(name: str, allowed: str) -> ApiError:
+def _out_of_range_error(name: str, allowed: str) -> ApiError:
     return ApiError(ErrorCode.INVALID_CONFIG, f"{name} must be {allowed}")

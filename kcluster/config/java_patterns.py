@@ -47,13 +47,13 @@ _POSIX: Final = {
 def compile_java(pattern: str) -> re.Pattern[str]:
     """Compile a Java regular expression. Raises ValueError if it is invalid or cannot be
     translated."""
-    text = _QUOTED.sub(_unquoted, pattern)
+    text = _QUOTED.sub(_escape_quoted, pattern)
     text = re.sub(r"^\^(\(\?[is]+\))", r"\1^", text)  # Python takes flags only at the start
     parts: list[str] = []
     open_groups: list[int] = []
     position = 0
     while position < len(text):
-        part, position = _next_part(text, position)
+        part, position = _translate_next(text, position)
         parts.append(part)
         if _CAPTURING.fullmatch(part) and any(parts[at] in _LOOKAROUNDS for at in open_groups):
             # Java keeps what such a group has captured in an attempt that failed.
@@ -63,14 +63,14 @@ def compile_java(pattern: str) -> re.Pattern[str]:
         elif part == ")" and open_groups:
             group = "".join(parts[open_groups.pop() :])
             if text.startswith(("*", "+", "{"), position):
-                _check_repeated(group)
+                _check_repeated_group(group)
     try:
         return re.compile("".join(parts), re.ASCII)
     except (re.error, OverflowError, RecursionError) as error:
         raise ValueError(getattr(error, "msg", str(error))) from None
 
 
-def _check_repeated(group: str) -> None:
+def _check_repeated_group(group: str) -> None:
     """Raise ValueError if a repeated group can match the empty string, because Java and Python end
     such a repetition at different places."""
     with contextlib.suppress(re.error, OverflowError):  # the whole pattern is compiled later
@@ -78,35 +78,35 @@ def _check_repeated(group: str) -> None:
             raise ValueError("kcluster does not support repeating a group that can be empty")
 
 
-def _unquoted(match: re.Match[str]) -> str:
+def _escape_quoted(match: re.Match[str]) -> str:
     if match[1] is None:
         return match[0]
     return "".join(rf"\x{ord(char):02x}" if char.isascii() else char for char in match[1])
 
 
-def _next_part(text: str, position: int) -> tuple[str, int]:
+def _translate_next(text: str, position: int) -> tuple[str, int]:
     """Translate the construct that begins at `position`. Return it with the position after it."""
     if match := _SAME.match(text, position):
         return match[0], match.end()
     if match := _NAMED.match(text, position):
         return f"(?P<{match[2]}>" if match[1] == "(?" else f"(?P={match[2]})", match.end()
     if match := _CLASS.match(text, position):
-        return f"[{match[1]}{_members(match[2])}]", match.end()
+        return f"[{match[1]}{_translate_class(match[2])}]", match.end()
     if match := _PROPERTY.match(text, position):
-        return f"[{_members(match[0])}]", match.end()
+        return f"[{_translate_class(match[0])}]", match.end()
     if text.startswith((r"\z", r"\Z"), position):
         return r"\Z", position + 2
-    raise _unsupported(text, position)
+    raise _unsupported_error(text, position)
 
 
-def _members(text: str) -> str:
+def _translate_class(text: str) -> str:
     """Translate the contents of a character class, which are given without the brackets."""
     members = []
     position = 0
     while position < len(text):
         match = _MEMBER.match(text, position)
         if match is None or (match[2] and match[2] not in _POSIX):
-            raise _unsupported(text, position)
+            raise _unsupported_error(text, position)
         predefined, name, *ends = match.groups()
         characters = (end if len(end) > 1 else re.escape(end) for end in ends if end)
         members.append(predefined or _POSIX.get(name) or "-".join(characters))
@@ -114,7 +114,7 @@ def _members(text: str) -> str:
     return "".join(members)
 
 
-def _unsupported(text: str, position: int) -> ValueError:
+def _unsupported_error(text: str, position: int) -> ValueError:
     match = _CONSTRUCT.match(text, position)
     assert match is not None, "the position is at the end"
     return ValueError(f"kcluster does not support {match[0]} at this place of a pattern")

@@ -83,7 +83,7 @@ _ADDED: Final = {
 """The settings of topics and groups that each release has added."""
 
 
-class Definitions(msgspec.Struct, frozen=True):
+class SettingDefinitions(msgspec.Struct, frozen=True):
     """The settings that a cluster has, by name."""
 
     brokers: Mapping[str, Definition]
@@ -92,11 +92,11 @@ class Definitions(msgspec.Struct, frozen=True):
 
 
 @functools.cache
-def definitions_of(release: Release | None) -> Definitions:
+def definitions_of(release: Release | None) -> SettingDefinitions:
     """Return the setting definitions of a Kafka release, or those of kcluster if `release` is
     None."""
     if release is None:
-        return Definitions(BROKER_SETTINGS, TOPIC_SETTINGS, GROUP_SETTINGS)
+        return SettingDefinitions(BROKER_SETTINGS, TOPIC_SETTINGS, GROUP_SETTINGS)
     missing = {name for since, names in _ADDED.items() if release < since for name in names.split()}
     brokers, topics = _with_defaults(BROKER_SETTINGS, KAFKA_DEFAULTS), TOPIC_SETTINGS
     if release < (4, 0):
@@ -104,7 +104,7 @@ def definitions_of(release: Release | None) -> Definitions:
         topics = _with_defaults(topics, _TOPIC_SETTINGS_OF_KAFKA_3)
     else:
         missing.update(_TOPIC_SETTINGS_OF_KAFKA_3)
-    return Definitions(
+    return SettingDefinitions(
         brokers,
         {name: definition for name, definition in topics.items() if name not in missing},
         {name: definition for name, definition in GROUP_SETTINGS.items() if name not in missing},

@@ -76,7 +76,7 @@ def why_without_effect(name: str) -> str:
     return ""
 
 
-def todays_value(name: str, value: str) -> str:
+def modernize_value(name: str, value: str) -> str:
     """Convert a setting's value to the notation of Kafka 4.4. Kafka 3 names the assignors of groups
     by their classes."""
     if name != "group.consumer.assignors":

@@ -28,7 +28,7 @@ _LINE_END: Final = re.compile("[\n\r\x85\u2028\u2029]")
 
 
 @dataclass(frozen=True, slots=True)
-class Rule:
+class MappingRule:
     pattern: re.Pattern[str] | None
     """The pattern that the whole subject must match; None for the rule DEFAULT."""
     replacement: str = ""
@@ -53,13 +53,13 @@ class Rule:
             if not match[0] and subject[match.end() :] >= "\U00010000":
                 # Java would go on between the two halves of that character in UTF-16.
                 raise ValueError("a mapping rule matches nothing before a character above U+FFFF")
-            result += subject[copied : match.start()] + self._replace(match)
+            result += subject[copied : match.start()] + self._expand_replacement(match)
             copied, position = match.end(), match.end() + (not match[0])
         result += subject[copied:]
         return {"L": result.lower, "U": result.upper}.get(self.case, lambda: result)()
 
-    def _replace(self, match: re.Match[str]) -> str:
-        def refer(found: re.Match[str]) -> str:
+    def _expand_replacement(self, match: re.Match[str]) -> str:
+        def resolve_reference(found: re.Match[str]) -> str:
             escaped, digits, name = found.groups()
             if escaped is not None:
                 return str(escaped)
@@ -71,11 +71,11 @@ class Rule:
                     return (match[int(digits[:end])] or "") + digits[end:]
             return str(found[0])
 
-        return _REFERENCE.sub(refer, self.replacement)
+        return _REFERENCE.sub(resolve_reference, self.replacement)
 
 
 @functools.lru_cache(maxsize=1)
-def parse_rules(text: str) -> Sequence[Rule]:
+def parse_rules(text: str) -> Sequence[MappingRule]:
     """Parse the value of `ssl.principal.mapping.rules`. Raises ValueError for a rule that is
     invalid, or that kcluster cannot apply as Java does."""
     rules = []
@@ -87,14 +87,14 @@ def parse_rules(text: str) -> Sequence[Rule]:
             raise ValueError(f"Invalid rule: {text[position:].strip()}")
         default, pattern, replacement, case, _ = match.groups()
         if default:
-            rules.append(Rule(None))
+            rules.append(MappingRule(None))
         elif pattern is not None:
             try:
                 compiled = compile_java(pattern)
             except ValueError as error:
                 raise ValueError(f"Invalid mapping pattern {pattern}: {error}") from None
             _check_replacement(replacement, compiled)
-            rules.append(Rule(compiled, replacement, case))
+            rules.append(MappingRule(compiled, replacement, case))
         position = match.end()
     return rules
 
@@ -117,7 +117,7 @@ def _check_replacement(replacement: str, pattern: re.Pattern[str]) -> None:
         raise ValueError(f"Invalid mapping replacement {replacement}: a $ in it names no group")
 
 
-def user_of(rules: Sequence[Rule], subject: str) -> str:
+def user_of_subject(rules: Sequence[MappingRule], subject: str) -> str:
     """Return the user that a certificate with this subject names. Raises ValueError when no rule
     matches, and the client then cannot connect."""
     for rule in rules:

@@ -42,12 +42,12 @@ def is_since(release: Release | None, change: Release) -> bool:
     return release is not None and release >= change
 
 
-def release_of(text: str) -> Release | None:
+def parse_release(text: str) -> Release | None:
     """Return the release of a version such as 3.9 or v3.9.1, or None if it is not in `RELEASES`."""
     version = re.fullmatch(r"v?([0-9])\.([0-9])(\.([0-9]+|x))?", text.strip().lower())
     release = (int(version[1]), int(version[2])) if version else None
     return release if release in RELEASES else None
 
 
-def release_text(release: Release) -> str:
+def format_release(release: Release) -> str:
     return f"{release[0]}.{release[1]}"

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 import msgspec
 
 from kcluster.config.brokers import SYNONYMS
-from kcluster.config.groups import bounds
+from kcluster.config.groups import bound_settings
 from kcluster.config.like_kafka import definitions_of
-from kcluster.config.releases import CAPS_MIN_ISR, LIKE_KAFKA, Release, is_before, release_of
+from kcluster.config.releases import CAPS_MIN_ISR, LIKE_KAFKA, Release, is_before, parse_release
 from kcluster.config.topics import TIMESTAMP_DIFFERENCE, TOPIC_SETTINGS
 from kcluster.config.values import LONG_MAX
 
@@ -30,11 +30,11 @@ class Settings:
         self, static: Mapping[str, str] | None = None, identity: Mapping[str, str] | None = None
     ) -> None:
         self.static = dict(static or {})
-        self.like_kafka = release_of(self.static.get(LIKE_KAFKA, ""))
+        self.like_kafka = parse_release(self.static.get(LIKE_KAFKA, ""))
         """The release of Apache Kafka that the cluster is like; None without `--like-kafka`."""
         self.definitions = definitions_of(self.like_kafka)
         self._defaults = _defaults_of(self.like_kafka)
-        self._static = {**_from_synonyms(self.static), **self.static}
+        self._static = {**_values_from_synonyms(self.static), **self.static}
         self.identity = dict(identity or {})
         """Settings that kcluster sets itself for each broker, such as `listeners` and `node.id`.
         Empty in tests without processes."""
@@ -54,11 +54,11 @@ class Settings:
         in Kafka's `GroupConfig.evaluate`."""
         if name not in overrides:
             return self.int(f"group.{name}")
-        value, (low, high) = int(overrides[name]), bounds(name)
+        value, (low, high) = int(overrides[name]), bound_settings(name)
         value = min(value, self.int(high)) if high else value
         return max(value, self.int(low)) if low else value
 
-    def group_session(self, group_type: str, overrides: Mapping[str, str]) -> tuple[int, int]:
+    def group_timeouts_ms(self, group_type: str, overrides: Mapping[str, str]) -> tuple[int, int]:
         """Return the session timeout and the heartbeat interval of a share or streams group, in ms.
 
         A broker accepts any interval, but a member must not expire between two heartbeats."""
@@ -103,55 +103,56 @@ class Settings:
             limits = ("message.timestamp.before.max.ms", "message.timestamp.after.max.ms")
             overrides = {**dict.fromkeys(limits, overrides[TIMESTAMP_DIFFERENCE]), **overrides}
 
-        def text(name: str) -> str:
+        def string_setting(name: str) -> str:
             return self.topic_text(name, overrides)
 
-        def number(name: str) -> int:
-            return int(text(name))
+        def int_setting(name: str) -> int:
+            return int(string_setting(name))
 
-        policy = [item.strip() for item in text("cleanup.policy").split(",")]
-        max_compaction_lag_ms = number("max.compaction.lag.ms")
-        segment_ms = number("segment.ms")
+        policy = [item.strip() for item in string_setting("cleanup.policy").split(",")]
+        max_compaction_lag_ms = int_setting("max.compaction.lag.ms")
+        segment_ms = int_setting("segment.ms")
         if "compact" in policy:
             # The active segment is never compacted. Roll it early enough for its records to be
             # compacted within max.compaction.lag.ms.
             segment_ms = min(segment_ms, max_compaction_lag_ms)
         return LogConfig(
-            segment_bytes=number("segment.bytes"),
+            segment_bytes=int_setting("segment.bytes"),
             segment_ms=segment_ms,
-            segment_jitter_ms=number("segment.jitter.ms"),
-            segment_index_bytes=number("segment.index.bytes"),
-            index_interval_bytes=number("index.interval.bytes"),
+            segment_jitter_ms=int_setting("segment.jitter.ms"),
+            segment_index_bytes=int_setting("segment.index.bytes"),
+            index_interval_bytes=int_setting("index.interval.bytes"),
             # For Kafka, any negative number means "no limit".
-            retention_bytes=max(number("retention.bytes"), -1),
-            retention_ms=max(number("retention.ms"), -1),
-            flush_messages=number("flush.messages"),
-            flush_ms=number("flush.ms"),
-            file_delete_delay_ms=number("file.delete.delay.ms"),
-            max_message_bytes=number("max.message.bytes"),
-            timestamp_before_max_ms=number("message.timestamp.before.max.ms"),
-            timestamp_after_max_ms=number("message.timestamp.after.max.ms"),
-            is_log_append_time=text("message.timestamp.type") == "LogAppendTime",
-            min_insync_replicas=number("min.insync.replicas"),
+            retention_bytes=max(int_setting("retention.bytes"), -1),
+            retention_ms=max(int_setting("retention.ms"), -1),
+            flush_messages=int_setting("flush.messages"),
+            flush_ms=int_setting("flush.ms"),
+            file_delete_delay_ms=int_setting("file.delete.delay.ms"),
+            max_message_bytes=int_setting("max.message.bytes"),
+            timestamp_before_max_ms=int_setting("message.timestamp.before.max.ms"),
+            timestamp_after_max_ms=int_setting("message.timestamp.after.max.ms"),
+            is_log_append_time=string_setting("message.timestamp.type") == "LogAppendTime",
+            min_insync_replicas=int_setting("min.insync.replicas"),
             caps_min_isr=not is_before(self.like_kafka, CAPS_MIN_ISR),
-            allows_unclean_election=text("unclean.leader.election.enable").lower() == "true",
+            allows_unclean_election=string_setting("unclean.leader.election.enable").lower()
+            == "true",
             producer_id_expiration_ms=self.int("producer.id.expiration.ms"),
             is_compacted="compact" in policy,
             applies_retention="delete" in policy,
-            min_cleanable_dirty_ratio=float(text("min.cleanable.dirty.ratio")),
-            min_compaction_lag_ms=number("min.compaction.lag.ms"),
+            min_cleanable_dirty_ratio=float(string_setting("min.cleanable.dirty.ratio")),
+            min_compaction_lag_ms=int_setting("min.compaction.lag.ms"),
             max_compaction_lag_ms=max_compaction_lag_ms,
-            delete_retention_ms=number("delete.retention.ms"),
+            delete_retention_ms=int_setting("delete.retention.ms"),
             leader_throttled_replicas=throttled_replicas(
-                text("leader.replication.throttled.replicas")
+                string_setting("leader.replication.throttled.replicas")
             ),
             follower_throttled_replicas=throttled_replicas(
-                text("follower.replication.throttled.replicas")
+                string_setting("follower.replication.throttled.replicas")
             ),
         )
 
 
-def _from_synonyms(given: Mapping[str, str | None]) -> dict[str, str]:
+def _values_from_synonyms(given: Mapping[str, str | None]) -> dict[str, str]:
     """Return the values of settings such as `log.retention.ms` that were given by another name
     only, such as `log.retention.hours`."""
     values = {}
@@ -169,7 +170,9 @@ def _defaults_of(release: Release | None) -> dict[str, str]:
     defaults = {
         name: definition.default for name, definition in definitions_of(release).brokers.items()
     }
-    return {name: default or "" for name, default in defaults.items()} | _from_synonyms(defaults)
+    return {name: default or "" for name, default in defaults.items()} | _values_from_synonyms(
+        defaults
+    )
 
 
 class LogConfig(msgspec.Struct, frozen=True):

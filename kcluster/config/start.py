@@ -12,12 +12,12 @@ from typing import Final
 
 import msgspec
 
-from kcluster.config.altering import FOR_ALL_LISTENERS, check_retention, without_listener
+from kcluster.config.altering import FOR_ALL_LISTENERS, check_retention, listener_setting
 from kcluster.config.brokers import BROKER_SETTINGS, SYNONYMS
-from kcluster.config.other_releases import ONCE_LOOSER, RENAMED, todays_value, why_without_effect
+from kcluster.config.other_releases import ONCE_LOOSER, RENAMED, modernize_value, why_without_effect
 from kcluster.config.settings import Settings
-from kcluster.config.topics import TOPIC_SETTINGS, check_topic_together
-from kcluster.config.users import users_problem
+from kcluster.config.topics import TOPIC_SETTINGS, check_topic_conflicts
+from kcluster.config.users import user_setting_problem
 from kcluster.errors import ApiError, InvalidInput
 
 ORDERED: Final = (
@@ -59,23 +59,23 @@ _RESTRICTING: Final = (
 """The security settings whose default can be less strict than another value."""
 
 
-class Refusal(msgspec.Struct, frozen=True):
+class RefusedSetting(msgspec.Struct, frozen=True):
     given: str
     """NAME=VALUE, as the user has written it."""
     why: str
 
 
-class Start(msgspec.Struct, frozen=True):
+class StartupSettings(msgspec.Struct, frozen=True):
     """The result of validating the settings that a cluster is started with."""
 
     options: dict[str, str]
     """The settings for the servers by Kafka's names, including those in `BROKER_ID`."""
     no_effect: dict[str, str]
     """Settings that were given and have no effect, with the reason."""
-    refused: list[Refusal]
+    refused: list[RefusedSetting]
     """Settings that are not possible. If there are any, the cluster must not be started."""
 
-    def notes(self) -> list[str]:
+    def no_effect_warnings(self) -> list[str]:
         """Return the warnings about the settings without effect, one line for each reason."""
         names: dict[str, list[str]] = {}
         for name, reason in self.no_effect.items():
@@ -85,29 +85,29 @@ class Start(msgspec.Struct, frozen=True):
         ]
 
 
-def read_start(given: Mapping[str, str]) -> Start:
+def parse_settings(given: Mapping[str, str]) -> StartupSettings:
     """Sort the settings for a start into accepted ones, those without effect, and refused ones."""
-    start = Start({}, {}, [])
+    start = StartupSettings({}, {}, [])
     # An old name comes first, so that today's name replaces its value.
     for typed, value in sorted(given.items(), key=lambda item: kafka_name(item[0]) not in RENAMED):
         name = kafka_name(typed)
         for todays in RENAMED.get(name, (name,)):
             try:
-                why = _take(start, todays, todays_value(name, value))
+                why = _add_setting(start, todays, modernize_value(name, value))
             except ApiError as error:
                 why = error.message or error.code.name
             if why:
-                start.refused.append(Refusal(f"{typed}={value}", why))
+                start.refused.append(RefusedSetting(f"{typed}={value}", why))
                 break
     if not start.refused:
-        start.refused.extend(_together(start.options))
+        start.refused.extend(_find_conflicts(start.options))
     return start
 
 
-def checked_start(given: Mapping[str, str], hint: str) -> Start:
+def validate_settings(given: Mapping[str, str], hint: str) -> StartupSettings:
     """Validate the settings that a cluster is started with. Raises InvalidInput, which lists all
     refused settings. `hint` is an example of a setting that is accepted."""
-    start = read_start(given)
+    start = parse_settings(given)
     if not start.refused:
         return start
     first = start.refused[0]
@@ -120,14 +120,14 @@ def checked_start(given: Mapping[str, str], hint: str) -> Start:
     )
 
 
-def _take(start: Start, name: str, value: str) -> str:
+def _add_setting(start: StartupSettings, name: str, value: str) -> str:
     """Add a setting to `start`. Returns why it is refused, or "" if it is accepted. Raises ApiError
     for a value that is not allowed."""
     if name in _REMOVED:
         return _REMOVED[name]
     definition = BROKER_SETTINGS.get(name)
     if definition is None:
-        return _take_other(start, name)
+        return _add_other_setting(start, name)
     try:
         parsed = definition.parse(value)
     except ApiError:
@@ -140,7 +140,7 @@ def _take(start: Start, name: str, value: str) -> str:
     if definition.refused and name not in BROKER_ID and not holds:
         return definition.refused
     check_retention(name, parsed)
-    if why := users_problem(name, parsed):
+    if why := user_setting_problem(name, parsed):
         return why
     start.options[name] = parsed
     if definition.no_effect:
@@ -148,10 +148,10 @@ def _take(start: Start, name: str, value: str) -> str:
     return ""
 
 
-def _take_other(start: Start, name: str) -> str:
+def _add_other_setting(start: StartupSettings, name: str) -> str:
     """Add a setting of one listener or of another Kafka release to `start`. Returns why it is
     refused, as an unknown one is, or "" if it is accepted."""
-    definition = without_listener(name)
+    definition = listener_setting(name)
     if definition is None:
         no_effect = why_without_effect(name)
     elif definition.refused:
@@ -161,12 +161,12 @@ def _take_other(start: Start, name: str) -> str:
     else:
         no_effect = definition.no_effect or FOR_ALL_LISTENERS
     if not no_effect:
-        return _unknown(name)
+        return _explain_unknown(name)
     start.no_effect[name] = no_effect
     return ""
 
 
-def _unknown(name: str) -> str:
+def _explain_unknown(name: str) -> str:
     if name in TOPIC_SETTINGS:
         synonym = TOPIC_SETTINGS[name].synonym
         hint = f"; {synonym} is its default for all topics" if synonym else ""
@@ -176,7 +176,7 @@ def _unknown(name: str) -> str:
     return f"Unknown broker setting{similar}."
 
 
-def _together(options: dict[str, str]) -> list[Refusal]:
+def _find_conflicts(options: dict[str, str]) -> list[RefusedSetting]:
     """Return the settings that are refused because they contradict each other."""
     settings = Settings(options)
     refusals = []
@@ -185,25 +185,27 @@ def _together(options: dict[str, str]) -> list[Refusal]:
         if (low in options or high in options) and least > most > 0:
             given = " ".join(f"{name}={options[name]}" for name in (low, high) if name in options)
             refusals.append(
-                Refusal(given, f"{low} must be at most {high}: {least} is more than {most}.")
+                RefusedSetting(given, f"{low} must be at most {high}: {least} is more than {most}.")
             )
     try:
-        check_topic_together(settings.topic_values({}))
+        check_topic_conflicts(settings.topic_values({}))
     except ApiError as error:
         names = ("log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms")
         given = " ".join(f"{name}={options[name]}" for name in names if name in options)
-        refusals.append(Refusal(given, error.message or error.code.name))
+        refusals.append(RefusedSetting(given, error.message or error.code.name))
     return refusals
 
 
-def overlaid(lower: Mapping[str, str], higher: Mapping[str, str]) -> dict[str, str]:
+def merge_settings(lower: Mapping[str, str], higher: Mapping[str, str]) -> dict[str, str]:
     """Merge two sets of settings. A setting in `higher` replaces the same setting in `lower` under
     any of its names, as `log.retention.hours` replaces `log.retention.ms`."""
-    replaced = {*map(main_name, higher)}
-    return {name: lower[name] for name in lower if main_name(name) not in replaced} | {**higher}
+    replaced = {*map(canonical_name, higher)}
+    return {name: lower[name] for name in lower if canonical_name(name) not in replaced} | {
+        **higher
+    }
 
 
-def main_name(typed: str) -> str:
+def canonical_name(typed: str) -> str:
     """Return the one name that stands for a setting and all its synonyms."""
     name = kafka_name(typed)
     return next((main for main, others in SYNONYMS.items() if name in others), name)

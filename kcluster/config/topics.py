@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from kcluster.config.definition import Definition, table
+from kcluster.config.definition import Definition, index_by_name
 from kcluster.config.values import LONG_MAX, Kind
 from kcluster.errors import ApiError, ErrorCode
 
@@ -27,7 +27,7 @@ MIN_ISR: Final = "min.insync.replicas"
 REMOTE_STORAGE: Final = "remote.storage.enable"
 TIMESTAMP_DIFFERENCE: Final = "message.timestamp.difference.max.ms"
 
-TOPIC_SETTINGS: Final = table(
+TOPIC_SETTINGS: Final = index_by_name(
     Definition("cleanup.policy", _LIST, "delete", choices=("compact", "delete"),
          synonym="log.cleanup.policy",
          doc="The retention policy for old records: delete, compact, or both. If empty, all are "
@@ -150,7 +150,7 @@ def check_topic_config(
     return definition.parse(value)
 
 
-def check_topic_together(values: Mapping[str, str]) -> None:
+def check_topic_conflicts(values: Mapping[str, str]) -> None:
     """Check that the settings of a topic do not contradict each other (`LogConfig.validate`).
 
     `values` has all settings, also those that the topic takes from the broker. Raises ApiError

@@ -307,25 +307,25 @@ _INTERNAL: Final = (
 """Internal settings of Kafka, which DescribeConfigs never returns."""
 
 
-def without_effect() -> Iterator[Definition]:
+def ignored_settings() -> Iterator[Definition]:
     """Yield the definitions of the settings that are accepted and have no effect."""
     for reason, rows in _WITHOUT_EFFECT.items():
         for row in rows.strip().splitlines():
-            yield _definition(row, no_effect=reason)
+            yield _parse_row(row, no_effect=reason)
     for name in _INTERNAL:
         reason = "This setting belongs to Apache Kafka's own code."
         yield Definition(name, Kind.STRING, None, no_effect=reason, is_listed=False)
 
 
-def refused() -> Iterator[Definition]:
+def refused_settings() -> Iterator[Definition]:
     """Yield the definitions of the settings that are refused unless they have their default
     value."""
     for reason, rows in _REFUSED.items():
         for row in rows.strip().splitlines():
-            yield _definition(row, refused=reason)
+            yield _parse_row(row, refused=reason)
 
 
-def _definition(row: str, *, no_effect: str = "", refused: str = "") -> Definition:
+def _parse_row(row: str, *, no_effect: str = "", refused: str = "") -> Definition:
     name, kind, default, *rest = row.split()
     allowed = next((word for word in rest if word not in ("dynamic", "internal")), "")
     low, has_range, high = allowed.partition("..")

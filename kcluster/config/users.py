@@ -16,7 +16,7 @@ _EFFECTS: Final = {
 """The consequence of an invalid stored value, by the name of the setting."""
 
 
-def users_problem(name: str, value: str) -> str:
+def user_setting_problem(name: str, value: str) -> str:
     """Return why a value of `super.users` or `ssl.principal.mapping.rules` is refused. Return "" if
     it is accepted, and for any other setting."""
     if name == "super.users":
@@ -34,10 +34,10 @@ def users_problem(name: str, value: str) -> str:
     return ""
 
 
-def stored_warnings(options: Mapping[str, str]) -> list[str]:
+def stored_setting_warnings(options: Mapping[str, str]) -> list[str]:
     """Return a warning for each stored setting that names users and has an invalid value."""
     return [
         f"the stored config {name} needs another value. {why} {effect}"
         for name, effect in _EFFECTS.items()
-        if (why := name in options and users_problem(name, options[name]))
+        if (why := name in options and user_setting_problem(name, options[name]))
     ]

@@ -41,7 +41,7 @@ _WHOLE_NUMBER: Final = re.compile(r"[+-]?\d+")
 _NUMBER: Final = re.compile(r"([+-]?(?:NaN|Infinity|(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?))[fFdD]?")
 
 
-def normal(kind: Kind, text: str) -> str:
+def normalize_value(kind: Kind, text: str) -> str:
     """Convert a value to the text that Kafka shows for it. Raises ValueError, with Kafka's message,
     if it is not a value of this type."""
     text = text.strip(BLANKS)
@@ -58,20 +58,20 @@ def normal(kind: Kind, text: str) -> str:
         match = _NUMBER.fullmatch(text)
         if match is None:
             raise ValueError("Not a number of type DOUBLE")
-        return _as_java_shows(float(match[1]))
+        return _format_java_double(float(match[1]))
     if kind is Kind.LIST:
-        return ",".join(items(text))
+        return ",".join(split_list(text))
     return text
 
 
-def items(text: str) -> list[str]:
+def split_list(text: str) -> list[str]:
     """Split the value of a list setting. As in Kafka, items can be empty, but an empty string has
     no items."""
     text = text.strip(BLANKS)
     return _SEPARATOR.split(text) if text else []
 
 
-def _as_java_shows(number: float) -> str:
+def _format_java_double(number: float) -> str:
     """Format a number like Java's `Double.toString`: 0.5, 1.0, 1.0E-5."""
     if math.isnan(number):
         return "NaN"
@@ -84,7 +84,7 @@ def _as_java_shows(number: float) -> str:
     return f"{'-' if number < 0 else ''}{digits[0]}.{digits[1:] or '0'}E{exponent}"
 
 
-def texts(config: Mapping[str, Any] | None) -> dict[str, str]:
+def stringify_configs(config: Mapping[str, Any] | None) -> dict[str, str]:
     """Convert a program's config values to strings as Kafka writes them, with true and false in
     lower case."""
     return {

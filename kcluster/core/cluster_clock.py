@@ -53,7 +53,7 @@ class ClusterClock:
             jumps = (Jump(jumps[0].at_ms, jumps[0].by_ms + jumps[1].by_ms), *jumps[2:])
         return ClusterClock((*jumps, Jump(at_ms, by_ms)))
 
-    def at(self, real_ms: int) -> int:
+    def cluster_ms(self, real_ms: int) -> int:
         """Return the cluster's time at the real time `real_ms`. A record from the millisecond of a
         jump was written before it: a program that has waited for the jump writes later."""
         return real_ms + self._sums[bisect_left(self._times, real_ms)]

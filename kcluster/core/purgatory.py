@@ -49,7 +49,7 @@ class Waiter(msgspec.Struct, eq=False, kw_only=True):
         raise NotImplementedError
 
 
-class Later(Waiter):
+class DelayedCall(Waiter):
     """Calls a function at its deadline."""
 
     then: Callable[[Turn], None]
@@ -81,21 +81,21 @@ class Deadlines:
 
     def add(self, turn: Turn, wait_ms: int, waiter: Waiter) -> None:
         """Call `waiter.expire` in `wait_ms`, unless the waiter is removed before."""
-        self._put(turn, turn.now_ms + max(wait_ms, 1), waiter)
+        self._add_to_bucket(turn, turn.now_ms + max(wait_ms, 1), waiter)
         self.count += 1
 
-    def _put(self, turn: Turn, deadline_ms: int, waiter: Waiter) -> None:
+    def _add_to_bucket(self, turn: Turn, deadline_ms: int, waiter: Waiter) -> None:
         """Put the waiter into the widest bucket that begins between now and its deadline."""
         shift = max((deadline_ms - turn.now_ms).bit_length() - _BUCKET_BITS, 0)
         due_ms = deadline_ms >> shift << shift
         bucket = self._buckets.get(due_ms)
         if bucket is None:
             bucket = self._buckets[due_ms] = {}
-            self._arm(turn, due_ms)
+            self._arm_timer(turn, due_ms)
         bucket[waiter] = deadline_ms
         waiter.due_ms = due_ms
 
-    def _arm(self, turn: Turn, due_ms: int) -> None:
+    def _arm_timer(self, turn: Turn, due_ms: int) -> None:
         if not self._armed or due_ms < self._armed[-1]:
             self._armed.append(due_ms)
             turn.after(due_ms - turn.now_ms, self._expired(due_ms))
@@ -119,9 +119,9 @@ class Deadlines:
             for waiter, deadline_ms in list(bucket.items()):
                 if deadline_ms < until_ms and waiter.due_ms == due_ms:
                     del bucket[waiter]
-                    self._put(turn, until_ms, waiter)
+                    self._add_to_bucket(turn, until_ms, waiter)
 
-    def expired(self, event: Expired, turn: Turn) -> None:
+    def expire_due(self, event: Expired, turn: Turn) -> None:
         if event.due_ms in self._armed:
             self._armed.remove(event.due_ms)
         for due_ms in sorted(due_ms for due_ms in self._buckets if due_ms <= turn.now_ms):
@@ -131,17 +131,17 @@ class Deadlines:
                     continue
                 if deadline_ms > turn.now_ms:
                     del self._buckets[due_ms][waiter]
-                    self._put(turn, deadline_ms, waiter)
+                    self._add_to_bucket(turn, deadline_ms, waiter)
                 else:
                     self.remove(waiter)
                     waiter.expire(turn)
         self._buckets = {due_ms: bucket for due_ms, bucket in self._buckets.items() if bucket}
         if self._buckets:
-            self._arm(turn, min(self._buckets))
+            self._arm_timer(turn, min(self._buckets))
 
 
 class OffsetWaiter(Protocol):
-    def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
+    def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
         """Handle the end of the wait for offset number `index`. `error` is NONE if the offset was
         reached, and otherwise says why it will not be."""
         ...
@@ -170,17 +170,17 @@ class OffsetQueue:
             position -= 1
         entries.insert(position, entry)
 
-    def reach(self, turn: Turn, offset: int) -> None:
+    def complete_up_to(self, turn: Turn, offset: int) -> None:
         """End the waits for `offset` and for lower offsets, because the partition has reached
         it."""
         entries = self.entries
         while entries and entries[0][0] <= offset:
             _, waiter, index = entries.popleft()
-            waiter.reached(turn, index, ErrorCode.NONE)
+            waiter.on_wait_ended(turn, index, ErrorCode.NONE)
 
-    def fail(self, turn: Turn, error: ErrorCode) -> None:
+    def fail_all(self, turn: Turn, error: ErrorCode) -> None:
         """End all waits with `error`, because this broker can no longer reach their offsets."""
         entries = self.entries
         while entries:
             _, waiter, index = entries.popleft()
-            waiter.reached(turn, index, error)
+            waiter.on_wait_ended(turn, index, error)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.basics.model import consecutive, counted, duration_text
+from kcluster.basics.model import consecutive_ranges, duration_text, pluralize
 from kcluster.core import traces as t
 
 MAYBE_MORE = "there may be more: when many records come back, brokers report only some of them"
@@ -49,39 +49,39 @@ RANGES_SHOWN = 8
 """How many ranges of partitions a text names. The other partitions are counted."""
 
 
-def range_text(first: int, last: int) -> str:
+def format_range(first: int, last: int) -> str:
     """Format a range of numbers, as in "7" or "7..12". Both ends are inclusive."""
     return f"{first}..{last}" if first < last else str(first)
 
 
-def offsets_text(first: int, last: int) -> str:
-    return f"{'offsets' if first < last else 'offset'} {range_text(first, last)}"
+def format_offset_range(first: int, last: int) -> str:
+    return f"{'offsets' if first < last else 'offset'} {format_range(first, last)}"
 
 
-def share_change_text(trace: t.ShareGroupChanged) -> str:
+def describe_share_change(trace: t.ShareGroupChanged) -> str:
     """Describe what has caused a new epoch of a share group."""
     if not trace.member:
         return "its partitions have changed"
     return f"{trace.member} {SHARE_CHANGES.get(trace.change, 'changed')}"
 
 
-def return_text(cause: str, member: str) -> str:
+def describe_return_cause(cause: str, member: str) -> str:
     """Describe why a member of a share group no longer holds records."""
     return RETURNS.get(cause, "not accepted by {}").format(member)
 
 
-def letters_text(trace: t.DeadLettersWritten) -> str:
+def describe_dead_letters(trace: t.DeadLettersWritten) -> str:
     """Describe to which dead-letter topic and offsets a share group wrote archived records, or why
     it failed."""
-    what = offsets_text(trace.first_offset, trace.last_offset)
+    what = format_offset_range(trace.first_offset, trace.last_offset)
     if trace.failure:
         return f"{what} not written to {trace.to_topic or 'a topic'}: {trace.failure}"
     last = trace.to_offset + trace.last_offset - trace.first_offset
-    where = f"{trace.to_topic}-{trace.to_partition} {offsets_text(trace.to_offset, last)}"
+    where = f"{trace.to_topic}-{trace.to_partition} {format_offset_range(trace.to_offset, last)}"
     return f"{what} written to {where}"
 
 
-def member_text(trace: t.MemberChanged) -> str:
+def describe_member_change(trace: t.MemberChanged) -> str:
     what = MEMBER_CHANGES.get(trace.change, "changed").format(duration_text(trace.waited_ms))
     if trace.change == t.MemberChange.SUBSCRIBED:
         what += f" to {trace.detail or 'no topics'}"
@@ -93,10 +93,10 @@ def member_text(trace: t.MemberChanged) -> str:
     return f"{trace.member} {what}"
 
 
-def move_text(trace: t.PartitionsMoved) -> str:
+def describe_move(trace: t.PartitionsMoved) -> str:
     """Describe a move, as in "orders-0..2,5 went from a to b, unread for 12 ms"."""
-    ranges = consecutive(trace.partitions)[:RANGES_SHOWN]
-    numbers = ",".join(range_text(low, high) for low, high in ranges)
+    ranges = consecutive_ranges(trace.partitions)[:RANGES_SHOWN]
+    numbers = ",".join(format_range(low, high) for low, high in ranges)
     what = f"{trace.of_topic}-{numbers}"
     if more := trace.count - sum(high - low + 1 for low, high in ranges):
         what += f" and {more:,} more"
@@ -108,7 +108,7 @@ def move_text(trace: t.PartitionsMoved) -> str:
     return f"{what} went from {trace.from_member} to {trace.to_member}, unread for {unread}"
 
 
-def pause_text(trace: t.GroupSettled) -> str:
+def describe_pauses(trace: t.GroupSettled) -> str:
     """Describe how many partitions went unread during a rebalance, and for how long."""
     if not trace.partitions:
         return "no member has a partition" if trace.members else "nobody reads from then on"
@@ -119,7 +119,7 @@ def pause_text(trace: t.GroupSettled) -> str:
         duration_text(trace.longest_pause_ms),
     )
     time = longest if shortest == longest else f"{shortest} to {longest}"
-    which = f"{trace.paused:,} of {counted(trace.partitions, 'partition')}"
+    which = f"{trace.paused:,} of {pluralize(trace.partitions, 'partition')}"
     if trace.paused == trace.partitions:
         which = f"all {trace.paused:,} partitions" if trace.paused > 1 else "the only partition"
     rest = f"; {trace.undisturbed:,} had no pause" if trace.undisturbed else ""

@@ -24,29 +24,33 @@ NAME_CHARACTERS: Final = 100
 """Longer names are cut off, because clients choose them before they have authenticated."""
 
 
-class Refusals:
+class AccessFailureReporter:
     def __init__(self) -> None:
         self._rate_limit = EventRateLimit()
         self._recent: dict[SignInFailed | Denied, int] = {}
         """The last refusals, the oldest first, with the times when they were reported."""
 
-    def authentication_failed(
+    def report_failed_authentication(
         self, user: str, address: str, mechanism: str, cause: str, turn: Turn
     ) -> None:
         """Report that a client at this address has failed to authenticate. `user` is empty if it
         has named none."""
-        self._report(SignInFailed(user[:NAME_CHARACTERS], address, mechanism, cause), turn)
+        self._report_unless_repeated(
+            SignInFailed(user[:NAME_CHARACTERS], address, mechanism, cause), turn
+        )
 
-    def denial(
+    def report_denial(
         self, user: str, operation: str, resource: str, name: str, cause: str, turn: Turn
     ) -> None:
         """Report that a client lacks the permission for an operation on the resource of this type
         and name, such as ("READ", "TOPIC", "orders"). `cause` says which ACL denies it, or that
         none allows it."""
         topic = name[:NAME_CHARACTERS] if resource == "TOPIC" else ""
-        self._report(Denied(topic, user, operation, resource, name[:NAME_CHARACTERS], cause), turn)
+        self._report_unless_repeated(
+            Denied(topic, user, operation, resource, name[:NAME_CHARACTERS], cause), turn
+        )
 
-    def _report(self, refusal: SignInFailed | Denied, turn: Turn) -> None:
+    def _report_unless_repeated(self, refusal: SignInFailed | Denied, turn: Turn) -> None:
         reported_ms = self._recent.get(refusal)
         if reported_ms is not None and turn.now_ms - reported_ms < SAME_MS:
             return

@@ -298,7 +298,7 @@ TEXT_MAX: Final = 255
 """How many characters of a client's text a trace has. The name of each topic fits."""
 
 
-def clipped(text: str) -> str:
+def shorten_text(text: str) -> str:
     """Return `text`, without its middle if it is longer than `TEXT_MAX`."""
     half = TEXT_MAX // 2
     return text if len(text) <= TEXT_MAX else f"{text[:half]}…{text[-half:]}"

@@ -44,8 +44,8 @@ class Listener(msgspec.Struct, frozen=True):
     """Whether the listener accepts connections to 127.0.0.1."""
 
 
-class Origin(msgspec.Struct, frozen=True):
-    """Where a request comes from. All requests of a connection share one `Origin`."""
+class RequestOrigin(msgspec.Struct, frozen=True):
+    """Where a request comes from. All requests of a connection share one `RequestOrigin`."""
 
     client: str = ""
     """The client's address; empty when the request did not arrive over TCP."""
@@ -57,7 +57,7 @@ class Origin(msgspec.Struct, frozen=True):
     """The user that the client's certificate names; empty when it has shown none."""
 
 
-ON_THE_BUS = Origin()
+ON_THE_BUS = RequestOrigin()
 """The origin of requests that arrive over ZeroMQ."""
 
 
@@ -70,7 +70,7 @@ class Request(msgspec.Struct):
 
     connection: int
     frame: memoryview
-    origin: Origin = ON_THE_BUS
+    origin: RequestOrigin = ON_THE_BUS
 
 
 class Disconnected(msgspec.Struct):
@@ -107,7 +107,7 @@ class Synced(msgspec.Struct):
     errno: int = 0
 
 
-class StoodStill(msgspec.Struct):
+class ProcessStalled(msgspec.Struct):
     """This process did not run for `gap_ms` (monotonic clock), longer than a session timeout.
 
     The event comes before all requests that arrived in the meantime (INV-19).
@@ -122,13 +122,13 @@ class Timer:
     __slots__ = ()
 
 
-Event = Request | Disconnected | ConnectionFailed | Received | Synced | StoodStill | Timer
+Event = Request | Disconnected | ConnectionFailed | Received | Synced | ProcessStalled | Timer
 
 
 # --- output of a core ---------------------------------------------------------------------
 
 
-class Writer(Protocol):
+class AppendOwner(Protocol):
     """The object that made an `Append`. It is called with the result before any other code."""
 
     def written(self, turn: Turn, append: Append) -> None: ...
@@ -141,7 +141,7 @@ class Append(msgspec.Struct):
 
     path: str
     position: int
-    owner: Writer
+    owner: AppendOwner
     buffers: list[Buffer] = msgspec.field(default_factory=list)
     size: int = 0
 
@@ -192,7 +192,7 @@ class Sync(msgspec.Struct):
 DiskOperation = Append | Replace | Truncate | Rename | Delete | Sync
 
 
-class Span(msgspec.Struct):
+class FileSpan(msgspec.Struct):
     """A range of bytes in a file that is sent to a client. Large ones are not read into memory."""
 
     path: str
@@ -200,7 +200,7 @@ class Span(msgspec.Struct):
     size: int
 
 
-Part = Buffer | Span
+Part = Buffer | FileSpan
 
 
 class Reply(msgspec.Struct):
@@ -262,7 +262,7 @@ class Turn:
         """Follow this clock from now on."""
         self.wall_ms, self.clock = self.real_ms + clock.ahead_ms, clock
 
-    def append(self, path: str, position: int, owner: Writer, buffer: Buffer) -> Append:
+    def append(self, path: str, position: int, owner: AppendOwner, buffer: Buffer) -> Append:
         """Add `buffer` at `position` of a file. If it continues the last append to this file, the
         two become one operation.
 
@@ -285,7 +285,7 @@ class Turn:
         operations, so they are changed to refer to the new name."""
         for reply in self.replies:
             for part in reply.parts:
-                if type(part) is Span and part.path == source:
+                if type(part) is FileSpan and part.path == source:
                     part.path = target
         self.disk.append(Rename(source, target))
 
@@ -299,7 +299,7 @@ class Turn:
         """Schedule `timer`, which is delivered as an event `delay_ms` from now."""
         self.timers.append((self.now_ms + delay_ms, timer))
 
-    def at_next(self, interval_ms: int, timer: Timer) -> None:
+    def at_next_interval(self, interval_ms: int, timer: Timer) -> None:
         """Schedule `timer` for the next multiple of `interval_ms`. Periodic tasks that do this wake
         an idle process together."""
         self.after(interval_ms - self.now_ms % interval_ms, timer)
@@ -407,7 +407,7 @@ def run_turn(core: Core, events: Sequence[Event], turn: Turn, world: World) -> N
         handle(event, turn)
     for _ in range(SETTLE_ROUNDS):
         if turn.disk:
-            _perform(core, turn, world)
+            _perform_disk_operations(core, turn, world)
         core.settle(turn)
         if not turn.disk:
             break
@@ -429,7 +429,7 @@ def run_turn(core: Core, events: Sequence[Event], turn: Turn, world: World) -> N
     world.release()
 
 
-def _perform(core: Core, turn: Turn, world: World) -> None:
+def _perform_disk_operations(core: Core, turn: Turn, world: World) -> None:
     operations = turn.disk
     turn.disk = []
     for operation in operations:

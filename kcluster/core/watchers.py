@@ -25,7 +25,7 @@ class WatchersDue(Timer):
     """Timer event: look for changes, and send them to the watchers."""
 
 
-class _Lease(msgspec.Struct):
+class _WatchLease(msgspec.Struct):
     request: int
     until_ms: int
     interval_ms: int
@@ -35,10 +35,10 @@ class _Lease(msgspec.Struct):
 
 class Watchers:
     def __init__(self) -> None:
-        self._leases: dict[int, _Lease] = {}
+        self._leases: dict[int, _WatchLease] = {}
         self._is_armed = False
 
-    def watch(self, source: int, message: Watch, turn: Turn) -> bool:
+    def start_or_renew(self, source: int, message: Watch, turn: Turn) -> bool:
         """Start or renew a watch. Returns whether `source` must now receive the whole state.
 
         When there are WATCHERS_MAX watchers already, a new one is ignored."""
@@ -50,27 +50,27 @@ class Watchers:
         if lease is None and len(self._leases) >= WATCHERS_MAX:
             return False
         interval_ms = min(max(message.interval_ms, INTERVAL_MS_MIN), LEASE_MS_MAX)
-        self._leases[source] = _Lease(message.request, until_ms, interval_ms)
-        self._arm(turn)
+        self._leases[source] = _WatchLease(message.request, until_ms, interval_ms)
+        self._arm_timer(turn)
         return True
 
-    def due(self, turn: Turn) -> list[int]:
+    def due_watchers(self, turn: Turn) -> list[int]:
         """Return the watchers that receive changes now, and drop those whose lease has ended."""
         self._is_armed = False
         for source, lease in list(self._leases.items()):
             if lease.until_ms < turn.now_ms:
                 del self._leases[source]
-        self._arm(turn)
+        self._arm_timer(turn)
         return list(self._leases)
 
-    def number(self, source: int) -> tuple[int, int]:
+    def next_message_number(self, source: int) -> tuple[int, int]:
         """Return (request id, message number) for the next message to a watcher, and count that
         message."""
         lease = self._leases[source]
         lease.sent += 1
         return lease.request, lease.sent - 1
 
-    def _arm(self, turn: Turn) -> None:
+    def _arm_timer(self, turn: Turn) -> None:
         if self._leases and not self._is_armed:
             self._is_armed = True
             interval_ms = min(lease.interval_ms for lease in self._leases.values())

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 import msgspec
 
 from kcluster.basics import clock
-from kcluster.basics.model import COORDINATOR, address_text, topic_id_text
+from kcluster.basics.model import COORDINATOR, format_address, topic_id_text
 from kcluster.core.metadata import records
 from kcluster.core.metadata.image import (
     BROKER_RESOURCE,
@@ -24,8 +24,8 @@ from kcluster.core.metadata.image import (
 )
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import UsageError
-from kcluster.observe.held_back import Coordinated, held_back, last_stable_offset
-from kcluster.observe.problems import PartitionCounts, problems
+from kcluster.observe.held_back import Coordinated, find_blocking_transaction, last_stable_offset
+from kcluster.observe.problems import PartitionCounts, describe_problems
 from kcluster.observe.shortages import shortage_texts
 from kcluster.observe.snapshot import (
     MIN_ISR,
@@ -55,7 +55,7 @@ class BrokerReport(msgspec.Struct, eq=False):
 
     replicas: dict[Key, monitoring.ReplicaState]
     notices: list[str] = []
-    counters: monitoring.Counters | None = None
+    counters: monitoring.BrokerCounters | None = None
     transactions: list[monitoring.CoordinatedTransaction] = []
     is_current: bool = True
     """False when the broker no longer runs or responds, so that this is its last known state."""
@@ -89,7 +89,7 @@ def build_snapshot(
     description: c.Description,
     image: ClusterImage | None,
     reports: dict[int, BrokerReport],
-    partitions: Partitions | None = None,
+    partitions: PartitionStatusCache | None = None,
 ) -> ClusterSnapshot:
     """Combine the reports of all processes into one snapshot of the cluster.
 
@@ -107,7 +107,7 @@ def build_snapshot(
             f"kcluster down -c {name} && kcluster up -c {name}",
         )
     now_ms = clock.time_ns() // 1_000_000
-    partitions = partitions or Partitions()
+    partitions = partitions or PartitionStatusCache()
     if image is not None:
         partitions.update(image, reports, now_ms, description.options)
     shortages = [
@@ -116,7 +116,7 @@ def build_snapshot(
         if report.is_current and report.counters is not None
         for text in shortage_texts(id, report.counters.shortages)
     ]
-    all_problems = problems(description, image, partitions.counts, reports, shortages)
+    all_problems = describe_problems(description, image, partitions.counts, reports, shortages)
     has_brokers = any(info.state.state == "running" for info in brokers.values())
     unavailable = partitions.counts.offline > 0 or not has_brokers
     registered = image.brokers if image is not None else {}
@@ -126,7 +126,7 @@ def build_snapshot(
         "unavailable" if unavailable else "degraded" if all_problems else "ok",
         all_problems,
         image.cluster_id if image is not None else "",
-        ",".join(address_text(info.host, info.port) for info in brokers.values()),
+        ",".join(format_address(info.host, info.port) for info in brokers.values()),
         description.directory,
         SupervisorStatus(description.supervisor_pid, description.rss_bytes, description.cpu_ms),
         CoordinatorStatus(
@@ -142,7 +142,7 @@ def build_snapshot(
             coordinator.last_end,
         ),
         [
-            _broker(info, registered.get(id), reports.get(id), partitions)
+            _broker_status(info, registered.get(id), reports.get(id), partitions)
             for id, info in brokers.items()
         ],
         partitions.statuses,
@@ -181,11 +181,11 @@ def read_image(servers: BusClient, states: list[bus.ProcessState]) -> ClusterIma
             if isinstance(message, monitoring.Image) and payload
         ]
         if images:
-            return image_of(*max(images, key=lambda image: image[0]))
+            return decode_image(*max(images, key=lambda image: image[0]))
     return None
 
 
-def image_of(metadata_offset: int, payload: Sequence[bytes]) -> ClusterImage:
+def decode_image(metadata_offset: int, payload: Sequence[bytes]) -> ClusterImage:
     """Decode the metadata image in the payload of a `monitoring.Image` message."""
     image = ClusterImage()
     for record in records.decode_all(payload[0]):
@@ -220,7 +220,7 @@ PAUSE_MS_MAX = 2_000
 of partitions that were rebuilt, so watching a large cluster takes little work."""
 
 
-class Partitions:
+class PartitionStatusCache:
     """The status of all partitions, with totals for the cluster and for each broker.
 
     A caller that builds many snapshots keeps this object, so that only partitions whose replicas
@@ -282,7 +282,7 @@ class Partitions:
         for report in reports.values():
             report.changed -= changed
         self.statuses = [self._found[key] for key in self._states]
-        self._count()
+        self._update_totals()
 
     def _apply_image(self, image: ClusterImage, options: dict[str, str]) -> set[Key]:
         """Store a new metadata image, and return the partitions whose metadata has changed."""
@@ -292,9 +292,9 @@ class Partitions:
             for name, topic in sorted(image.topics.items())
             for index, state in sorted(topic.partitions.items())
         }
-        of_cluster = options | image.overrides(BROKER_RESOURCE, "")
+        of_cluster = options | image.config_overrides(BROKER_RESOURCE, "")
         min_isr = {
-            name: int((of_cluster | image.overrides(TOPIC_RESOURCE, name)).get(MIN_ISR, 1))
+            name: int((of_cluster | image.config_overrides(TOPIC_RESOURCE, name)).get(MIN_ISR, 1))
             for name in image.topics
         }
         moved = {name for name, value in min_isr.items() if self._min_isr.get(name) != value}
@@ -321,17 +321,17 @@ class Partitions:
             state.leader_epoch,
             sorted(state.isr),
             sorted(state.elr),
-            [_replica(id, key, state, reports.get(id), leader) for id in state.replicas],
+            [_replica_status(id, key, state, reports.get(id), leader) for id in state.replicas],
             topic_id_text(state.topic_id),
             state.recovering,
             state.adding,
             state.removing,
             last_stable_offset(leader),
-            held_back(leader, transactions, now_ms),
+            find_blocking_transaction(leader, transactions, now_ms),
             min(self._min_isr[key[0]], len(state.replicas)),
         )
 
-    def _count(self) -> None:
+    def _update_totals(self) -> None:
         counts = self.counts = PartitionCounts()
         leads: Counter[int] = Counter()
         assigned: Counter[int] = Counter()
@@ -352,7 +352,7 @@ class Partitions:
         self.leads, self.assigned, self.lags = leads, assigned, lags
 
 
-def _replica(
+def _replica_status(
     broker: int,
     key: Key,
     partition: PartitionChanged,
@@ -385,15 +385,15 @@ def _replica(
     )
 
 
-def _broker(
+def _broker_status(
     info: c.ProcessInfo,
     registered: BrokerImage | None,
     report: BrokerReport | None,
-    partitions: Partitions,
+    partitions: PartitionStatusCache,
 ) -> BrokerStatus:
     id = info.state.id
     replicas = report.replicas.values() if report is not None else None
-    disk_used, disk_free = _disk(info.data_dir)
+    disk_used, disk_free = _disk_usage(info.data_dir)
     return BrokerStatus(
         id,
         info.state.pid or None,
@@ -423,7 +423,7 @@ def _broker(
     )
 
 
-def _disk(directory: str) -> tuple[int, int] | tuple[None, None]:
+def _disk_usage(directory: str) -> tuple[int, int] | tuple[None, None]:
     """Return (bytes used, bytes free) for the file system of `directory`."""
     try:
         usage = os.statvfs(directory)

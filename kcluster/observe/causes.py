@@ -15,25 +15,25 @@ from operator import attrgetter
 
 import msgspec
 
-from kcluster.basics.model import NO_LEADER, TopicPartition, counted
+from kcluster.basics.model import NO_LEADER, TopicPartition, pluralize
 from kcluster.core import traces as t
 from kcluster.core.traces import Cause
-from kcluster.observe.event_traces import read_as, trace_of
-from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership, Leaderships
+from kcluster.observe.event_traces import convert_event, trace_of
+from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership, LeadershipTracker
 from kcluster.observe.process_history import (
     UNKNOWN,
     Clock,
     Decision,
     ProcessHistories,
-    decision,
-    ms,
+    decision_key,
+    format_elapsed,
 )
 from kcluster.wire.bus.events import (
     ClusterEvent,
     first_after_loss,
-    isr_text,
-    leader_text,
-    replicas_text,
+    format_isr,
+    format_leader,
+    format_replicas,
 )
 
 FENCINGS = (Cause.PROCESS_ENDED, Cause.SESSION_EXPIRED, Cause.BROKER_RESTARTED)
@@ -52,7 +52,7 @@ BOOTED_NS = 60 * 10**9
 booted. Events of several processes may be out of order by less."""
 
 
-class Change(msgspec.Struct, frozen=True):
+class PartitionChange(msgspec.Struct, frozen=True):
     seq: int
     at_ms: int
     """The wall-clock time of the change."""
@@ -73,16 +73,16 @@ class Change(msgspec.Struct, frozen=True):
         return ": ".join([self.text, *self.causes])
 
 
-class History(msgspec.Struct, frozen=True):
+class PartitionHistory(msgspec.Struct, frozen=True):
     topic: str
     partition: int
     is_whole: bool
     """Whether the history begins with the creation of the partition."""
     journal_begins_ms: int
     """From this wall time on, the journal has the events of partitions."""
-    changes: list[Change]
+    changes: list[PartitionChange]
     leaderships: list[Leadership]
-    earlier_ends: list[Change] = []
+    earlier_ends: list[PartitionChange] = []
     """The last exit of each process before `journal_begins_ms`, as changes of the kind `ended`.
     Their effect on the partition is not known. Empty if the history is complete."""
 
@@ -91,35 +91,41 @@ class History(msgspec.Struct, frozen=True):
         return TopicPartition(self.topic, self.partition)
 
 
-def empty_history(events: Sequence[ClusterEvent], tp: TopicPartition, clock: Clock) -> History:
+def empty_history(
+    events: Sequence[ClusterEvent], tp: TopicPartition, clock: Clock
+) -> PartitionHistory:
     """The history of a partition without any of its changes. `events` are in journal order."""
     first = first_after_loss(events)
     if first is None:
-        return History(*tp, False, events[0].at_ms if events else 0, [], [])
+        return PartitionHistory(*tp, False, events[0].at_ms if events else 0, [], [])
     processes, ends = ProcessHistories(clock), {}
     for event in itertools.takewhile(lambda event: event.seq < first.seq, events):
         processes.apply(event)
         if event.event == "Died":
-            text, cause = f"{event.subject} ended", processes.end(event.broker)
-            ends[event.broker] = Change(event.seq, event.at_ms, "ended", text, [cause])
-    return History(*tp, False, first.at_ms, [], [], sorted(ends.values(), key=attrgetter("seq")))
+            text, cause = f"{event.subject} ended", processes.exit_cause(event.broker)
+            ends[event.broker] = PartitionChange(event.seq, event.at_ms, "ended", text, [cause])
+    return PartitionHistory(
+        *tp, False, first.at_ms, [], [], sorted(ends.values(), key=attrgetter("seq"))
+    )
 
 
-def explain(events: Iterable[ClusterEvent], tp: TopicPartition, clock: Clock) -> History | None:
+def explain_partition(
+    events: Iterable[ClusterEvent], tp: TopicPartition, clock: Clock
+) -> PartitionHistory | None:
     """Return the history of `tp` with the cause of each change, or None if no event is about it.
     `events` are in journal order."""
-    return explain_all(events, [tp], clock).get(tp)
+    return explain_partitions(events, [tp], clock).get(tp)
 
 
-def explain_all(
+def explain_partitions(
     events: Iterable[ClusterEvent], tps: Iterable[TopicPartition], clock: Clock
-) -> dict[TopicPartition, History]:
+) -> dict[TopicPartition, PartitionHistory]:
     """The histories of several partitions, without those that no event is about."""
     journal, processes = list(events), ProcessHistories(clock)
-    partitions = {tp: _PartitionHistory(tp, processes) for tp in sorted(tps)}
+    partitions = {tp: _HistoryBuilder(tp, processes) for tp in sorted(tps)}
     topics = {tp.topic for tp in partitions}
 
-    def concerned(event: ClusterEvent) -> list[_PartitionHistory]:
+    def affected_partitions(event: ClusterEvent) -> list[_HistoryBuilder]:
         if event.partition < 0:
             return [builder for tp, builder in partitions.items() if tp.topic == event.topic]
         tp = TopicPartition(event.topic, event.partition)
@@ -128,13 +134,13 @@ def explain_all(
     ordered = [event for event in sort_by_time(journal) if not event.topic or event.topic in topics]
     for event in ordered:
         if event.type == "election":
-            for partition in concerned(event):
-                partition.foresee(event)
+            for partition in affected_partitions(event):
+                partition.preload_election(event)
     for event in ordered:
         if not event.topic:
             processes.apply(event)
             continue
-        for partition in concerned(event):
+        for partition in affected_partitions(event):
             partition.apply(event)
     gaps = [pair for pair in itertools.pairwise(journal) if pair[1].seq > pair[0].seq + 1]
     histories = {}
@@ -144,7 +150,7 @@ def explain_all(
             histories[tp] = msgspec.structs.replace(
                 empty,
                 is_whole=partition.is_whole,
-                changes=_with_gaps(partition.changes, gaps),
+                changes=_insert_gaps(partition.changes, gaps),
                 leaderships=partition.leaderships.found,
                 earlier_ends=[] if partition.is_whole else empty.earlier_ends,
             )
@@ -162,9 +168,9 @@ def sort_by_time(events: Sequence[ClusterEvent]) -> list[ClusterEvent]:
     return sorted(events, key=lambda event: (boots[event.seq], event.monotonic_ns, event.seq))
 
 
-def _with_gaps(
-    changes: Sequence[Change], gaps: Iterable[tuple[ClusterEvent, ClusterEvent]]
-) -> list[Change]:
+def _insert_gaps(
+    changes: Sequence[PartitionChange], gaps: Iterable[tuple[ClusterEvent, ClusterEvent]]
+) -> list[PartitionChange]:
     """Adds a change of kind `gap` where sequence numbers are missing: between the two events of
     each of `gaps`. Events that are missing before the first change do not matter."""
     merged = list(changes)
@@ -181,7 +187,7 @@ def _with_gaps(
     return merged
 
 
-class _PartitionHistory:
+class _HistoryBuilder:
     """Builds the changes of one partition, event by event."""
 
     def __init__(self, tp: TopicPartition, processes: ProcessHistories) -> None:
@@ -189,15 +195,15 @@ class _PartitionHistory:
         this partition."""
         self.is_known = False
         self.is_whole = False
-        self.changes: list[Change] = []
+        self.changes: list[PartitionChange] = []
         self._tp = tp
         self._processes = processes
         self._elections: dict[Decision, t.Elected] = {}
-        self.leaderships = Leaderships()
-        self._begin_anew()
+        self.leaderships = LeadershipTracker()
+        self._reset_state()
 
-    def _begin_anew(self) -> None:
-        self.leaderships.begin_anew()
+    def _reset_state(self) -> None:
+        self.leaderships.reset_epochs()
         self._leader = NO_LEADER
         self._epoch = -1
         """-1 until an event names the leader."""
@@ -215,11 +221,11 @@ class _PartitionHistory:
         self._lost: dict[int, int] = {}
         """{first offset: end} of records that are known to be lost."""
 
-    def foresee(self, event: ClusterEvent) -> None:
+    def preload_election(self, event: ClusterEvent) -> None:
         """Record an election before all other events, because it explains a change of the ISR that
         the controller traces before it."""
         if isinstance(trace := trace_of(event), t.Elected):
-            self._elections[decision(event)] = trace
+            self._elections[decision_key(event)] = trace
 
     def apply(self, event: ClusterEvent) -> None:
         """Apply the next event about the partition, or about its whole topic."""
@@ -228,66 +234,78 @@ class _PartitionHistory:
             case t.TopicCreated(_, partitions, factor) if partitions > self._tp.partition:
                 self.is_known = True
                 self.is_whole |= not self.changes
-                self._begin_anew()
-                count = counted(partitions, "partition")
-                self._add(event, "created", f"created: {count}, replication factor {factor}")
+                self._reset_state()
+                count = pluralize(partitions, "partition")
+                self._add_change(event, "created", f"created: {count}, replication factor {factor}")
             case t.TopicDeleted() if self.is_known:
-                self._add(event, "deleted", "deleted")
-                self._begin_anew()
+                self._add_change(event, "deleted", "deleted")
+                self._reset_state()
             case t.Elected():
-                self._new_leader(event, trace)
+                self._on_elected(event, trace)
             case t.IsrShrunk(_, _, before, isr, cause):
-                self._new_isr(event, before, isr, cause)
+                self._on_isr_changed(event, before, isr, cause)
             case t.IsrExpanded(_, _, before, isr):
-                self._new_isr(event, before, isr)
+                self._on_isr_changed(event, before, isr)
             case t.FellBehind():
                 self._behind[event.broker] = trace
             case t.BecameLeader():
-                self._leads(event, trace)
+                self._on_became_leader(event, trace)
             case t.BecameFollower():
                 self._follows[event.process] = trace.leader
             case t.FirstCommitted():
                 self._high_watermark = trace.high_watermark
-                after = f" {ms(self._elected, event)} after the election" if self._elected else ""
+                after = (
+                    f" {format_elapsed(self._elected, event)} after the election"
+                    if self._elected
+                    else ""
+                )
                 text = f"first records of epoch {trace.leader_epoch} committed{after}"
-                self._add(event, "committed", f"{text}, high watermark {self._high_watermark}")
+                self._add_change(
+                    event, "committed", f"{text}, high watermark {self._high_watermark}"
+                )
             case t.Truncated():
-                self._truncated(event, trace.to_offset, trace.from_offset)
+                self._on_truncated(event, trace.to_offset, trace.from_offset)
             case t.ReassignmentStarted():
                 self._added |= dict.fromkeys(trace.adding, event)
-                self._moved = f"reassigned to replicas {replicas_text(trace.target)}"
-                text = f"replicas {replicas_text(trace.before)} → {replicas_text(trace.target)}"
-                self._add(event, "reassign", f"reassignment started: {text}")
+                self._moved = f"reassigned to replicas {format_replicas(trace.target)}"
+                text = f"replicas {format_replicas(trace.before)} → {format_replicas(trace.target)}"
+                self._add_change(event, "reassign", f"reassignment started: {text}")
             case t.ReassignmentCompleted():
-                self._moved = f"reassigned to replicas {replicas_text(trace.replicas)}"
-                self._reassigned(event, trace, "complete")
+                self._moved = f"reassigned to replicas {format_replicas(trace.replicas)}"
+                self._on_reassignment_end(event, trace, "complete")
             case t.ReassignmentCancelled():
                 self._moved = "the reassignment that had added it was cancelled"
-                self._reassigned(event, trace, "cancelled")
+                self._on_reassignment_end(event, trace, "cancelled")
             case t.LogOffline():
                 self._offline[event.process] = event
                 text = f"the log of broker {event.process} went offline"
-                self._add(event, "offline", text, [trace.cause])
+                self._add_change(event, "offline", text, [trace.cause])
 
-    def _add(self, event: ClusterEvent, kind: str, text: str, causes: Sequence[str] = ()) -> None:
+    def _add_change(
+        self, event: ClusterEvent, kind: str, text: str, causes: Sequence[str] = ()
+    ) -> None:
         state = self._leader, self._epoch, self._isr or [], self._high_watermark
-        self.changes.append(Change(event.seq, event.at_ms, kind, text, list(causes), *state))
+        self.changes.append(
+            PartitionChange(event.seq, event.at_ms, kind, text, list(causes), *state)
+        )
 
-    def _truncated(self, event: ClusterEvent, begin: int, end: int) -> None:
+    def _on_truncated(self, event: ClusterEvent, begin: int, end: int) -> None:
         leader = self._follows.get(event.process, NO_LEADER)
         name = f"leader {leader}" if leader != NO_LEADER else "its leader"
         text = f"broker {event.process} truncated its log from {end} to {begin}"
-        self._add(event, "truncated", text, [f"from there on it differed from the log of {name}"])
+        self._add_change(
+            event, "truncated", text, [f"from there on it differed from the log of {name}"]
+        )
         # Other replicas may have had the same records.
         first = self._lost.get(begin, begin)
         if end > first:
             self._lost[begin] = end
-            self._losses(event, first, end)
+            self._add_lost_records(event, first, end)
 
-    def _losses(self, event: ClusterEvent, first: int, end: int) -> None:
+    def _add_lost_records(self, event: ClusterEvent, first: int, end: int) -> None:
         """Report that the records from `first` up to `end` (exclusive) are no longer in any log."""
         is_single = end == first + 1
-        records = f"{counted(end - first, 'record')} {'is' if is_single else 'are'} gone"
+        records = f"{pluralize(end - first, 'record')} {'is' if is_single else 'are'} gone"
         offsets = f"offset {first}" if is_single else f"offsets {first} to {end - 1}"
         told = f"was told that {'it was' if is_single else 'they were'} written"
         left = self._left.get(event.process)
@@ -302,122 +320,129 @@ class _PartitionHistory:
                 f"a producer with acks=1 {told}, so {'it is' if is_single else 'they are'} lost;"
                 f" one with acks=all was not, and sends {'it' if is_single else 'them'} again"
             )
-        self._add(event, "lost", f"{records}, {offsets}", [why])
+        self._add_change(event, "lost", f"{records}, {offsets}", [why])
 
-    def _reassigned(
+    def _on_reassignment_end(
         self, event: ClusterEvent, end: t.ReassignmentCompleted | t.ReassignmentCancelled, how: str
     ) -> None:
         if end.leader == self._leader and self._epoch >= 0:
             # When replicas are removed, the leader stays but gets a new epoch.
             self._epoch = end.leader_epoch
-        self._add(event, "reassign", f"reassignment {how}: replicas {replicas_text(end.replicas)}")
+        self._add_change(
+            event, "reassign", f"reassignment {how}: replicas {format_replicas(end.replicas)}"
+        )
 
     # --- leaders --------------------------------------------------------------------------
 
-    def _leads(self, event: ClusterEvent, trace: t.BecameLeader) -> None:
+    def _on_became_leader(self, event: ClusterEvent, trace: t.BecameLeader) -> None:
         epoch = trace.leader_epoch
         if self._epoch < 0:
             self._leader, self._epoch = event.process, epoch
             self.is_whole |= not self.changes and epoch == 0
         elif epoch > self._epoch:
-            self._skip_to(event, event.process, epoch)
+            self._add_missing_election(event, event.process, epoch)
         self._high_watermark = trace.high_watermark
         text = f"broker {event.process} became leader in epoch {epoch}"
-        if self._elected is not None and read_as(self._elected, t.Elected).leader_epoch == epoch:
-            text += f", {ms(self._elected, event)} after its election"
+        if (
+            self._elected is not None
+            and convert_event(self._elected, t.Elected).leader_epoch == epoch
+        ):
+            text += f", {format_elapsed(self._elected, event)} after its election"
         text += f"; log end offset {trace.log_end_offset}"
         if self._high_watermark >= 0:
             text += f", high watermark {self._high_watermark}"
-        self._add(event, "leads", text)
-        self.leaderships.began(event, trace)
+        self._add_change(event, "leads", text)
+        self.leaderships.on_became_leader(event, trace)
 
-    def _skip_to(self, event: ClusterEvent, leader: int, epoch: int) -> None:
+    def _add_missing_election(self, event: ClusterEvent, leader: int, epoch: int) -> None:
         """Adds a change of the leader whose election is not in the journal."""
         text = _election_text(self._leader, leader, self._epoch, epoch)
         self._leader, self._epoch, self._elected = leader, epoch, None
-        self._add(event, "leader", text, [UNKNOWN])
-        self.leaderships.elected(epoch, "", [UNKNOWN])
+        self._add_change(event, "leader", text, [UNKNOWN])
+        self.leaderships.on_elected(epoch, "", [UNKNOWN])
 
-    def _new_leader(self, event: ClusterEvent, trace: t.Elected) -> None:
+    def _on_elected(self, event: ClusterEvent, trace: t.Elected) -> None:
         before, leader, epoch = trace.before, trace.leader, trace.leader_epoch
         if self._epoch >= 0 and (self._epoch, self._leader) != (epoch - 1, before):
-            self._skip_to(event, before, epoch - 1)
+            self._add_missing_election(event, before, epoch - 1)
         self._leader, self._epoch, self._elected = leader, epoch, event
         text = _election_text(before, leader, epoch - 1, epoch)
         if how := SOURCES.get(trace.source):
             text += f", {how}"
-        causes = self._why_elected(event, before, leader, trace.cause)
-        self._add(event, "leader", text, causes)
-        self.leaderships.elected(epoch, trace.source, causes)
+        causes = self._election_causes(event, before, leader, trace.cause)
+        self._add_change(event, "leader", text, causes)
+        self.leaderships.on_elected(epoch, trace.source, causes)
 
-    def _why_elected(self, event: ClusterEvent, before: int, leader: int, cause: str) -> list[str]:
+    def _election_causes(
+        self, event: ClusterEvent, before: int, leader: int, cause: str
+    ) -> list[str]:
         processes = self._processes
         match cause:
             case Cause.REBALANCED:
                 joined = self._joined.get(leader)
-                after = f" after {ms(joined, event)} in the ISR" if joined else ""
+                after = f" after {format_elapsed(joined, event)} in the ISR" if joined else ""
                 return [f"moved back automatically{after}"]
             case Cause.REQUESTED:
                 return ["requested by elect-leaders"]
             case Cause.CONFIG_CHANGED:
                 return ["a config of the topic or the cluster was changed"]
             case Cause.CANDIDATE_RETURNED:
-                return processes.unfencing(leader, event)
+                return processes.unfencing_causes(leader, event)
         if before != NO_LEADER or cause == Cause.REASSIGNED:
-            return self._why_removed(event, before, cause)
+            return self._removal_causes(event, before, cause)
         if cause == Cause.NOT_BACK_IN_TIME:
-            return processes.start("waited for its brokers before it elected leaders")
-        gone = processes.first_fenced.get(decision(event))
+            return processes.restart_causes("waited for its brokers before it elected leaders")
+        gone = processes.first_fenced.get(decision_key(event))
         if cause in FENCINGS and gone is not None:
-            chain = processes.fencing(gone, event)
+            chain = processes.fencing_causes(gone, event)
             return ["there was no leader, and no other replica to wait for", *chain]
         return [UNKNOWN]
 
     # --- the ISR --------------------------------------------------------------------------
 
-    def _new_isr(
+    def _on_isr_changed(
         self, event: ClusterEvent, before: list[int], isr: list[int], cause: str = ""
     ) -> None:
         if self._isr is not None and sorted(self._isr) != sorted(before):
-            text = f"ISR {isr_text(self._isr)} → {isr_text(before)}"
+            text = f"ISR {format_isr(self._isr)} → {format_isr(before)}"
             self._isr = before
-            self._add(event, "isr", text, [UNKNOWN])
+            self._add_change(event, "isr", text, [UNKNOWN])
         self._isr = isr
         gone = [id for id in before if id not in isr]
         come = [id for id in isr if id not in before]
-        causes = [self._why_removed(event, id, cause) for id in gone]
-        causes += [self._why_added(event, id) for id in come]
+        causes = [self._removal_causes(event, id, cause) for id in gone]
+        causes += [self._isr_join_causes(event, id) for id in come]
         self._left |= dict.fromkeys(gone, event)
         self._joined |= dict.fromkeys(come, event)
         # When several replicas change at once, their chains become one text.
         chain = causes[0] if len(causes) == 1 else ["; ".join(": ".join(one) for one in causes)]
-        self._add(event, "isr", f"ISR {isr_text(before)} → {isr_text(isr)}", chain)
+        self._add_change(event, "isr", f"ISR {format_isr(before)} → {format_isr(isr)}", chain)
 
-    def _why_removed(self, event: ClusterEvent, id: int, cause: str) -> list[str]:
+    def _removal_causes(self, event: ClusterEvent, id: int, cause: str) -> list[str]:
         """Why the broker lost its leadership or its place in the ISR."""
         processes = self._processes
         match cause:
             case _ if cause in FENCINGS:
-                return processes.fencing(id, event)
+                return processes.fencing_causes(id, event)
             case Cause.SHUTTING_DOWN:
-                return processes.shutdown(id, event)
+                return processes.shutdown_causes(id, event)
             case Cause.FELL_BEHIND:
-                return self._lag(event, id)
+                return self._lag_causes(event, id)
             case Cause.RECORDS_LOST:
-                return processes.loss(id)
+                return processes.record_loss_causes(id)
             case Cause.REASSIGNED:
                 return [f"broker {id} no longer has a replica", self._moved]
             case Cause.NOT_BACK_IN_TIME:
-                return processes.absence(id)
+                return processes.absence_causes(id)
             case Cause.LOG_FAILED:
                 first, offline = f"the log of broker {id} failed", self._offline.get(id)
                 if offline is None:
                     return [first, UNKNOWN]
-                why = read_as(offline, t.LogOffline).cause
-                return [first, why, *processes.faults.of_disk(id, offline)]
+                why = convert_event(offline, t.LogOffline).cause
+                return [first, why, *processes.faults.describe_disk_fault(id, offline)]
         return [UNKNOWN]
 
-    def _lag(self, event: ClusterEvent, id: int) -> list[str]:
+    def _lag_causes(self, event: ClusterEvent, id: int) -> list[str]:
         first, behind = f"broker {id} fell behind", self._behind.pop(id, None)
         if behind is None:
             return [first, "the journal does not say how far"]
@@ -428,18 +453,23 @@ class _PartitionHistory:
             text = f"it had reported no position, with the leader at offset {leader_end}"
         if behind.behind_ms >= 0:
             text += f" and had not caught up for {behind.behind_ms:,} ms"
-        silence = self._processes.silence(id, self._leader, event, max(behind.behind_ms, 0))
+        silence = self._processes.silence_causes(id, self._leader, event, max(behind.behind_ms, 0))
         return [first, text, *silence]
 
-    def _why_added(self, event: ClusterEvent, id: int) -> list[str]:
-        elected = self._elections.get(decision(event))
+    def _isr_join_causes(self, event: ClusterEvent, id: int) -> list[str]:
+        elected = self._elections.get(decision_key(event))
         if elected and elected.leader == id and elected.source in ("elr", *UNSAFE_SOURCES):
             return [f"broker {id} was {SOURCES[elected.source]}"]
         added, left = self._added.get(id), self._left.get(id)
         if added is not None and (left is None or left.seq < added.seq):
-            return [f"broker {id} caught up, {ms(added, event)} after a reassignment had added it"]
-        return self._processes.catching_up(id, left, event)
+            return [
+                f"broker {id} caught up, {format_elapsed(added, event)} after"
+                " a reassignment had added it"
+            ]
+        return self._processes.describe_catch_up(id, left, event)
 
 
 def _election_text(before: int, leader: int, epoch_before: int, epoch: int) -> str:
-    return f"leader {leader_text(before)} → {leader_text(leader)}, epoch {epoch_before} → {epoch}"
+    return (
+        f"leader {format_leader(before)} → {format_leader(leader)}, epoch {epoch_before} → {epoch}"
+    )

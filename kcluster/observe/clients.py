@@ -41,7 +41,7 @@ def connected_clients(
     return connections
 
 
-def producers(
+def producer_connections(
     control: ControlClient, servers: BusClient
 ) -> dict[tuple[int, int, int], monitoring.ClientConnection]:
     """The TCP connections that have sent records, also the last closed ones of each running broker.
@@ -68,7 +68,9 @@ def client_rows(found: dict[int, list[monitoring.ClientConnection]]) -> dict[Cli
             clients.setdefault(row, []).append((broker, client))
     rows = {}
     for row, members in clients.items():
-        settings = sorted({word for _, client in members for word in _settings(client) if word})
+        settings = sorted(
+            {word for _, client in members for word in _setting_labels(client) if word}
+        )
         reads = ",".join(sorted({topic for _, client in members for topic in client.reads_from}))
         writes = ",".join(sorted({topic for _, client in members for topic in client.writes_to}))
         topics = f"{reads and 'reads '}{reads} {writes and 'writes '}{writes}".strip()
@@ -76,7 +78,7 @@ def client_rows(found: dict[int, list[monitoring.ClientConnection]]) -> dict[Cli
     return rows
 
 
-def _settings(client: monitoring.ClientConnection) -> list[str]:
+def _setting_labels(client: monitoring.ClientConnection) -> list[str]:
     if client.acks is None:
         return [client.isolation_level]
     kind = "idempotent" if client.is_idempotent else "not-idempotent"

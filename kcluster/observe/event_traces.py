@@ -109,12 +109,12 @@ def trace_of(event: ClusterEvent) -> Trace | Action | None:
     the class."""
     kind = CLASSES.get(event.event)
     try:
-        return None if kind is None else read_as(event, kind)
+        return None if kind is None else convert_event(event, kind)
     except msgspec.ValidationError:
         return None
 
 
-def read_as(event: ClusterEvent, kind: type[T]) -> T:
+def convert_event(event: ClusterEvent, kind: type[T]) -> T:
     """Convert an event for which `trace_of` has already returned an instance of `kind`."""
     place = {"topic": event.topic, "partition": event.partition}
     return msgspec.convert(_fields_of_earlier_releases(event) | event.fields | place, kind)

@@ -45,7 +45,7 @@ class Failover:
     @cached_property
     def _events(self) -> Iterator[list[ClusterEvent]]:
         """The events from the first use on. A kill that waits for nothing does not need them."""
-        events = self._follower.follow(-1, PATIENCE_MS)
+        events = self._follower.follow_events(-1, PATIENCE_MS)
         next(events)
         return events
 
@@ -58,7 +58,7 @@ class Failover:
             _ = self._events  # The events begin before the image is read.
             image = self._read_state()[0]
         timeline = Timeline(command.ids, image)
-        timeline.add_kill(self._control.command(command).moments)
+        timeline.add_kill(self._control.run_command(command).moments)
         if until not in STAGES:
             return timeline
         deadline = clock.monotonic() + timeout_ms / 1000
@@ -71,7 +71,7 @@ class Failover:
                 break
         return timeline
 
-    def idle(self, until_s: float) -> None:
+    def discard_events_until(self, until_s: float) -> None:
         """Wait until `until_s` (monotonic time) and discard the events, because a subscriber has to
         read all of them."""
         for _ in self._next_events():

@@ -26,7 +26,7 @@ STRIKES: Final = frozenset({"Signalled", "Asked", "Paused", "FaultSet", "ClockAd
 signal, or is the effect of another fault."""
 
 
-class Span(msgspec.Struct):
+class FaultSpan(msgspec.Struct):
     """The time in which a fault was active. `fault` has only the processes that it affects."""
 
     fault: LinkFault | DiskFault
@@ -39,16 +39,16 @@ class FaultHistory:
     def __init__(self, clock: Callable[[int], str]) -> None:
         """`clock` formats a wall clock time in ms."""
         self._clock = clock
-        self._active: dict[int, Span] = {}
+        self._active: dict[int, FaultSpan] = {}
         """The spans of the active faults, by their numbers."""
-        self._spans: list[Span] = []
+        self._spans: list[FaultSpan] = []
         """The spans of all faults, the newest last."""
         self._coordinator_runs = False
 
     def apply(self, event: ClusterEvent, action: Action) -> None:
         match action:
             case FaultSet(number, kind, target) if fault := parse_fault(kind, target):
-                span = self._active[number] = Span(fault, action, event.at_ms)
+                span = self._active[number] = FaultSpan(fault, action, event.at_ms)
                 self._spans.append(span)
             case FaultHealed(number) | FaultEnded(number) if number in self._active:
                 self._active.pop(number).ended = event
@@ -60,17 +60,17 @@ class FaultHistory:
             case Died() if event.broker == COORDINATOR:
                 self._coordinator_runs = False
 
-    def between(self, one: int, other: int, until: ClusterEvent, within_ms: int) -> str:
+    def describe_between(self, one: int, other: int, until: ClusterEvent, within_ms: int) -> str:
         """Describes all faults that may have kept `one` from responding to `other` in the
         `within_ms` before `until`. Empty when there was none."""
         return "; ".join(
             self._describe(span)
             for span in self._spans
             if (span.ended is None or until.at_ms - span.ended.at_ms <= within_ms)
-            and holds_up(span.fault, one, other, is_slow_disk=span.trace.is_slow_disk)
+            and can_delay_messages(span.fault, one, other, is_slow_disk=span.trace.is_slow_disk)
         )
 
-    def of_disk(self, id: int, at: ClusterEvent) -> list[str]:
+    def describe_disk_fault(self, id: int, at: ClusterEvent) -> list[str]:
         """Describes the last fault that the disk of a process had at the event `at`. Empty when
         there was none."""
         for span in reversed(self._spans):
@@ -79,14 +79,16 @@ class FaultHistory:
                 return [self._describe(span)]
         return []
 
-    def _describe(self, span: Span) -> str:
+    def _describe(self, span: FaultSpan) -> str:
         text, begin = f"{span.trace.text} (fault {span.trace.fault})", self._clock(span.begun_ms)
         if span.ended is None:
             return f"{text} since {begin}"
         return f"{text} from {begin} to {self._clock(span.ended.at_ms)}"
 
 
-def holds_up(fault: LinkFault | DiskFault, one: int, other: int, *, is_slow_disk: bool) -> bool:
+def can_delay_messages(
+    fault: LinkFault | DiskFault, one: int, other: int, *, is_slow_disk: bool
+) -> bool:
     """Whether the fault is of the link between two processes, or slows the disk of the first one.
     A process writes with its only thread, so a slow disk delays its messages."""
     if isinstance(fault, LinkFault):
@@ -108,7 +110,7 @@ def parse_fault(kind: str, target: str) -> LinkFault | DiskFault | None:
     return None
 
 
-def count_struck(events: Iterable[ClusterEvent], first_ms: int, last_ms: int) -> int:
+def count_injected_faults(events: Iterable[ClusterEvent], first_ms: int, last_ms: int) -> int:
     """Count the faults that commands have injected from `first_ms` to `last_ms` (wall clock,
     inclusive). Each process that was killed, stopped or paused counts, as does each `kcluster
     fault` and each move of the clock."""

@@ -43,7 +43,7 @@ def last_stable_offset(leader: monitoring.ReplicaState | None) -> int | None:
     )
 
 
-def held_back(
+def find_blocking_transaction(
     leader: monitoring.ReplicaState | None, coordinated: Coordinated, now_ms: int
 ) -> HeldBack | None:
     """Return the open transaction that holds back the partition's last stable offset. Return None

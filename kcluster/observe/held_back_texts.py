@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from kcluster.basics.command_hints import naming
-from kcluster.basics.model import counted
+from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.model import pluralize
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.snapshot import ClusterSnapshot
 
 
-def by_transaction(snapshot: ClusterSnapshot) -> list[tuple[HeldBack, list[str]]]:
+def partitions_by_transaction(snapshot: ClusterSnapshot) -> list[tuple[HeldBack, list[str]]]:
     """Each transaction that holds consumers back, with its partitions, the oldest first."""
     partitions: dict[HeldBack, list[str]] = {}
     for partition in snapshot.partitions:
@@ -22,10 +22,10 @@ def held_back_texts(snapshot: ClusterSnapshot) -> list[str]:
     """A sentence about each transaction that holds consumers back, the oldest first, with the
     command that says more."""
     texts = []
-    for held, names in by_transaction(snapshot):
-        where = names[0] if len(names) == 1 else counted(len(names), "partition")
+    for held, names in partitions_by_transaction(snapshot):
+        where = names[0] if len(names) == 1 else pluralize(len(names), "partition")
         text = held_back_text(held, where, snapshot.at_ms)
-        texts.append(f"{text}: {command(held, names[0])}")
+        texts.append(f"{text}: {describe_command_hint(held, names[0])}")
     return texts
 
 
@@ -39,6 +39,6 @@ def held_back_text(held: HeldBack, where: str, now_ms: int) -> str:
     return f"the last stable offset of {where} has stood still for {seconds} s, because of {whose}"
 
 
-def command(held: HeldBack, partition: str) -> str:
+def describe_command_hint(held: HeldBack, partition: str) -> str:
     """The command that says more about the transaction, and how to end it."""
-    return naming("transaction describe", held.transactional_id or partition)
+    return command_with_name("transaction describe", held.transactional_id or partition)

@@ -35,22 +35,22 @@ class Leadership(msgspec.Struct, frozen=True):
     """Why the previous leadership ended, with the nearest cause first."""
 
 
-class Leaderships:
+class LeadershipTracker:
     def __init__(self) -> None:
         self.found: list[Leadership] = []
         self._elections: dict[int, tuple[str, Sequence[str]]] = {}
         """By leader epoch, since the last leadership: source and causes."""
         self._leader = self._epoch = -1
 
-    def begin_anew(self) -> None:
+    def reset_epochs(self) -> None:
         """Forget the earlier epochs, because they restart at 0 when the topic is created again."""
         self._elections.clear()
         self._leader = self._epoch = -1
 
-    def elected(self, leader_epoch: int, source: str, causes: Sequence[str]) -> None:
+    def on_elected(self, leader_epoch: int, source: str, causes: Sequence[str]) -> None:
         self._elections[leader_epoch] = source, causes
 
-    def began(self, event: ClusterEvent, trace: BecameLeader) -> None:
+    def on_became_leader(self, event: ClusterEvent, trace: BecameLeader) -> None:
         """Record that the broker that reported the event has become the leader."""
         epoch = trace.leader_epoch
         if epoch <= self._epoch:

@@ -29,13 +29,13 @@ from kcluster.observe.snapshot import (
     PartitionStatus,
 )
 from kcluster.wire.apis import APIS
-from kcluster.wire.bus.monitoring import REQUEST_BOUNDS_MS, Counters
+from kcluster.wire.bus.monitoring import REQUEST_BOUNDS_MS, BrokerCounters
 
 T = TypeVar("T")
 Family = TypeVar("Family", GaugeMetricFamily, CounterMetricFamily)
 
 
-class _Subjects(Generic[T]):
+class _MetricBuilder(Generic[T]):
     """Builds metrics with one labelled sample for each subject, such as each broker or partition. A
     subject for which `value` returns None has no sample."""
 
@@ -45,30 +45,32 @@ class _Subjects(Generic[T]):
         self._subjects = [([*map(str, key)], subject) for key, subject in subjects.items()]
 
     def gauge(self, name: str, text: str, value: Callable[[T], float | None]) -> Metric:
-        return self._filled(GaugeMetricFamily(name, text, labels=self._labels), value)
+        return self._add_samples(GaugeMetricFamily(name, text, labels=self._labels), value)
 
     def counter(self, name: str, text: str, value: Callable[[T], float | None]) -> Metric:
-        return self._filled(CounterMetricFamily(name, text, labels=self._labels), value)
+        return self._add_samples(CounterMetricFamily(name, text, labels=self._labels), value)
 
-    def _filled(self, family: Family, value: Callable[[T], float | None]) -> Family:
+    def _add_samples(self, family: Family, value: Callable[[T], float | None]) -> Family:
         for labels, subject in self._subjects:
             if (number := value(subject)) is not None:
                 family.add_metric(labels, float(number))
         return family
 
 
-def families(snapshot: ClusterSnapshot, groups: Iterable[Group]) -> Iterator[Metric]:
-    yield from _cluster(snapshot)
-    yield from _events(snapshot.events)
-    yield from _processes(snapshot)
-    yield from _brokers(snapshot)
-    yield from _traffic({b.id: b.counters for b in snapshot.brokers if b.counters is not None})
-    yield from _partitions(snapshot.partitions)
-    yield from _replicas(snapshot.partitions)
-    yield from _groups(list(groups))
+def metric_families(snapshot: ClusterSnapshot, groups: Iterable[Group]) -> Iterator[Metric]:
+    yield from _cluster_metrics(snapshot)
+    yield from _event_metrics(snapshot.events)
+    yield from _process_metrics(snapshot)
+    yield from _broker_metrics(snapshot)
+    yield from _traffic_metrics(
+        {b.id: b.counters for b in snapshot.brokers if b.counters is not None}
+    )
+    yield from _partition_metrics(snapshot.partitions)
+    yield from _replica_metrics(snapshot.partitions)
+    yield from _group_metrics(list(groups))
 
 
-def _cluster(snapshot: ClusterSnapshot) -> Iterator[Metric]:
+def _cluster_metrics(snapshot: ClusterSnapshot) -> Iterator[Metric]:
     alive = sum(b.state == "running" and b.is_fenced is False for b in snapshot.brokers)
     yield GaugeMetricFamily("kafka_brokers", "Brokers that run and are not fenced", alive)
     offline = sum(partition.is_offline for partition in snapshot.partitions)
@@ -82,12 +84,12 @@ def _cluster(snapshot: ClusterSnapshot) -> Iterator[Metric]:
     up_s = snapshot.up_ms / 1000
     yield GaugeMetricFamily("kcluster_up_seconds", "Time since the supervisor started", up_s)
     words = ("ok", "degraded", "unavailable")
-    yield _Subjects("health", {(word,): snapshot.health == word for word in words}).gauge(
+    yield _MetricBuilder("health", {(word,): snapshot.health == word for word in words}).gauge(
         "kcluster_health", "1 for the current state of the cluster, 0 for others", float
     )
 
 
-def _events(counts: Mapping[str, int]) -> Iterator[Metric]:
+def _event_metrics(counts: Mapping[str, int]) -> Iterator[Metric]:
     for event, name, text in (
         ("IsrShrunk", "isrshrinks", "Times that a replica was removed from an ISR"),
         ("IsrExpanded", "isrexpands", "Times that a replica was added to an ISR"),
@@ -98,11 +100,11 @@ def _events(counts: Mapping[str, int]) -> Iterator[Metric]:
         "Leader elections, including those that found no leader",
         counts.get("Elected", 0),
     )
-    events = _Subjects("event", {(event,): counts[event] for event in sorted(counts)})
+    events = _MetricBuilder("event", {(event,): counts[event] for event in sorted(counts)})
     yield events.counter("kcluster_events", "Events since the supervisor started, by kind", float)
 
 
-def _processes(snapshot: ClusterSnapshot) -> Iterator[Metric]:
+def _process_metrics(snapshot: ClusterSnapshot) -> Iterator[Metric]:
     own = snapshot.supervisor
     supervisor = CoordinatorStatus(own.pid, "running", "", rss=own.rss, cpu_ms=own.cpu_ms, starts=1)
     statuses: dict[tuple[str | int, ...], CoordinatorStatus | BrokerStatus] = {
@@ -110,7 +112,7 @@ def _processes(snapshot: ClusterSnapshot) -> Iterator[Metric]:
         ("coordinator",): snapshot.coordinator,
         **{(f"broker-{broker.id}",): broker for broker in snapshot.brokers},
     }
-    processes = _Subjects("process", statuses)
+    processes = _MetricBuilder("process", statuses)
     yield processes.gauge(
         "kcluster_process_up", "1 while the process runs", lambda p: p.state == "running"
     )
@@ -129,8 +131,8 @@ def _processes(snapshot: ClusterSnapshot) -> Iterator[Metric]:
     )
 
 
-def _brokers(snapshot: ClusterSnapshot) -> Iterator[Metric]:
-    gauge = _Subjects("broker", {(broker.id,): broker for broker in snapshot.brokers}).gauge
+def _broker_metrics(snapshot: ClusterSnapshot) -> Iterator[Metric]:
+    gauge = _MetricBuilder("broker", {(broker.id,): broker for broker in snapshot.brokers}).gauge
     under = [partition.leader for partition in snapshot.partitions if partition.is_under_replicated]
     manager = "kafka_server_replicamanager"
     yield gauge(f"{manager}_leadercount", "Partitions that the broker leads", lambda b: b.leads)
@@ -152,10 +154,10 @@ def _brokers(snapshot: ClusterSnapshot) -> Iterator[Metric]:
     )
 
 
-def _traffic(counters: Mapping[int, Counters]) -> Iterator[Metric]:
+def _traffic_metrics(counters: Mapping[int, BrokerCounters]) -> Iterator[Metric]:
     """Yield the byte, record, request and throttle metrics. `counters` has an entry for each broker
     that has responded."""
-    topics = _Subjects(
+    topics = _MetricBuilder(
         "broker topic",
         {(id, name): c.topics[name] for id, c in counters.items() for name in sorted(c.topics)},
     )
@@ -165,8 +167,8 @@ def _traffic(counters: Mapping[int, Counters]) -> Iterator[Metric]:
         ("records_in", "messagesin", "Records that clients wrote"),
     ):
         yield topics.counter(f"kafka_server_brokertopicmetrics_{name}", text, attrgetter(field))
-    yield _request_times(counters)
-    throttled = _Subjects("broker", {(id,): c.throttled for id, c in counters.items()})
+    yield _request_time_histogram(counters)
+    throttled = _MetricBuilder("broker", {(id,): c.throttled for id, c in counters.items()})
     yield throttled.counter(
         "kcluster_throttled_requests",
         "Responses with a throttle time, because the client was above a quota",
@@ -177,7 +179,7 @@ def _traffic(counters: Mapping[int, Counters]) -> Iterator[Metric]:
     )
 
 
-def _request_times(counters: Mapping[int, Counters]) -> Metric:
+def _request_time_histogram(counters: Mapping[int, BrokerCounters]) -> Metric:
     family = HistogramMetricFamily(
         "kafka_network_requestmetrics_totaltime_seconds",
         "Time from the last byte of a request over TCP to its response, with the time in purgatory",
@@ -192,8 +194,8 @@ def _request_times(counters: Mapping[int, Counters]) -> Metric:
     return family
 
 
-def _partitions(partitions: Iterable[PartitionStatus]) -> Iterator[Metric]:
-    gauge = _Subjects("topic partition", {(p.topic, p.partition): p for p in partitions}).gauge
+def _partition_metrics(partitions: Iterable[PartitionStatus]) -> Iterator[Metric]:
+    gauge = _MetricBuilder("topic partition", {(p.topic, p.partition): p for p in partitions}).gauge
     prefix = "kafka_topic_partition"
     yield gauge(f"{prefix}_leader", "Broker id of the leader, -1 for none", lambda p: p.leader)
     yield gauge(f"{prefix}_in_sync_replica", "Size of the ISR", lambda p: len(p.isr))
@@ -202,19 +204,19 @@ def _partitions(partitions: Iterable[PartitionStatus]) -> Iterator[Metric]:
         "kafka_cluster_partition_laststableoffsetlag",
         "Number of records up to the high watermark that consumers with read_committed cannot read"
         " yet, because of an open transaction",
-        _unstable_records,
+        _last_stable_offset_lag,
     )
 
 
-def _unstable_records(partition: PartitionStatus) -> int | None:
+def _last_stable_offset_lag(partition: PartitionStatus) -> int | None:
     leader = partition.leader_replica
     if leader.role != "leader" or partition.last_stable_offset is None:
         return None
     return (leader.high_watermark or 0) - partition.last_stable_offset
 
 
-def _replicas(partitions: Iterable[PartitionStatus]) -> Iterator[Metric]:
-    gauge = _Subjects(
+def _replica_metrics(partitions: Iterable[PartitionStatus]) -> Iterator[Metric]:
+    gauge = _MetricBuilder(
         "broker topic partition",
         {(r.broker, p.topic, p.partition): r for p in partitions for r in p.replicas},
     ).gauge
@@ -233,8 +235,8 @@ def _replicas(partitions: Iterable[PartitionStatus]) -> Iterator[Metric]:
     )
 
 
-def _groups(groups: Sequence[Group]) -> Iterator[Metric]:
-    gauge = _Subjects(
+def _group_metrics(groups: Sequence[Group]) -> Iterator[Metric]:
+    gauge = _MetricBuilder(
         "consumergroup topic partition",
         {(group.group, p.topic, p.partition): p for group in groups for p in group.partitions},
     ).gauge
@@ -244,5 +246,5 @@ def _groups(groups: Sequence[Group]) -> Iterator[Metric]:
         lambda p: p.lag,
     )
     yield gauge("kafka_consumergroup_current_offset", "Committed offset", lambda p: p.committed)
-    members = _Subjects("consumergroup", {(group.group,): group.members for group in groups})
+    members = _MetricBuilder("consumergroup", {(group.group,): group.members for group in groups})
     yield members.gauge("kafka_consumergroup_members", "Members of each group", len)

@@ -10,11 +10,11 @@ from typing import Final
 from prometheus_client import CollectorRegistry, start_http_server
 from prometheus_client.core import Metric
 
-from kcluster.client.admin import GROUPS_MS, admin_for
+from kcluster.client.admin import GROUPS_MS, connect_admin
 from kcluster.client.transport.connect import Target
 from kcluster.client_core.results import Group
 from kcluster.errors import KclusterError, UsageError
-from kcluster.observe.metrics import families
+from kcluster.observe.metrics import metric_families
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.observe.watch import watch
 
@@ -25,7 +25,7 @@ GROUPS_S: Final = 5.0
 
 
 @contextlib.contextmanager
-def serving(
+def serve_metrics(
     cluster: str, port: int, host: str = "127.0.0.1"
 ) -> Iterator[tuple[str, ClusterCollector]]:
     """Serve the metrics during the block, and yield their URL. The port 0 is any free one."""
@@ -56,12 +56,12 @@ class ClusterCollector:
         self._ended = threading.Event()
         self._problem: KclusterError | None = None
         self._threads = [
-            threading.Thread(target=self._follow, daemon=True),
-            threading.Thread(target=self._ask_for_groups, daemon=True),
+            threading.Thread(target=self._refresh_snapshots, daemon=True),
+            threading.Thread(target=self._refresh_groups, daemon=True),
         ]
 
     def __enter__(self) -> ClusterCollector:
-        self._groups = self._described()
+        self._groups = self._describe_groups()
         for thread in self._threads:
             thread.start()
         return self
@@ -80,9 +80,9 @@ class ClusterCollector:
             raise self._problem
 
     def collect(self) -> Iterator[Metric]:
-        yield from families(self._snapshot, self._groups)
+        yield from metric_families(self._snapshot, self._groups)
 
-    def _follow(self) -> None:
+    def _refresh_snapshots(self) -> None:
         try:
             while not self._ended.is_set():
                 self._snapshot = self._watch.look().snapshot
@@ -90,15 +90,15 @@ class ClusterCollector:
             self._problem = problem
             self._ended.set()
 
-    def _ask_for_groups(self) -> None:
+    def _refresh_groups(self) -> None:
         while not self._ended.wait(GROUPS_S):
-            self._groups = self._described()
+            self._groups = self._describe_groups()
 
-    def _described(self) -> list[Group]:
+    def _describe_groups(self) -> list[Group]:
         """Return the current groups, or the last known ones if no broker responds."""
         with (
             contextlib.suppress(KclusterError),
-            admin_for(Target(cluster=self._cluster), GROUPS_MS) as admin,
+            connect_admin(Target(cluster=self._cluster), GROUPS_MS) as admin,
         ):
             return admin.describe_groups()
         return self._groups

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from kcluster.basics.model import COORDINATOR, counted, duration_text, with_and
+from kcluster.basics.model import COORDINATOR, duration_text, join_with_and, pluralize
 from kcluster.observe.event_traces import Died, FaultSet, Signalled, trace_of
-from kcluster.observe.outages import FirstWrite, Outage, Spans
+from kcluster.observe.outages import FirstWrite, Outage, PartitionSpans
 
 WIDTH: Final = 110
 """Facts that would make a sentence longer than this are left out, the least important first."""
@@ -33,22 +33,22 @@ RETURNS: Final = {"paused": "it was resumed", "silent": "it was back", "fault": 
 connections."""
 
 
-def sentence(outage: Outage, width: int = WIDTH) -> str:
+def describe_outage(outage: Outage, width: int = WIDTH) -> str:
     """Describe what began the outage, and what followed."""
-    text = subject(outage)
+    text = describe_trigger(outage)
     between = ": "
-    for fact in facts(outage):
+    for fact in outage_effects(outage):
         if len(text) + len(between) + len(fact) <= width:
             text += between + fact
             between = ", "
     return text
 
 
-def subject(outage: Outage) -> str:
+def describe_trigger(outage: Outage) -> str:
     """Describe what began the outage: "broker 2 killed"."""
     ids = sorted(outage.timelines)
     names = [str(id) for id in ids if id != COORDINATOR]
-    name = f"broker{'s' if len(names) > 1 else ''} {with_and(names)}" if names else ""
+    name = f"broker{'s' if len(names) > 1 else ''} {join_with_and(names)}" if names else ""
     if COORDINATOR in ids:
         name = f"coordinator and {name}" if name else "coordinator"
     silently = " silently" if any(victim.is_silent for victim in outage.victims.values()) else ""
@@ -64,42 +64,42 @@ def subject(outage: Outage) -> str:
     return f"{name} {outage.kind}{silently}"
 
 
-def facts(outage: Outage) -> list[str]:
+def outage_effects(outage: Outage) -> list[str]:
     """List what followed from the outage, the most important first."""
     state = len(outage.events) + outage.more, outage.is_over
     if outage.facts[0] != state:
-        outage.facts = state, [*_facts(outage)]
+        outage.facts = state, [*_effect_texts(outage)]
     return outage.facts[1]
 
 
-def _facts(outage: Outage) -> Iterator[str]:
-    begun_ns, moved, removed = outage.begun_ns, outage.moved, outage.removed
+def _effect_texts(outage: Outage) -> Iterator[str]:
+    begun_ns, moved, removed = outage.begun_ns, outage.moved_leaders, outage.isr_removals
     after = "in" if outage.kind in ("killed", "stopped", "failed") else "after"
-    yield from _spans(outage.without_leader, "without a leader")
+    yield from _describe_spans(outage.without_leader, "without a leader")
     if moved:
         moved_ns = max(moved.values()) - begun_ns
-        yield f"{counted(len(moved), 'leader')} moved {after} {took(moved_ns)}"
+        yield f"{pluralize(len(moved), 'leader')} moved {after} {format_duration_ns(moved_ns)}"
     if write := outage.slowest_write:
-        yield from _writes(outage, write)
+        yield from _describe_write_gap(outage, write)
     if outage.cut_records:
-        yield f"{counted(outage.cut_records, 'record')} cut off"
-    yield from _spans(outage.below_min_isr, "below min ISR")
+        yield f"{pluralize(outage.cut_records, 'record')} cut off"
+    yield from _describe_spans(outage.below_min_isr, "below min ISR")
     if removed and not moved and not outage.without_leader.partitions:
-        of = f"the ISR of {counted(len(removed), 'partition')}"
-        yield f"left {of} after {took(outage.left_ns - begun_ns)}"
-    yield _end(outage)
+        of = f"the ISR of {pluralize(len(removed), 'partition')}"
+        yield f"left {of} after {format_duration_ns(outage.left_ns - begun_ns)}"
+    yield _describe_recovery(outage)
 
 
-def _writes(outage: Outage, write: FirstWrite) -> list[str]:
+def _describe_write_gap(outage: Outage, write: FirstWrite) -> list[str]:
     """How long writes have stopped, and what they waited for after the election.
 
     No event says what producers do. But a leader with enough replicas in sync commits a record at
     once, so it has received none if nothing else was broken."""
-    stopped = f"no writes for up to {took(write.at_ns - outage.begun_ns)}"
-    rest_ns = write.at_ns - max([write.elected_ns, *outage.moved.values()])
+    stopped = f"no writes for up to {format_duration_ns(write.at_ns - outage.begun_ns)}"
+    rest_ns = write.at_ns - max([write.elected_ns, *outage.moved_leaders.values()])
     if rest_ns < LATE_NS or write.tp in outage.below_min_isr.partitions:  # a fact of its own
         return [stopped]
-    rest, shrunk_ns = took(rest_ns), outage.shrunk_ns.get(write.tp, 0)
+    rest, shrunk_ns = format_duration_ns(rest_ns), outage.shrunk_ns.get(write.tp, 0)
     if write.tp in outage.disturbed:
         return [stopped, f"{rest} of it during another outage"]
     if write.elected_ns + LATE_NS < shrunk_ns <= write.at_ns < shrunk_ns + FOLLOWS_NS:
@@ -115,7 +115,7 @@ def _writes(outage: Outage, write: FirstWrite) -> list[str]:
     return texts
 
 
-def _end(outage: Outage) -> str:
+def _describe_recovery(outage: Outage) -> str:
     """Say whether the outage is over, and how long it took."""
     returned_ns, in_sync_ns = outage.returned_ns, outage.in_sync_ns
     if not outage.is_over:
@@ -124,22 +124,24 @@ def _end(outage: Outage) -> str:
         still = {"paused": "paused", "silent": "silent", "fault": "active"}
         return f"still {still.get(outage.kind, 'down')}"
     if in_sync_ns > returned_ns > 0 and outage.kind == "paused":
-        return f"in sync again {took(in_sync_ns - returned_ns)} after it was resumed"
+        return f"in sync again {format_duration_ns(in_sync_ns - returned_ns)} after it was resumed"
     if in_sync_ns > returned_ns > outage.begun_ns + AWAY_NS:
-        return f"in sync again {took(in_sync_ns - returned_ns)} after it was back"
+        return f"in sync again {format_duration_ns(in_sync_ns - returned_ns)} after it was back"
     if in_sync_ns:
-        return f"in sync again after {took(in_sync_ns - outage.begun_ns)}"
+        return f"in sync again after {format_duration_ns(in_sync_ns - outage.begun_ns)}"
     if outage.kind in ("paused", "fault"):
         return "no leader moved"
-    return f"back after {took(returned_ns - outage.begun_ns)}" if returned_ns else "over"
+    return (
+        f"back after {format_duration_ns(returned_ns - outage.begun_ns)}" if returned_ns else "over"
+    )
 
 
-def _spans(spans: Spans, state: str) -> Iterator[str]:
+def _describe_spans(spans: PartitionSpans, state: str) -> Iterator[str]:
     if spans.partitions:
-        text = f"{counted(len(spans.partitions), 'partition')} {state}"
-        yield text if spans.open else f"{text} for {took(spans.longest_ns)}"
+        text = f"{pluralize(len(spans.partitions), 'partition')} {state}"
+        yield text if spans.open else f"{text} for {format_duration_ns(spans.longest_ns)}"
 
 
-def took(ns: int) -> str:
+def format_duration_ns(ns: int) -> str:
     """Format a duration that is given in nanoseconds."""
     return duration_text(ns / 1e6)

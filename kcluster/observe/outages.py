@@ -22,7 +22,7 @@ from kcluster.observe.event_traces import trace_of
 from kcluster.observe.fault_history import parse_fault
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.observe.timeline import Timeline, Victim
-from kcluster.wire.bus.control import Moment
+from kcluster.wire.bus.control import ProcessEvent
 from kcluster.wire.bus.events import ClusterEvent
 
 OUTAGES_MAX: Final = 100
@@ -64,7 +64,7 @@ REMOVALS: Final = (
 """Causes for which a broker loses a leadership or its place in an ISR, against the user's will."""
 
 
-class Spans:
+class PartitionSpans:
     """Measures how long partitions were in a bad state, such as without a leader."""
 
     def __init__(self) -> None:
@@ -117,8 +117,8 @@ class Outage:
         """The ids of the processes that were hit and are not back yet."""
         self.written: set[TopicPartition] | None = None
         """The partitions that producers wrote to when it began. None when that is not known."""
-        self.without_leader = Spans()
-        self.below_min_isr = Spans()
+        self.without_leader = PartitionSpans()
+        self.below_min_isr = PartitionSpans()
         self.cut_records = 0
         """How many records the brokers have cut off their logs when they returned."""
         self.left_ns = 0
@@ -145,7 +145,7 @@ class Outage:
             self.more += 1
 
     @property
-    def moved(self) -> dict[TopicPartition, int]:
+    def moved_leaders(self) -> dict[TopicPartition, int]:
         """The partitions that got another leader at once, and when that was. Those that had none in
         between are in `without_leader`."""
         none = self.without_leader.partitions
@@ -157,7 +157,7 @@ class Outage:
         }
 
     @property
-    def removed(self) -> set[TopicPartition]:
+    def isr_removals(self) -> set[TopicPartition]:
         """The partitions whose ISR a process had to leave."""
         return {tp for victim in self.victims.values() for tp in (*victim.out, *victim.back)}
 
@@ -195,7 +195,7 @@ class Outage:
         return self.last_ns > at_ns or (self.kind == "fault" and not self.is_over)
 
 
-class Outages:
+class OutageTracker:
     def __init__(self) -> None:
         self.found: deque[Outage] = deque(maxlen=OUTAGES_MAX)
         """The last outages, the oldest first."""
@@ -218,24 +218,24 @@ class Outages:
     def update(self, snapshot: ClusterSnapshot, events: Iterable[ClusterEvent]) -> None:
         """Apply the events since the last call. `snapshot` is the state after them."""
         for event in events:
-            self.apply(event)
+            self.apply_event(event)
         self._last, self._min_isrs = snapshot, None
         if self._middle is None or snapshot.at_ms - self._middle.at_ms >= BEFORE_MS:
             self._earlier, self._middle = self._middle, snapshot
         if self.open and snapshot.is_healthy:
-            self._end_quiet(snapshot)
+            self._end_quiet_outages(snapshot)
 
-    def _end_quiet(self, snapshot: ClusterSnapshot) -> None:
+    def _end_quiet_outages(self, snapshot: ClusterSnapshot) -> None:
         """End outages whose last events were missed."""
         active = {self._faults.get(fault.number) for fault in snapshot.faults}
         for outage in [*self.open]:
             if outage not in active and snapshot.at_ms - outage.events[-1].at_ms > QUIET_MS:
-                self._end(outage)
+                self._end_outage(outage)
 
-    def apply(self, event: ClusterEvent) -> None:
+    def apply_event(self, event: ClusterEvent) -> None:
         self._first_ns = self._first_ns or event.monotonic_ns
         if event.topic:
-            self._about_partition(event)
+            self._on_partition_event(event)
             return
         match trace := trace_of(event):
             case e.Signalled("SIGKILL"):
@@ -248,11 +248,11 @@ class Outages:
                 self._begin_fault(event, trace)
             case e.FaultHealed(number) | e.FaultEnded(number):
                 if outage := self._faults.get(number):
-                    self._returned(outage, event, outage.timelines)
+                    self._mark_returned(outage, event, outage.timelines)
                     if not outage.away:
-                        self._end(outage)
+                        self._end_outage(outage)
             case _ if event.broker >= 0 or event.broker == COORDINATOR:
-                self._about_process(event, trace)
+                self._on_process_event(event, trace)
 
     # --- processes ------------------------------------------------------------------------
 
@@ -269,24 +269,24 @@ class Outages:
             or id in last.timelines
             or event.monotonic_ns - last.begun.monotonic_ns > TOGETHER_NS
         ):
-            last = self._begin(kind, event)
+            last = self._begin_outage(kind, event)
             last.begun_ns = at
         last.add(event)
-        self._follow(last, id, event.incarnation, at, has_ended=kind not in ENDED)
+        self._track_process(last, id, event.incarnation, at, has_ended=kind not in ENDED)
         if before is not None:
-            self._mark_back(before, id)
+            self._mark_recovered(before, id)
         self._of[id] = last
 
-    def _begin(self, kind: str, event: ClusterEvent) -> Outage:
+    def _begin_outage(self, kind: str, event: ClusterEvent) -> Outage:
         outage = Outage(kind, event)
-        outage.written = self._written()
+        outage.written = self._busy_partitions()
         if len(self.found) == OUTAGES_MAX:
-            self._end(self.found[0])
+            self._end_outage(self.found[0])
         self.found.append(outage)
         self.open.append(outage)
         return outage
 
-    def _follow(
+    def _track_process(
         self, outage: Outage, id: int, incarnation: int, at: int, *, has_ended: bool
     ) -> None:
         """Follow the steps of a process. A paused or unreachable one counts as ended, because it
@@ -294,10 +294,10 @@ class Outages:
         timeline = outage.timelines[id] = Timeline([id], None)
         outage.victims |= timeline.victims
         names = ("signalled", "died") if has_ended else ("signalled",)
-        timeline.add_kill(Moment(name, id, incarnation, at) for name in names)
+        timeline.add_kill(ProcessEvent(name, id, incarnation, at) for name in names)
         outage.away.add(id)
 
-    def _about_process(self, event: ClusterEvent, trace: t.Trace | e.Action | None) -> None:
+    def _on_process_event(self, event: ClusterEvent, trace: t.Trace | e.Action | None) -> None:
         id = event.broker
         outage = self._of.get(id)
         # Without an event about a command, the supervisor ends a process to stop the cluster, or
@@ -308,7 +308,7 @@ class Outages:
                 if isinstance(trace, e.Started) or is_commanded:
                     # The whole cluster was stopped, or it starts after its supervisor was killed.
                     for unfinished in [*self.open]:
-                        self._end(unfinished)
+                        self._end_outage(unfinished)
                 else:
                     self._begin_or_extend("failed", event)
                 return
@@ -333,12 +333,12 @@ class Outages:
             case t.BrokerUnfenced():
                 self._fenced.discard(id)
                 if outage is not None and outage.kind == "silent":
-                    self._returned(outage, event, [id])
+                    self._mark_returned(outage, event, [id])
             case e.Resumed() if outage is not None:
-                self._returned(outage, event, [id])
+                self._mark_returned(outage, event, [id])
             case e.Removed() if outage is not None:
                 outage.add(event)
-                self._mark_back(outage, id)
+                self._mark_recovered(outage, id)
                 return
             case e.Started() | e.Ready() | e.Resumed() | e.Died() | e.PowerLost():
                 pass
@@ -349,17 +349,17 @@ class Outages:
                 if affected is outage:
                     affected.add(event)
                 affected.timelines[id].add_events([event])
-                self._check(affected)
+                self._end_if_recovered(affected)
 
-    def _returned(self, outage: Outage, event: ClusterEvent, ids: Iterable[int]) -> None:
+    def _mark_returned(self, outage: Outage, event: ClusterEvent, ids: Iterable[int]) -> None:
         """Record that nothing keeps these processes from working any more."""
         outage.add(event)
         for id in ids:
             victim = outage.victims[id]
             victim.registered = victim.registered or event.monotonic_ns
-        self._check(outage)
+        self._end_if_recovered(outage)
 
-    def _check(self, outage: Outage) -> None:
+    def _end_if_recovered(self, outage: Outage) -> None:
         """End the outage if all its processes work again, and are back in their ISRs."""
         for id in [*outage.away]:
             victim = outage.victims[id]
@@ -373,18 +373,18 @@ class Outages:
                     and all(victim.led.values())
                 )
             if is_back:
-                self._mark_back(outage, id)
+                self._mark_recovered(outage, id)
 
-    def _mark_back(self, outage: Outage, id: int) -> None:
+    def _mark_recovered(self, outage: Outage, id: int) -> None:
         """Take a process out of an outage, because it has recovered or a later outage has begun.
         The outage ends with its last process."""
         outage.away.discard(id)
         if self._of.get(id) is outage:
             del self._of[id]
         if not outage.away:
-            self._end(outage)
+            self._end_outage(outage)
 
-    def _end(self, outage: Outage) -> None:
+    def _end_outage(self, outage: Outage) -> None:
         if outage.is_over:
             return
         outage.is_over = True
@@ -398,13 +398,13 @@ class Outages:
     # --- faults ---------------------------------------------------------------------------
 
     def _begin_fault(self, event: ClusterEvent, trace: e.FaultSet) -> None:
-        outage = self._faults[trace.fault] = self._begin("fault", event)
+        outage = self._faults[trace.fault] = self._begin_outage("fault", event)
         fault = parse_fault(trace.kind, trace.target)
         brokers = [id for id in fault.ids if id != COORDINATOR] if fault is not None else []
         if fault is not None and not brokers and self._last is not None:
             brokers = [broker.id for broker in self._last.brokers]
         for id in brokers:
-            self._follow(outage, id, 0, event.monotonic_ns, has_ended=True)
+            self._track_process(outage, id, 0, event.monotonic_ns, has_ended=True)
 
     def _fault_for(self, id: int) -> Outage | None:
         """The newest fault that can have an effect on the broker."""
@@ -413,29 +413,29 @@ class Outages:
 
     # --- partitions -----------------------------------------------------------------------
 
-    def _about_partition(self, event: ClusterEvent) -> None:
+    def _on_partition_event(self, event: ClusterEvent) -> None:
         tp = TopicPartition(event.topic, event.partition)
         match trace := trace_of(event):
             case t.Elected():
-                self._elected(tp, event, trace)
+                self._on_elected(tp, event, trace)
             case t.IsrShrunk(_, _, before, isr, cause):
-                self._new_isr(tp, event, before, isr, cause)
+                self._on_isr_changed(tp, event, before, isr, cause)
             case t.IsrExpanded(_, _, before, isr):
-                self._new_isr(tp, event, before, isr, "")
+                self._on_isr_changed(tp, event, before, isr, "")
             case t.FirstCommitted():
-                self._first_committed(tp, event)
+                self._on_first_committed(tp, event)
             case t.Truncated() if outage := self._of.get(event.process):
                 outage.cut_records += trace.from_offset - trace.to_offset
                 outage.add(event)
             case t.TopicDeleted():
-                self._deleted(event)
+                self._on_topic_deleted(event)
             case t.ReassignmentCompleted() | t.ReassignmentCancelled():
                 for outage in [*self.open]:
                     for id in outage.victims.keys() & trace.gone:
                         outage.victims[id].out.discard(tp)
-                    self._check(outage)
+                    self._end_if_recovered(outage)
 
-    def _first_committed(self, tp: TopicPartition, event: ClusterEvent) -> None:
+    def _on_first_committed(self, tp: TopicPartition, event: ClusterEvent) -> None:
         for outage in self.found:
             if outage.is_over and event.monotonic_ns - outage.last_ns > WRITES_NS:
                 continue
@@ -446,8 +446,8 @@ class Outages:
                     outage.disturbed.add(tp)
             self._add_to_timelines(outage, event, waiting)
 
-    def _elected(self, tp: TopicPartition, event: ClusterEvent, trace: t.Elected) -> None:
-        owner = self._owner(trace.before, trace.cause)
+    def _on_elected(self, tp: TopicPartition, event: ClusterEvent, trace: t.Elected) -> None:
+        owner = self._causing_outage(trace.before, trace.cause)
         if trace.leader == NO_LEADER:
             if owner is not None:
                 owner.without_leader.begin(tp, event.monotonic_ns)
@@ -458,12 +458,12 @@ class Outages:
         if owner is not None:
             self._add_to_timelines(owner, event, [trace.before])
 
-    def _new_isr(
+    def _on_isr_changed(
         self, tp: TopicPartition, event: ClusterEvent, before: list[int], isr: list[int], cause: str
     ) -> None:
         at, min_isr = event.monotonic_ns, self._min_isr(tp)
         for id in before:
-            if id not in isr and (owner := self._owner(id, cause)):
+            if id not in isr and (owner := self._causing_outage(id, cause)):
                 if len(isr) < min_isr <= len(before):
                     owner.below_min_isr.begin(tp, at)
                 owner.left_ns = owner.left_ns or at
@@ -475,7 +475,7 @@ class Outages:
             come = [id for id, victim in outage.victims.items() if id in isr and tp in victim.out]
             self._add_to_timelines(outage, event, come)
 
-    def _owner(self, id: int, cause: str) -> Outage | None:
+    def _causing_outage(self, id: int, cause: str) -> Outage | None:
         """The outage for which the broker loses a leadership or its place in an ISR."""
         if cause not in REMOVALS:
             return None
@@ -485,16 +485,16 @@ class Outages:
         for id in [*ids]:
             outage.add(event)
             outage.timelines[id].add_events([event])
-            self._check(outage)
+            self._end_if_recovered(outage)
 
-    def _deleted(self, event: ClusterEvent) -> None:
+    def _on_topic_deleted(self, event: ClusterEvent) -> None:
         for outage in [*self.open]:
             for spans in (outage.without_leader, outage.below_min_isr):
                 for tp in [tp for tp in spans.open if tp.topic == event.topic]:
                     spans.end(tp, event.monotonic_ns)
             for id in [*outage.timelines]:
                 outage.timelines[id].add_events([event])
-            self._check(outage)
+            self._end_if_recovered(outage)
 
     # --- snapshots ------------------------------------------------------------------------
 
@@ -505,23 +505,23 @@ class Outages:
             self._min_isrs = {(p.topic, p.partition): p.min_isr for p in partitions}
         return self._min_isrs.get(tp, 1)
 
-    def _written(self) -> set[TopicPartition] | None:
+    def _busy_partitions(self) -> set[TopicPartition] | None:
         """The partitions that programs write to most. In others, and in internal topics, the next
         record may come late although nothing keeps it from being written."""
         earlier = self._earlier or self._middle
         if earlier is None or self._last is None or earlier is self._last:
             return None
-        before = _ends(earlier)
+        before = _log_end_offsets(earlier)
         grown = {
             tp: end - before.get(tp, 0)
-            for tp, end in _ends(self._last).items()
+            for tp, end in _log_end_offsets(self._last).items()
             if not tp.topic.startswith("__")
         }
         most = max(grown.values(), default=0)
         return {tp for tp, records in grown.items() if records and records >= most / BUSY}
 
 
-def _ends(snapshot: ClusterSnapshot) -> dict[TopicPartition, int]:
+def _log_end_offsets(snapshot: ClusterSnapshot) -> dict[TopicPartition, int]:
     """The log end of each partition."""
     return {
         TopicPartition(partition.topic, partition.partition): max(

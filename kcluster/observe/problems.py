@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR, counted
+from kcluster.basics.model import COORDINATOR, pluralize
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.wire.bus import control as c
 
@@ -23,7 +23,7 @@ class PartitionCounts(msgspec.Struct):
     """Descriptions of all failed logs."""
 
 
-def problems(
+def describe_problems(
     description: c.Description,
     image: ClusterImage | None,
     partitions: PartitionCounts,
@@ -62,14 +62,14 @@ def partition_problems(partitions: PartitionCounts, of_brokers: list[str]) -> li
     """The problems of partitions together with those of brokers, the worst first."""
     texts = []
     if partitions.offline:
-        texts.append(f"{counted(partitions.offline, 'partition')} without a leader")
+        texts.append(f"{pluralize(partitions.offline, 'partition')} without a leader")
     texts += of_brokers
     if failed := partitions.failed_logs:
         texts.append(
-            f"{counted(len(failed), 'failed log')}; restart-broker repairs them: {failed[0]}"
+            f"{pluralize(len(failed), 'failed log')}; restart-broker repairs them: {failed[0]}"
         )
     if under := partitions.under_replicated:
-        texts.append(f"{counted(under, 'partition')} with fewer in-sync replicas than assigned")
+        texts.append(f"{pluralize(under, 'partition')} with fewer in-sync replicas than assigned")
     if partitions.lossy:
-        texts.append(f"{counted(partitions.lossy, 'partition')} in which records may be missing")
+        texts.append(f"{pluralize(partitions.lossy, 'partition')} in which records may be missing")
     return texts

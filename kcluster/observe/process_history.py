@@ -18,7 +18,7 @@ from kcluster.observe.event_traces import (
     Ready,
     Resumed,
     Signalled,
-    read_as,
+    convert_event,
     trace_of,
 )
 from kcluster.observe.fault_history import FaultHistory
@@ -58,9 +58,9 @@ class ProcessHistories:
         if isinstance(trace, Action):
             self.faults.apply(event, trace)
         elif isinstance(trace, BrokerFenced):
-            self.first_fenced.setdefault(decision(event), event.broker)
+            self.first_fenced.setdefault(decision_key(event), event.broker)
 
-    def last(
+    def last_event(
         self, id: int, kind: type[Trace | Action], after: ClusterEvent | None = None
     ) -> ClusterEvent | None:
         """The last event of this kind about the process. With `after`, it has to come later in the
@@ -70,143 +70,170 @@ class ProcessHistories:
 
     # --- causes ---------------------------------------------------------------------------
 
-    def end(self, id: int) -> str:
+    def exit_cause(self, id: int) -> str:
         """Why the process last ended. UNKNOWN when no event says so."""
-        died, signalled, asked = (self.last(id, kind) for kind in (Died, Signalled, Asked))
+        died, signalled, asked = (self.last_event(id, kind) for kind in (Died, Signalled, Asked))
         if died is None:
             return UNKNOWN
-        end = read_as(died, Died)
+        end = convert_event(died, Died)
         silently = ", silently" if end.is_silent else ""
         if signalled is not None and signalled.incarnation == died.incarnation:
-            kill = read_as(signalled, Signalled)
+            kill = convert_event(signalled, Signalled)
             option = " --power-loss" if kill.power_loss else ""
             return f"{kill.signal} by kill-broker{option}{silently}"
         if asked is not None and asked.incarnation == died.incarnation:
             return "stopped by stop-broker or restart"
         return (f"{end.how}, {end.reason}" if end.reason else end.how) + silently or UNKNOWN
 
-    def fencing(self, id: int, at: ClusterEvent) -> list[str]:
+    def fencing_causes(self, id: int, at: ClusterEvent) -> list[str]:
         """Why the broker was fenced in the controller's decision that `at` belongs to."""
-        fenced = self.last(id, BrokerFenced)
-        if fenced is None or decision(fenced) != decision(at):
+        fenced = self.last_event(id, BrokerFenced)
+        if fenced is None or decision_key(fenced) != decision_key(at):
             return [UNKNOWN]
-        trace = read_as(fenced, BrokerFenced)
+        trace = convert_event(fenced, BrokerFenced)
         match trace.cause:
             case Cause.PROCESS_ENDED:
-                died, ready = self.last(id, Died), self.last(COORDINATOR, Ready)
+                died, ready = self.last_event(id, Died), self.last_event(COORDINATOR, Ready)
                 if died is None:
                     return [f"broker {id} was fenced: its process had ended", UNKNOWN]
-                first = f"broker {id} was fenced {ms(died, fenced)} after its process ended"
+                first = (
+                    f"broker {id} was fenced {format_elapsed(died, fenced)} after its process ended"
+                )
                 if ready is not None and ready.monotonic_ns > died.monotonic_ns:
                     first += f", because the coordinator was down until {self._clock(ready.at_ms)}"
-                return [first, self.end(id)]
+                return [first, self.exit_cause(id)]
             case Cause.SESSION_EXPIRED:
                 silent_ms = trace.silent_ms
                 silence = f"no heartbeat for {silent_ms:,} ms" if silent_ms >= 0 else "no heartbeat"
                 first = f"broker {id} was fenced: {silence}"
-                return [first, *(self.silence(id, COORDINATOR, fenced, silent_ms) or [UNKNOWN])]
+                return [
+                    first,
+                    *(self.silence_causes(id, COORDINATOR, fenced, silent_ms) or [UNKNOWN]),
+                ]
             case Cause.BROKER_RESTARTED:
-                return [f"broker {id} had ended and registered again", self.end(id)]
+                return [f"broker {id} had ended and registered again", self.exit_cause(id)]
         return [f"broker {id} was fenced", trace.cause or UNKNOWN]
 
-    def unfencing(self, id: int, at: ClusterEvent) -> list[str]:
+    def unfencing_causes(self, id: int, at: ClusterEvent) -> list[str]:
         """Why the broker could lead a partition without a leader at the event `at`."""
-        registered, unfenced = self.last(id, BrokerRegistered), self.last(id, BrokerUnfenced)
-        if unfenced is None or decision(unfenced) != decision(at):
+        registered, unfenced = (
+            self.last_event(id, BrokerRegistered),
+            self.last_event(id, BrokerUnfenced),
+        )
+        if unfenced is None or decision_key(unfenced) != decision_key(at):
             return ["there was no leader until a broker could lead again"]
         first = f"there was no leader until broker {id} was unfenced"
-        return [first, f"{ms(registered, unfenced)} after it registered"] if registered else [first]
+        return (
+            [first, f"{format_elapsed(registered, unfenced)} after it registered"]
+            if registered
+            else [first]
+        )
 
-    def shutdown(self, id: int, at: ClusterEvent) -> list[str]:
+    def shutdown_causes(self, id: int, at: ClusterEvent) -> list[str]:
         """Why the broker was shutting down at the event `at`."""
-        first, died = f"broker {id} was shutting down", self.last(id, Died)
-        asked = self.last(id, Asked, after=died)
-        if signalled := self.last(id, Signalled, after=asked or died):
-            signal = read_as(signalled, Signalled).signal
-            return [first, f"{signal} by kill-broker, {ms(signalled, at)} earlier"]
+        first, died = f"broker {id} was shutting down", self.last_event(id, Died)
+        asked = self.last_event(id, Asked, after=died)
+        if signalled := self.last_event(id, Signalled, after=asked or died):
+            signal = convert_event(signalled, Signalled).signal
+            return [first, f"{signal} by kill-broker, {format_elapsed(signalled, at)} earlier"]
         if asked is not None:
-            return [first, f"requested by stop-broker or restart, {ms(asked, at)} earlier"]
+            return [
+                first,
+                f"requested by stop-broker or restart, {format_elapsed(asked, at)} earlier",
+            ]
         return [first, UNKNOWN]
 
-    def silence(self, id: int, other: int, until: ClusterEvent, within_ms: int) -> list[str]:
+    def silence_causes(self, id: int, other: int, until: ClusterEvent, within_ms: int) -> list[str]:
         """Why the `other` process heard nothing from this one in the `within_ms` before `until`.
         Empty when no event says so."""
-        died = self.last(id, Died, after=self.last(id, Ready))
-        if died is not None and read_as(died, Died).is_silent:
-            return [f"its process had ended {ms(died, until)} earlier", self.end(id)]
-        causes = self.pause(id, until, within_ms), self.faults.between(id, other, until, within_ms)
+        died = self.last_event(id, Died, after=self.last_event(id, Ready))
+        if died is not None and convert_event(died, Died).is_silent:
+            return [
+                f"its process had ended {format_elapsed(died, until)} earlier",
+                self.exit_cause(id),
+            ]
+        causes = (
+            self.describe_pause(id, until, within_ms),
+            self.faults.describe_between(id, other, until, within_ms),
+        )
         cause = "; ".join(filter(None, causes))
         return [cause] if cause else []
 
-    def pause(self, id: int, until: ClusterEvent, within_ms: int) -> str:
+    def describe_pause(self, id: int, until: ClusterEvent, within_ms: int) -> str:
         """Describes the last pause of the process, if it lasted into the `within_ms` before
         `until`. Otherwise empty."""
-        paused = self.last(id, Paused)
+        paused = self.last_event(id, Paused)
         if paused is None:
             return ""
-        begin, resumed = self._clock(paused.at_ms), self.last(id, Resumed, after=paused)
+        begin, resumed = self._clock(paused.at_ms), self.last_event(id, Resumed, after=paused)
         if resumed is None:
-            has_ended = self.last(id, Died, after=paused) is not None
+            has_ended = self.last_event(id, Died, after=paused) is not None
             return "" if has_ended else f"paused by pause-broker since {begin}"
-        if between_ms(resumed, until) > within_ms:
+        if elapsed_ms(resumed, until) > within_ms:
             return ""
         return f"paused by pause-broker from {begin} to {self._clock(resumed.at_ms)}"
 
-    def loss(self, id: int) -> list[str]:
+    def record_loss_causes(self, id: int) -> list[str]:
         """Why the controller assumes that the broker has lost records."""
-        registered, signalled = self.last(id, BrokerRegistered), self.last(id, Signalled)
-        if registered is not None and read_as(registered, BrokerRegistered).restart == "lossy":
+        registered, signalled = (
+            self.last_event(id, BrokerRegistered),
+            self.last_event(id, Signalled),
+        )
+        if (
+            registered is not None
+            and convert_event(registered, BrokerRegistered).restart == "lossy"
+        ):
             first = f"broker {id} registered after a restart that may have lost records"
-            has_cause = signalled is not None and read_as(signalled, Signalled).power_loss
-            return [first, self.end(id)] if has_cause else [first]
+            has_cause = signalled is not None and convert_event(signalled, Signalled).power_loss
+            return [first, self.exit_cause(id)] if has_cause else [first]
         return [f"broker {id} registered without records that it had acknowledged"]
 
-    def absence(self, id: int) -> list[str]:
+    def absence_causes(self, id: int) -> list[str]:
         """Explain that the broker had not registered when the restarted controller stopped waiting
         for it."""
-        return [*self.start(f"broker {id} did not register in time"), self.end(id)]
+        return [*self.restart_causes(f"broker {id} did not register in time"), self.exit_cause(id)]
 
-    def start(self, consequence: str) -> list[str]:
+    def restart_causes(self, consequence: str) -> list[str]:
         """Return a chain of causes that names the last restart of the controller as the reason for
         `consequence`, or only `consequence` if the journal has no restart."""
-        ready = self.last(COORDINATOR, Ready)
+        ready = self.last_event(COORDINATOR, Ready)
         if ready is None:
             return [consequence]
         return [f"the coordinator had restarted at {self._clock(ready.at_ms)}, and {consequence}"]
 
-    def catching_up(self, id: int, left: ClusterEvent | None, at: ClusterEvent) -> list[str]:
+    def describe_catch_up(self, id: int, left: ClusterEvent | None, at: ClusterEvent) -> list[str]:
         """Describes how the broker returned to an ISR at the event `at`. `left` is the event that
         removed it from there; None when the journal has none."""
-        registered = self.last(id, BrokerRegistered, after=left)
-        if registered is not None and self.last(id, BrokerFenced, after=registered) is None:
-            after = f", {ms(registered, at)} after it registered"
-            if died := self.last(id, Died):
-                after += f", {ms(died, at)} after its process ended"
-        elif unfenced := self.last(id, BrokerUnfenced, after=left):
-            after = f", {ms(unfenced, at)} after it was unfenced"
+        registered = self.last_event(id, BrokerRegistered, after=left)
+        if registered is not None and self.last_event(id, BrokerFenced, after=registered) is None:
+            after = f", {format_elapsed(registered, at)} after it registered"
+            if died := self.last_event(id, Died):
+                after += f", {format_elapsed(died, at)} after its process ended"
+        elif unfenced := self.last_event(id, BrokerUnfenced, after=left):
+            after = f", {format_elapsed(unfenced, at)} after it was unfenced"
         elif left is not None:
-            after = f", {ms(left, at)} after it was removed from the ISR"
+            after = f", {format_elapsed(left, at)} after it was removed from the ISR"
         else:
             after = ""
         return [f"broker {id} caught up{after}"]
 
 
-def decision(event: ClusterEvent) -> Decision:
+def decision_key(event: ClusterEvent) -> Decision:
     return event.process, event.incarnation, event.monotonic_ns
 
 
-def between_ms(earlier: ClusterEvent, later: ClusterEvent) -> float:
+def elapsed_ms(earlier: ClusterEvent, later: ClusterEvent) -> float:
     exact = (later.monotonic_ns - earlier.monotonic_ns) / 1e6
     wall = later.at_ms - earlier.at_ms
     return exact if abs(exact - wall) < CLOCKS_AGREE_MS else float(wall)
 
 
-def ms(earlier: ClusterEvent, later: ClusterEvent) -> str:
+def format_elapsed(earlier: ClusterEvent, later: ClusterEvent) -> str:
     """The time between two events, for users."""
-    return duration(between_ms(earlier, later))
+    return format_duration_ms(elapsed_ms(earlier, later))
 
 
-def duration(ms: float) -> str:
+def format_duration_ms(ms: float) -> str:
     """Format a duration with tenths of a ms below 10 ms, and with whole ms up to a minute, so that
     times can be compared."""
     if ms < 10:

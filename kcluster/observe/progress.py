@@ -43,7 +43,7 @@ class RecoveryDeadline:
         return now_s > self._ends_s
 
 
-def distances_of(snapshot: ClusterSnapshot) -> Iterator[tuple[Hashable, float]]:
+def distances_from_healthy(snapshot: ClusterSnapshot) -> Iterator[tuple[Hashable, float]]:
     """Yield how far each part of the cluster is from healthy, as a number that falls to 0. Brokers
     have to recover their logs and be unfenced, partitions need a leader, and replicas have to catch
     up."""

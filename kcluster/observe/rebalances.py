@@ -18,18 +18,18 @@ from kcluster.basics.model import (
     NO_LEADER,
     OFFSETS_TOPIC,
     TopicPartition,
-    counted,
     duration_text,
+    pluralize,
     printable,
 )
 from kcluster.core import traces as t
 from kcluster.core.rebalance_texts import (
-    member_text,
-    move_text,
-    pause_text,
-    share_change_text,
+    describe_member_change,
+    describe_move,
+    describe_pauses,
+    describe_share_change,
 )
-from kcluster.observe.causes import Change, explain
+from kcluster.observe.causes import PartitionChange, explain_partition
 from kcluster.observe.event_traces import trace_of
 from kcluster.observe.process_history import Clock
 from kcluster.observe.redeliveries import ReturnedRecords, returned_records
@@ -47,7 +47,7 @@ TOO_LATE: Final = frozenset(
 )  # fmt: skip
 
 
-class Step(msgspec.Struct, frozen=True):
+class RebalanceStep(msgspec.Struct, frozen=True):
     at_ms: int
     """The wall-clock time of the step."""
     kind: str
@@ -60,7 +60,7 @@ class Step(msgspec.Struct, frozen=True):
     """The last four fields have the values of the trace `MemberChanged`."""
 
 
-class Move(msgspec.Struct, frozen=True):
+class PartitionMove(msgspec.Struct, frozen=True):
     """Partitions have gone to another member. The fields are those of `PartitionsMoved`."""
 
     at_ms: int
@@ -73,7 +73,7 @@ class Move(msgspec.Struct, frozen=True):
     unread_ms: int
 
 
-class Entry(msgspec.Struct):
+class GroupHistoryEntry(msgspec.Struct):
     """One rebalance, or something that has happened to the group between two of them."""
 
     kind: str
@@ -85,8 +85,8 @@ class Entry(msgspec.Struct):
     generation: int | None = None
     """The generation or group epoch that the rebalance has led to."""
     members: int | None = None
-    steps: list[Step] = []
-    moves: list[Move] = []
+    steps: list[RebalanceStep] = []
+    moves: list[PartitionMove] = []
     reading: dict[str, int] | None = None
     """The numbers of `GroupSettled`; None when they are not stored."""
     summary: list[str] = []
@@ -106,30 +106,34 @@ class GroupHistory(msgspec.Struct, frozen=True):
     is_whole: bool
     """Whether the journal still has its oldest events."""
     journal_begins_ms: int
-    entries: list[Entry]
+    entries: list[GroupHistoryEntry]
     returned: list[ReturnedRecords] = []
     """The records that members of a share group have not accepted."""
 
 
-def is_about(event: ClusterEvent, group: str) -> bool:
-    return event.type in TYPES and event.fields.get("group") in (group, t.clipped(group))
+def is_about_group(event: ClusterEvent, group: str) -> bool:
+    return event.type in TYPES and event.fields.get("group") in (group, t.shorten_text(group))
 
 
 def explain_group(events: Sequence[ClusterEvent], group: str, clock: Clock) -> GroupHistory:
     """Build the history of a group's rebalances, with their causes. `events` are in journal
     order."""
-    traced = [(event, trace_of(event)) for event in events if is_about(event, group)]
+    traced = [(event, trace_of(event)) for event in events if is_about_group(event, group)]
     places = [trace.offsets_partition for _, trace in traced if isinstance(trace, t.GroupSettled)]
-    led = explain(events, TopicPartition(OFFSETS_TOPIC, places[-1]), clock) if places else None
+    led = (
+        explain_partition(events, TopicPartition(OFFSETS_TOPIC, places[-1]), clock)
+        if places
+        else None
+    )
     elections = [item for item in led.changes if item.kind == "leader"] if led else []
     traces = {event.seq: trace for event, trace in traced}
-    reader = _Reader([event for event in events if event.type == "topic"], clock)
-    merged: Iterable[Change | ClusterEvent] = heapq.merge(
+    reader = _GroupHistoryBuilder([event for event in events if event.type == "topic"], clock)
+    merged: Iterable[PartitionChange | ClusterEvent] = heapq.merge(
         elections, (event for event, _ in traced), key=attrgetter("at_ms")
     )
     for item in merged:
-        if isinstance(item, Change):
-            reader.elected(item)
+        if isinstance(item, PartitionChange):
+            reader.on_coordinator_change(item)
         else:
             reader.apply(item, traces[item.seq])
     first = first_after_loss(events)
@@ -138,12 +142,12 @@ def explain_group(events: Sequence[ClusterEvent], group: str, clock: Clock) -> G
     return GroupHistory(group, first is None, begins_ms, reader.entries, returned)
 
 
-class _Reader:
+class _GroupHistoryBuilder:
     def __init__(self, topic_events: Sequence[ClusterEvent], clock: Clock) -> None:
-        self.entries: list[Entry] = []
+        self.entries: list[GroupHistoryEntry] = []
         self._topic_events = topic_events
         self._clock = clock
-        self._open: Entry | None = None
+        self._open: GroupHistoryEntry | None = None
         """The last rebalance, until it is settled. It may have an end already, which a second round
         takes back."""
         self._has_members = False
@@ -151,7 +155,7 @@ class _Reader:
         """When the group last settled with members. Partitions that came later are new to it."""
         self._has_lost_times = False
         """Whether the open rebalance has begun at another group coordinator."""
-        self._without_topic: set[Step] = set()
+        self._without_topic: set[RebalanceStep] = set()
         """The steps that say that topics have changed, but not which. A step that names the topic
         replaces them."""
 
@@ -159,77 +163,83 @@ class _Reader:
         at_ms = event.at_ms
         match trace:
             case t.MemberChanged(_, member, id, kind, detail, waited_ms):
-                entry = self._running(at_ms, continues=kind == t.MemberChange.GAVE_UP)
+                entry = self._open_rebalance(at_ms, continues=kind == t.MemberChange.GAVE_UP)
                 if kind in (t.MemberChange.WENT_AWAY, t.MemberChange.CAME_BACK) and not entry.steps:
                     entry.kind = "restart"
-                text = printable(member_text(trace))
-                entry.steps.append(Step(at_ms, kind, text, member, id, detail, waited_ms))
+                text = printable(describe_member_change(trace))
+                entry.steps.append(RebalanceStep(at_ms, kind, text, member, id, detail, waited_ms))
             case t.GroupRebalancing(_, _, cause) | t.GroupEpoch(_, _, cause):
-                self._began(at_ms, cause, is_epoch=isinstance(trace, t.GroupEpoch))
+                self._on_rebalance_start(at_ms, cause, is_epoch=isinstance(trace, t.GroupEpoch))
             case t.GroupConverted(_, protocol):
                 text = f"the group changed to the {protocol} protocol"
-                self._running(at_ms).steps.append(Step(at_ms, "converted", text))
+                self._open_rebalance(at_ms).steps.append(RebalanceStep(at_ms, "converted", text))
             case t.GroupAssigned(_, epoch, members):
-                entry = self._running(at_ms)
+                entry = self._open_rebalance(at_ms)
                 entry.generation, entry.members = epoch, members
             case t.GroupStable(_, generation, members):
-                self._end(at_ms, generation, members)
+                self._end_rebalance(at_ms, generation, members)
             case t.GroupGeneration(_, generation, 0):
-                self._end(at_ms, generation, 0)
+                self._end_rebalance(at_ms, generation, 0)
             case t.PartitionsMoved():
-                self._moved(at_ms, trace)
+                self._on_partitions_moved(at_ms, trace)
             case t.GroupSettled():
-                self._settled(at_ms, trace)
+                self._on_group_settled(at_ms, trace)
             case t.ShareGroupChanged(_, epoch, members, member, kind):
-                step = Step(at_ms, kind or "topics", printable(share_change_text(trace)), member)
-                self.entries.append(Entry("epoch", at_ms, at_ms, epoch, members, [step]))
+                step = RebalanceStep(
+                    at_ms, kind or "topics", printable(describe_share_change(trace)), member
+                )
+                self.entries.append(
+                    GroupHistoryEntry("epoch", at_ms, at_ms, epoch, members, [step])
+                )
             case t.GroupDeleted():
-                self.entries.append(Entry("deleted", at_ms, at_ms))
+                self.entries.append(GroupHistoryEntry("deleted", at_ms, at_ms))
                 self._open, self._has_members = None, False
 
-    def elected(self, change: Change) -> None:
+    def on_coordinator_change(self, change: PartitionChange) -> None:
         """Record that the group's partition of `__consumer_offsets` has a new leader."""
         what = f"broker {change.leader} became the group coordinator"
         if change.leader == NO_LEADER:
             what = "the group had no coordinator"
-        step = Step(change.at_ms, "coordinator", ": ".join([what, *change.causes]))
+        step = RebalanceStep(change.at_ms, "coordinator", ": ".join([what, *change.causes]))
         if self._open is not None and self._open.ended_ms is None:
             self._open.steps.append(step)
             self._has_lost_times = True
         elif self._has_members:
-            self.entries.append(Entry("coordinator", step.at_ms, step.at_ms, steps=[step]))
+            self.entries.append(
+                GroupHistoryEntry("coordinator", step.at_ms, step.at_ms, steps=[step])
+            )
 
-    def _running(self, at_ms: int, *, continues: bool = False) -> Entry:
+    def _open_rebalance(self, at_ms: int, *, continues: bool = False) -> GroupHistoryEntry:
         """Return the rebalance in progress, or start one. With `continues`, reopen the last one
         even if it has ended."""
         if self._open is None or (self._open.ended_ms is not None and not continues):
-            self._open, self._has_lost_times = Entry("rebalance", at_ms), False
+            self._open, self._has_lost_times = GroupHistoryEntry("rebalance", at_ms), False
             self.entries.append(self._open)
         self._open.ended_ms = None
         return self._open
 
-    def _began(self, at_ms: int, cause: str, *, is_epoch: bool) -> None:
+    def _on_rebalance_start(self, at_ms: int, cause: str, *, is_epoch: bool) -> None:
         if is_epoch and self._open is not None and not self._open.is_detailed:
             self._open = None  # Older releases have not traced the end.
-        entry = self._running(at_ms)
+        entry = self._open_rebalance(at_ms)
         entry.kind = "rebalance"
         if cause == t.TOPICS_CHANGED:
-            entry.steps.append(step := Step(at_ms, "topics", cause))
+            entry.steps.append(step := RebalanceStep(at_ms, "topics", cause))
             self._without_topic.add(step)
         elif cause and not entry.is_detailed:
-            entry.steps.append(Step(at_ms, "other", printable(cause)))
+            entry.steps.append(RebalanceStep(at_ms, "other", printable(cause)))
 
-    def _end(self, at_ms: int, generation: int, members: int) -> Entry:
-        entry = self._running(at_ms, continues=True)
+    def _end_rebalance(self, at_ms: int, generation: int, members: int) -> GroupHistoryEntry:
+        entry = self._open_rebalance(at_ms, continues=True)
         entry.ended_ms, entry.generation, entry.members = at_ms, generation, members
         self._has_members = members > 0
         return entry
 
-    def _moved(self, at_ms: int, trace: t.PartitionsMoved) -> None:
-        entry = self._open or self._running(at_ms)
+    def _on_partitions_moved(self, at_ms: int, trace: t.PartitionsMoved) -> None:
+        entry = self._open or self._open_rebalance(at_ms)
         entry.moves.append(
-            Move(
-                at_ms, printable(move_text(trace)), trace.from_member, trace.to_member,
+            PartitionMove(
+                at_ms, printable(describe_move(trace)), trace.from_member, trace.to_member,
                 trace.of_topic, trace.partitions, trace.count, trace.unread_ms,
             )
         )  # fmt: skip
@@ -237,28 +247,28 @@ class _Reader:
             return
         for event in self._topic_events:
             if event.topic == trace.of_topic and self._settled_ms < event.at_ms <= at_ms:
-                step = Step(event.at_ms, "topics", f"topic {event.topic}: {event.text}")
+                step = RebalanceStep(event.at_ms, "topics", f"topic {event.topic}: {event.text}")
                 if step not in entry.steps:
                     others = [other for other in entry.steps if other not in self._without_topic]
                     entry.steps = sorted([step, *others], key=attrgetter("at_ms"))
 
-    def _settled(self, at_ms: int, trace: t.GroupSettled) -> None:
+    def _on_group_settled(self, at_ms: int, trace: t.GroupSettled) -> None:
         before = self.entries[-2] if len(self.entries) > 1 else None
-        entry = self._end(at_ms, trace.generation, trace.members)
+        entry = self._end_rebalance(at_ms, trace.generation, trace.members)
         left_out = ("group", "generation", "members", "offsets_partition")
         entry.reading = {
             name: getattr(trace, name) for name in trace.__struct_fields__ if name not in left_out
         }
         if count := trace.unlisted_changes:
-            entry.summary.append(f"and {counted(count, 'more change')} of members")
+            entry.summary.append(f"and {pluralize(count, 'more change')} of members")
         if count := trace.unlisted_partitions:
-            entry.summary.append(f"and {counted(count, 'more partition')} moved")
+            entry.summary.append(f"and {pluralize(count, 'more partition')} moved")
         if before is not None and before.members == 0 and before.ended_ms and trace.partitions:
             empty = duration_text(max(0, entry.at_ms - before.ended_ms))
             entry.summary.append(f"nobody had read for {empty}: the group had no members")
         if trace.paused or trace.undisturbed or not trace.partitions:
             lost = ", counted from the change of the group coordinator"
-            entry.summary.append(pause_text(trace) + lost * self._has_lost_times)
+            entry.summary.append(describe_pauses(trace) + lost * self._has_lost_times)
         self._open, self._settled_ms = None, at_ms if trace.members else None
 
 
@@ -274,9 +284,9 @@ class TextLine(NamedTuple):
     text: str
 
 
-def lines_of(entry: Entry) -> Iterator[TextLine]:
+def entry_lines(entry: GroupHistoryEntry) -> Iterator[TextLine]:
     """Yield the lines of output for an entry: a headline, and then its details in time order."""
-    yield TextLine(entry.at_ms, "head", _head(entry))
+    yield TextLine(entry.at_ms, "head", _entry_headline(entry))
     if entry.kind in ("coordinator", "epoch"):
         return  # The first line has their only step.
     steps = [
@@ -287,11 +297,11 @@ def lines_of(entry: Entry) -> Iterator[TextLine]:
     yield from (TextLine(None, "summary", text) for text in entry.summary)
 
 
-def _head(entry: Entry) -> str:
+def _entry_headline(entry: GroupHistoryEntry) -> str:
     if entry.kind == "coordinator":
         return entry.steps[0].text
     if entry.kind == "epoch":
-        members = counted(entry.members or 0, "member")
+        members = pluralize(entry.members or 0, "member")
         return f"epoch {entry.generation}, {members}: {entry.steps[0].text}"
     if entry.kind == "deleted":
         return "the group was deleted"
@@ -301,7 +311,7 @@ def _head(entry: Entry) -> str:
     if entry.generation is not None and entry.kind == "rebalance":
         parts[0] += f" to generation {entry.generation}"
     if entry.members is not None:
-        parts.append(counted(entry.members, "member") if entry.members else "no members")
+        parts.append(pluralize(entry.members, "member") if entry.members else "no members")
     if entry.ended_ms is not None:
         parts.append(f"took {duration_text(max(0, entry.ended_ms - entry.at_ms))}")
     return ", ".join(parts)

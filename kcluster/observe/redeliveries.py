@@ -13,10 +13,15 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import counted, printable
+from kcluster.basics.model import pluralize, printable
 from kcluster.core import event_rate_limit
 from kcluster.core import traces as t
-from kcluster.core.rebalance_texts import MAYBE_MORE, letters_text, offsets_text, return_text
+from kcluster.core.rebalance_texts import (
+    MAYBE_MORE,
+    describe_dead_letters,
+    describe_return_cause,
+    format_offset_range,
+)
 from kcluster.observe.event_traces import trace_of
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -30,7 +35,7 @@ SHOWN: Final = 10
 """The largest number of record ranges that are described in the output."""
 
 
-class Delivery(msgspec.Struct, frozen=True):
+class FailedDelivery(msgspec.Struct, frozen=True):
     """A delivery that has not ended with an acceptance."""
 
     at_ms: int
@@ -41,7 +46,7 @@ class Delivery(msgspec.Struct, frozen=True):
     """A value of `traces.Returned`."""
 
 
-class DeadLetters(t.DeadLettersWritten, frozen=True, tag=False):
+class DeadLetterEvent(t.DeadLettersWritten, frozen=True, tag=False):
     """A write of archived records to a dead-letter topic, with its time."""
 
     at_ms: int
@@ -57,12 +62,12 @@ class ReturnedRecords(msgspec.Struct, frozen=True):
     last_offset: int
     delivery_limit: int
     is_archived: bool
-    deliveries: list[Delivery]
+    deliveries: list[FailedDelivery]
     """The oldest comes first. Some are missing if very many records came back at their time."""
-    dead_letters: list[DeadLetters] = []
+    dead_letters: list[DeadLetterEvent] = []
 
     @property
-    def last(self) -> Delivery:
+    def last(self) -> FailedDelivery:
         return self.deliveries[-1]
 
 
@@ -80,12 +85,12 @@ def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
                     records.is_archived
                     and records.first_offset <= now.first_offset <= records.last_offset
                 ):
-                    records.dead_letters.extend(dead_letters([event]))
+                    records.dead_letters.extend(dead_letter_events([event]))
                     break
         if not isinstance(now, t.RecordsReturned):
             continue
         earlier = recent[now.group, now.topic, now.partition]
-        deliveries = [Delivery(event.at_ms, now.delivery_count, now.member, now.cause)]
+        deliveries = [FailedDelivery(event.at_ms, now.delivery_count, now.member, now.cause)]
         for seq, records in earlier:
             if records.first_offset <= now.last_offset and now.first_offset <= records.last_offset:
                 # Otherwise the offsets of the group were reset, and the count has begun again.
@@ -101,32 +106,38 @@ def returned_records(events: Iterable[ClusterEvent]) -> list[ReturnedRecords]:
     return sorted(ranges.values(), key=lambda records: (-records.last.count, -records.last.at_ms))
 
 
-def dead_letters(events: Iterable[ClusterEvent]) -> list[DeadLetters]:
+def dead_letter_events(events: Iterable[ClusterEvent]) -> list[DeadLetterEvent]:
     """Return the writes to dead-letter topics among these events, in order."""
     return [
-        DeadLetters(**msgspec.structs.asdict(trace), at_ms=event.at_ms)
+        DeadLetterEvent(**msgspec.structs.asdict(trace), at_ms=event.at_ms)
         for event in events
         if isinstance(trace := trace_of(event), t.DeadLettersWritten)
     ]
 
 
-def returned_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | None, str, str]]:
+def redelivery_lines(ranges: Sequence[ReturnedRecords]) -> Iterator[tuple[int | None, str, str]]:
     """Yield (time, kind, text) for each line of output about the first SHOWN ranges. The kinds are
     those of `rebalances.TextLine`."""
     for span in ranges[:SHOWN]:
-        what = f"{span.topic}-{span.partition} {offsets_text(span.first_offset, span.last_offset)}"
+        what = (
+            f"{span.topic}-{span.partition}"
+            f" {format_offset_range(span.first_offset, span.last_offset)}"
+        )
         end = "archived" if span.is_archived else "came back"
         count = f"after delivery {span.last.count} of {span.delivery_limit}"
         yield span.last.at_ms, "head", printable(f"{what} in group {span.group}: {end} {count}")
         for delivery in span.deliveries:
             kind = "late" if delivery.cause == t.Returned.LOCK_EXPIRED else "step"
-            text = f"delivery {delivery.count}: {return_text(delivery.cause, delivery.member)}"
+            text = (
+                f"delivery {delivery.count}:"
+                f" {describe_return_cause(delivery.cause, delivery.member)}"
+            )
             yield delivery.at_ms, kind, printable(text)
         for letters in span.dead_letters:
             kind = "late" if letters.failure else "step"
-            yield letters.at_ms, kind, printable(letters_text(letters))
+            yield letters.at_ms, kind, printable(describe_dead_letters(letters))
     if len(ranges) > SHOWN:
-        more = counted(len(ranges) - SHOWN, "more range")
+        more = pluralize(len(ranges) - SHOWN, "more range")
         yield None, "summary", f"and {more} of records; they are events of the type {TYPE}"
     if len(ranges) >= event_rate_limit.SHOWN:
         yield None, "summary", MAYBE_MORE

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from kcluster.basics.model import TopicPartition, duration_text, member_name
-from kcluster.core.rebalance_texts import offsets_text
+from kcluster.core.rebalance_texts import format_offset_range
 from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
 from kcluster.wire.bus.monitoring import DescribeShares, SharePartitionState, ShareRange, Shares
 
@@ -20,7 +20,7 @@ ARCHIVING: Final = "archiving"
 InFlight = dict[TopicPartition, SharePartitionState]
 
 
-def in_flight(
+def request_in_flight(
     control: ControlClient, servers: BusClient, group: str | None = None
 ) -> dict[str, InFlight]:
     """Request the in-flight records of each partition of this share group, or of all groups, and
@@ -31,7 +31,7 @@ def in_flight(
     """
     running = running_brokers(control.states())
     responses = servers.ask(running, lambda number: DescribeShares(number, group))
-    return newest(
+    return newest_states(
         state
         for response, _ in responses.values()
         if isinstance(response, Shares)
@@ -39,7 +39,7 @@ def in_flight(
     )
 
 
-def newest(states: Iterable[SharePartitionState]) -> dict[str, InFlight]:
+def newest_states(states: Iterable[SharePartitionState]) -> dict[str, InFlight]:
     """Choose one state for each group and partition: that of the leader, which alone knows the
     locks, or else the stored one. If two brokers claim to lead, the higher start offset wins,
     because a deposed leader cannot have it."""
@@ -49,50 +49,53 @@ def newest(states: Iterable[SharePartitionState]) -> dict[str, InFlight]:
     return groups
 
 
-def count(ranges: Iterable[ShareRange]) -> int:
+def count_offsets(ranges: Iterable[ShareRange]) -> int:
     return sum(span.last_offset - span.first_offset + 1 for span in ranges)
 
 
-def unfinished(state: SharePartitionState) -> list[ShareRange]:
+def unfinished_ranges(state: SharePartitionState) -> list[ShareRange]:
     """The ranges that are neither accepted nor archived."""
     return [span for span in state.ranges if span.state in (ACQUIRED, AVAILABLE, ARCHIVING)]
 
 
-def holder(held: ShareRange) -> str:
+def lock_holder(held: ShareRange) -> str:
     """The name of the member that holds the lock; empty if there is no lock."""
     return member_name(held.member_id, held.client_id, None)
 
 
-def repeated_text(states: Iterable[SharePartitionState]) -> str:
+def describe_most_redelivered(states: Iterable[SharePartitionState]) -> str:
     """A sentence about the unfinished records that have come back most often; empty if none has."""
     candidates = [
         (span.delivery_count - (span.state == ACQUIRED), state, span)
         for state in states
-        for span in unfinished(state)
+        for span in unfinished_ranges(state)
     ]
     if not any(returns for returns, _, _ in candidates):
         return ""
     _, state, worst = max(candidates, key=lambda item: item[0])
-    what = f"{state.topic}-{state.partition} {offsets_text(worst.first_offset, worst.last_offset)}"
+    what = (
+        f"{state.topic}-{state.partition}"
+        f" {format_offset_range(worst.first_offset, worst.last_offset)}"
+    )
     count_text = f"{worst.delivery_count} of {state.delivery_limit}"
     if worst.state == ACQUIRED:
         lock = f"whose lock ends in {duration_text(worst.lock_left_ms)}"
-        return f"{what}: delivery {count_text} is with {holder(worst)}, {lock}"
-    awaited = letter_text(state) if worst.state == ARCHIVING else "the next one"
+        return f"{what}: delivery {count_text} is with {lock_holder(worst)}, {lock}"
+    awaited = describe_dead_letter_write(state) if worst.state == ARCHIVING else "the next one"
     return f"{what}: not accepted in delivery {count_text}, and waiting for {awaited}"
 
 
-def letter_text(state: SharePartitionState) -> str:
+def describe_dead_letter_write(state: SharePartitionState) -> str:
     """Describe the write to the dead-letter topic for which records in the state "archiving"
     wait."""
     return f"the write to {state.dead_letter_topic or 'the dead-letter topic'}"
 
 
-def full_text(states: Iterable[SharePartitionState]) -> str:
+def describe_full_partition(states: Iterable[SharePartitionState]) -> str:
     """A sentence about a partition that has as many records in flight as it may; empty if none
     has."""
     for state in states:
-        if count(state.ranges) >= state.lock_limit:
+        if count_offsets(state.ranges) >= state.lock_limit:
             return (
                 f"{state.topic}-{state.partition} has reached its limit of {state.lock_limit:,}"
                 " records in flight (share.partition.max.record.locks): later records wait until"

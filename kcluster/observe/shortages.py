@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kcluster.wire.bus.monitoring import Shortage
+from kcluster.wire.bus.monitoring import ResourceShortage
 
 
-def shortage_texts(broker: int, shortages: Iterable[Shortage]) -> list[str]:
-    return [f"broker {broker} {_text(shortage)}" for shortage in shortages]
+def shortage_texts(broker: int, shortages: Iterable[ResourceShortage]) -> list[str]:
+    return [f"broker {broker} {_describe_shortage(shortage)}" for shortage in shortages]
 
 
-def _text(shortage: Shortage) -> str:
+def _describe_shortage(shortage: ResourceShortage) -> str:
     used, limit = shortage.used, shortage.limit
     match shortage.resource:
         case "connections":
@@ -26,18 +26,20 @@ def _text(shortage: Shortage) -> str:
             )
         case "requests":
             return (
-                f"has {_mib(used)} of requests in memory and reads no more until it has handled "
+                f"has {_format_mib(used)} of requests in memory and reads"
+                " no more until it has handled "
                 "some: let clients send less, or start the cluster with "
                 f"-X queued.max.request.bytes={2 * limit}"
             )
         case "disk":
             return (
-                f"has {_mib(limit - used)} of disk space left: free some, delete topics, or lower "
+                f"has {_format_mib(limit - used)} of disk space left: free"
+                " some, delete topics, or lower "
                 "their retention.ms"
             )
         case other:
             return f"has used {used} of {limit} {other}"
 
 
-def _mib(size: int) -> str:
+def _format_mib(size: int) -> str:
     return f"{size >> 20} MiB"

@@ -119,7 +119,7 @@ class BrokerStatus(msgspec.Struct, frozen=True):
     """Size of its logs in bytes."""
     segments: int | None = None
     max_lag: int | None = None
-    counters: monitoring.Counters | None = None
+    counters: monitoring.BrokerCounters | None = None
     """Counters since this incarnation started. None when the broker does not respond."""
     rack: str | None = None
     """The rack with which the broker registered."""

@@ -26,7 +26,7 @@ from kcluster.basics.model import COORDINATOR, NO_LEADER, TopicPartition
 from kcluster.core import traces as t
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.observe.event_traces import Died, Ready, trace_of
-from kcluster.wire.bus.control import Moment
+from kcluster.wire.bus.control import ProcessEvent
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.servers import ProcessState
 
@@ -34,7 +34,7 @@ STAGES = ("detected", "elected", "recovered")
 """Stages that `kill-broker --wait` accepts, in the order in which they are reached."""
 
 
-class Step(msgspec.Struct, frozen=True):
+class FailoverStep(msgspec.Struct, frozen=True):
     event: str
     id: int
     """The id of the victim."""
@@ -140,7 +140,7 @@ class Timeline:
 
     # --- input ----------------------------------------------------------------------------
 
-    def add_kill(self, moments: Iterable[Moment]) -> None:
+    def add_kill(self, moments: Iterable[ProcessEvent]) -> None:
         """Record the times in the supervisor's response to the kill. Call this before
         `add_events`."""
         for moment in moments:
@@ -149,15 +149,15 @@ class Timeline:
             if moment.event == "signalled":
                 victim.signalled = moment.monotonic_ns
             elif moment.event == "died":
-                self._died(victim, moment.monotonic_ns)
+                self._record_death(victim, moment.monotonic_ns)
                 victim.is_silent = moment.is_silent
 
     def add_events(self, events: Iterable[ClusterEvent]) -> None:
         for event in events:
             if event.topic:
-                self._about_partition(event)
+                self._on_partition_event(event)
             elif event.broker in self.victims:
-                self._about_victim(self.victims[event.broker], event)
+                self._on_victim_event(self.victims[event.broker], event)
 
     def add_state(
         self, image: ClusterImage | None, states: Iterable[ProcessState], now_ns: int
@@ -169,10 +169,10 @@ class Timeline:
                 continue
             is_next = state.incarnation > victim.incarnation > 0
             if not victim.died and (is_next or state.state in ("killed", "stopped", "failed")):
-                self._died(victim, now_ns)
+                self._record_death(victim, now_ns)
                 victim.late.add("died")
             if victim.id == COORDINATOR and is_next and state.state == "running":
-                self._late(victim, "served", "recovered", now_ns)
+                self._record_missed_step(victim, "served", "recovered", now_ns)
         if image is None:
             return
         for victim in self.victims.values():
@@ -183,15 +183,15 @@ class Timeline:
         broker = image.brokers.get(victim.id)
         is_next = broker is not None and broker.broker_epoch != victim.broker_epoch
         if broker is None or broker.is_fenced or is_next:
-            self._late(victim, "detected", "detected", now_ns)
+            self._record_missed_step(victim, "detected", "detected", now_ns)
         if broker is not None and is_next:
-            self._late(victim, "registered", "registered", now_ns)
+            self._record_missed_step(victim, "registered", "registered", now_ns)
             if not broker.is_fenced:
-                self._late(victim, "unfenced", "recovered", now_ns)
+                self._record_missed_step(victim, "unfenced", "recovered", now_ns)
         for tp in list(victim.held | victim.led.keys()):
             state = image.partition(tp)
             if state is None:
-                self._forget(tp)
+                self._forget_partition(tp)
                 continue
             is_other = state.leader_epoch > self._epochs.get(tp, -1)
             if victim.led.get(tp) == 0 and state.leader != NO_LEADER and is_other:
@@ -204,18 +204,18 @@ class Timeline:
                 victim.back[tp] = now_ns
                 victim.late |= {"in_sync", "recovered"}
 
-    def _late(self, victim: Victim, name: str, step: str, now_ns: int) -> None:
+    def _record_missed_step(self, victim: Victim, name: str, step: str, now_ns: int) -> None:
         if not getattr(victim, name):
             setattr(victim, name, now_ns)
             victim.late.add(step)
 
-    def _died(self, victim: Victim, at: int) -> None:
+    def _record_death(self, victim: Victim, at: int) -> None:
         if not victim.died:
             victim.died = at
             if victim.was_fenced:
                 victim.detected = at
 
-    def _about_victim(self, victim: Victim, event: ClusterEvent) -> None:
+    def _on_victim_event(self, victim: Victim, event: ClusterEvent) -> None:
         at, trace = event.monotonic_ns, trace_of(event)
         if at < victim.signalled:
             if isinstance(trace, t.BrokerFenced | t.BrokerUnfenced):
@@ -223,7 +223,7 @@ class Timeline:
             return
         match trace:
             case Died() if event.incarnation == victim.incarnation:
-                self._died(victim, at)
+                self._record_death(victim, at)
                 victim.is_silent = trace.is_silent
             case t.BrokerFenced(_, cause, silent_ms):
                 if cause == t.Cause.SESSION_EXPIRED and not victim.detected:
@@ -237,12 +237,12 @@ class Timeline:
             case Ready() if event.incarnation > victim.incarnation:
                 victim.served = victim.served or at
 
-    def _about_partition(self, event: ClusterEvent) -> None:
+    def _on_partition_event(self, event: ClusterEvent) -> None:
         tp, at = TopicPartition(event.topic, event.partition), event.monotonic_ns
         match trace := trace_of(event):
             case t.Elected():
                 for victim in self.victims.values():
-                    self._elected(victim, tp, trace, at)
+                    self._on_elected(victim, tp, trace, at)
             case t.IsrShrunk() | t.IsrExpanded():
                 for victim in self.victims.values():
                     if victim.id in trace.before or victim.id in trace.isr:
@@ -260,9 +260,9 @@ class Timeline:
             case t.TopicDeleted():
                 partitions = set(self._epochs).union(*(v.held for v in self.victims.values()))
                 for tp in [tp for tp in partitions if tp.topic == event.topic]:
-                    self._forget(tp)
+                    self._forget_partition(tp)
 
-    def _elected(self, victim: Victim, tp: TopicPartition, trace: t.Elected, at: int) -> None:
+    def _on_elected(self, victim: Victim, tp: TopicPartition, trace: t.Elected, at: int) -> None:
         leader = trace.leader
         has_ended = 0 < victim.died <= at and at >= victim.signalled
         if leader == victim.id and (not has_ended or (victim.is_silent and not victim.detected)):
@@ -278,7 +278,7 @@ class Timeline:
             victim.led[tp] = 0 if leader == NO_LEADER else at
             self._epochs[tp] = trace.leader_epoch - 1
 
-    def _forget(self, tp: TopicPartition) -> None:
+    def _forget_partition(self, tp: TopicPartition) -> None:
         """Stop tracking a partition, because its topic was deleted."""
         self._epochs.pop(tp, None)
         for victim in self.victims.values():
@@ -301,73 +301,87 @@ class Timeline:
             far = stage
         return far
 
-    def reached(self) -> str:
+    def describe_stage(self) -> str:
         """The stage in words, with what the next one waits for."""
         stage, victims = self.stage, self.victims.values()
         if stage == "died" and any(victim.is_silent for victim in victims):
             return f"{stage}: the kill was silent, and the broker's session has not ended"
         if stage == "detected":
             unled = sorted(str(tp) for victim in victims for tp, at in victim.led.items() if not at)
-            return f"{stage}: no leader for {_some(unled)}"
+            return f"{stage}: no leader for {_summarize_partitions(unled)}"
         if stage == "elected":
             brokers = [victim for victim in victims if victim.id != COORDINATOR]
             if away := [str(victim.id) for victim in brokers if not victim.unfenced]:
                 return f"{stage}: broker {', '.join(away)} is not back"
             if out := sorted(str(tp) for victim in victims for tp in victim.out):
-                return f"{stage}: not in the ISR of {_some(out)}"
+                return f"{stage}: not in the ISR of {_summarize_partitions(out)}"
         return stage
 
-    def ms(self, stage: str) -> float | None:
+    def ms_until(self, stage: str) -> float | None:
         """Time from the first signal until all victims had reached `stage`. None before that."""
         if not self.is_reached(stage):
             return None
         return max((step.ms for step in self.steps() if step.event == stage), default=None)
 
-    def steps(self) -> list[Step]:
+    def steps(self) -> list[FailoverStep]:
         """The steps that have happened, sorted by time."""
         begin = min(victim.signalled for victim in self.victims.values())
-        steps = [step for victim in self.victims.values() for step in _steps(victim, begin)]
+        steps = [step for victim in self.victims.values() for step in _victim_steps(victim, begin)]
         return sorted(steps, key=lambda step: step.ms)
 
 
-def _some(partitions: list[str]) -> str:
+def _summarize_partitions(partitions: list[str]) -> str:
     if len(partitions) == 1:
         return partitions[0]
     return f"{len(partitions)} partitions, such as {partitions[0]}"
 
 
-def _steps(victim: Victim, begin: int) -> list[Step]:
+def _victim_steps(victim: Victim, begin: int) -> list[FailoverStep]:
     """The steps of one victim, in the order of cause and effect."""
 
-    def ms(at: int) -> float:
+    def ms_since_signal(at: int) -> float:
         return round((at - begin) / 1e6, 1)
 
-    def step(event: str, at: int, partitions: int | None = None) -> Step:
-        return Step(event, victim.id, ms(at), partitions, is_late=event in victim.late)
+    def make_step(event: str, at: int, partitions: int | None = None) -> FailoverStep:
+        return FailoverStep(
+            event, victim.id, ms_since_signal(at), partitions, is_late=event in victim.late
+        )
 
-    def step_of_all(event: str, times: dict[TopicPartition, int]) -> Step:
+    def make_partitions_step(event: str, times: dict[TopicPartition, int]) -> FailoverStep:
         """A step that is done when it has happened in all of these partitions."""
-        last, first_ms = max(times, key=lambda tp: times[tp]), ms(min(times.values()))
-        steps = step(event, times[last], len(times))
+        last, first_ms = max(times, key=lambda tp: times[tp]), ms_since_signal(min(times.values()))
+        steps = make_step(event, times[last], len(times))
         return replace(steps, first_ms=first_ms, partition=str(last))
 
-    steps = [step("signalled", victim.signalled)] if victim.signalled else []
+    steps = [make_step("signalled", victim.signalled)] if victim.signalled else []
     if victim.died:
-        steps.append(replace(step("died", victim.died), is_silent=victim.is_silent))
+        steps.append(replace(make_step("died", victim.died), is_silent=victim.is_silent))
     if victim.detected:
-        detected = step("detected", victim.detected)
+        detected = make_step("detected", victim.detected)
         steps.append(replace(detected, no_heartbeat_ms=victim.no_heartbeat_ms))
     if victim.id != COORDINATOR and victim.is_reached("elected"):
         led = victim.led
-        steps.append(step_of_all("elected", led) if led else step("elected", victim.detected, 0))
+        steps.append(
+            make_partitions_step("elected", led)
+            if led
+            else make_step("elected", victim.detected, 0)
+        )
     writes = {tp: at for tp, at in victim.writes.items() if victim.led.get(tp)}
     if writes:
         tp = min(writes, key=lambda tp: writes[tp])
-        steps.append(Step("first_write", victim.id, ms(writes[tp]), len(writes), partition=str(tp)))
+        steps.append(
+            FailoverStep(
+                "first_write",
+                victim.id,
+                ms_since_signal(writes[tp]),
+                len(writes),
+                partition=str(tp),
+            )
+        )
     if victim.registered:
-        steps.append(step("registered", victim.registered))
+        steps.append(make_step("registered", victim.registered))
     if victim.back and not victim.out:
-        steps.append(step_of_all("in_sync", victim.back))
+        steps.append(make_partitions_step("in_sync", victim.back))
     if victim.is_reached("recovered"):
-        steps.append(step("recovered", victim.recovered))
+        steps.append(make_step("recovered", victim.recovered))
     return steps

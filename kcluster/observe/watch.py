@@ -22,14 +22,19 @@ import zmq
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.observe.build_status import BrokerReport, Partitions, build_snapshot, image_of
+from kcluster.observe.build_status import (
+    BrokerReport,
+    PartitionStatusCache,
+    build_snapshot,
+    decode_image,
+)
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.control import (
     RESPONSES,
     ClientContext,
     ZmqClient,
-    lost,
     make_dealer,
+    supervisor_lost_error,
 )
 from kcluster.supervisor_client.find import running_cluster
 from kcluster.wire.bus import control as c
@@ -60,7 +65,7 @@ class Update(NamedTuple):
     """The events since the previous `Update`, in their order."""
 
 
-class _Source:
+class _WatchedProcess:
     """One server process that pushes its changes."""
 
     def __init__(self, socket: zmq.Socket[bytes], state: bus.ProcessState) -> None:
@@ -77,7 +82,7 @@ class _Source:
             self.socket.send(bus.encode(envelope), zmq.NOBLOCK)
 
 
-class Watch(ZmqClient):
+class ClusterWatch(ZmqClient):
     """Follows one cluster. Only one thread may use it."""
 
     def __init__(
@@ -104,7 +109,7 @@ class Watch(ZmqClient):
         self._encoder = msgspec.msgpack.Encoder()
         self._requested_s = 0.0
         self._received_s = time.monotonic()
-        self._sources: dict[tuple[int, int], _Source] = {}
+        self._sources: dict[tuple[int, int], _WatchedProcess] = {}
         """By (id, incarnation)."""
         self._description: c.Description | None = None
         self._has_new_state = False
@@ -112,7 +117,7 @@ class Watch(ZmqClient):
         self._image: ClusterImage | None = None
         self._image_requested_s = 0.0
         self._reports: dict[int, BrokerReport] = {}
-        self._partitions = Partitions()
+        self._partitions = PartitionStatusCache()
         self._events: list[ClusterEvent] = []
         self._seen_s = 0.0
 
@@ -122,15 +127,15 @@ class Watch(ZmqClient):
         run, or has sent nothing for SILENT_S."""
         interval_s = self._interval_ms / 1000
         while True:
-            self._renew()
+            self._renew_leases()
             due_s = self._seen_s + (min(SOON_S, interval_s) if self._has_new_state else interval_s)
             now_s = time.monotonic()
             if now_s >= due_s and self._is_complete(now_s):
                 break
-            if now_s - self._received_s > SILENT_S or self._is_gone(now_s):
-                raise lost(self.name, self._pid)
+            if now_s - self._received_s > SILENT_S or self._is_supervisor_gone(now_s):
+                raise supervisor_lost_error(self.name, self._pid)
             wait_s = due_s - now_s if due_s > now_s else 0.01
-            self._receive(max(1, int(wait_s * 1000)))
+            self._receive_pushes(max(1, int(wait_s * 1000)))
         self._seen_s = now_s
         self._has_new_state = False
         events, self._events = self._events, []
@@ -138,7 +143,7 @@ class Watch(ZmqClient):
         snapshot = build_snapshot(self._description, self._image, self._reports, self._partitions)
         return Update(snapshot, events)
 
-    def _is_gone(self, now_s: float) -> bool:
+    def _is_supervisor_gone(self, now_s: float) -> bool:
         """Whether the supervisor has ended or is stopped. A running one sends something each
         second."""
         if not self._pid or now_s - self._received_s < GONE_S:
@@ -156,7 +161,7 @@ class Watch(ZmqClient):
 
     # --- requests -------------------------------------------------------------------------
 
-    def _renew(self) -> None:
+    def _renew_leases(self) -> None:
         now_s = time.monotonic()
         if now_s - self._requested_s > RENEW_S or not self._requested_s:
             self._requested_s = now_s
@@ -172,7 +177,7 @@ class Watch(ZmqClient):
                 self._request_pushes(source, source.request)
         self._request_image_from_brokers(now_s)
 
-    def _request_pushes(self, source: _Source, request: int) -> None:
+    def _request_pushes(self, source: _WatchedProcess, request: int) -> None:
         source.requested_s = time.monotonic()
         if request != source.request:
             source.request, source.expected = request, 0
@@ -189,7 +194,7 @@ class Watch(ZmqClient):
 
     # --- responses ------------------------------------------------------------------------
 
-    def _receive(self, wait_ms: int) -> None:
+    def _receive_pushes(self, wait_ms: int) -> None:
         for socket, _ in self._poller.poll(wait_ms):
             if socket is self._supervisor:
                 self._receive_from_supervisor()
@@ -228,12 +233,12 @@ class Watch(ZmqClient):
                 report.is_current = False
         for key, state in running.items():
             if key not in self._sources:
-                source = _Source(make_dealer(self._context, state.endpoint), state)
+                source = _WatchedProcess(make_dealer(self._context, state.endpoint), state)
                 self._sources[key] = source
                 self._poller.register(source.socket, zmq.POLLIN)
                 self._request_pushes(source, next(self._numbers))
 
-    def _receive_from(self, source: _Source) -> None:
+    def _receive_from(self, source: _WatchedProcess) -> None:
         while source.socket.poll(0):
             head, *payload = source.socket.recv_multipart()
             message = bus.decode(head).message
@@ -260,19 +265,19 @@ class Watch(ZmqClient):
             return
         is_older = self._image is not None and self._image.next_offset > message.metadata_offset
         if is_controllers or not is_older:
-            self._image = image_of(message.metadata_offset, payload)
+            self._image = decode_image(message.metadata_offset, payload)
 
-    def _apply_replicas(self, source: _Source, message: monitoring.Replicas) -> None:
+    def _apply_replicas(self, source: _WatchedProcess, message: monitoring.Replicas) -> None:
         report = self._reports.get(source.state.id)
         if message.number == 0 or report is None:
             report = self._reports[source.state.id] = BrokerReport({})
         report.update(message)
 
 
-def watch(name: str, *, interval_ms: int = 250, after: int = -1) -> Watch:
+def watch(name: str, *, interval_ms: int = 250, after: int = -1) -> ClusterWatch:
     """Watch the cluster of this name. `after` is the number of the last event that the caller has;
     -1 for none. Raises UsageError when the cluster does not run."""
     cluster = running_cluster(name)
-    return Watch(
+    return ClusterWatch(
         name, cluster.control_endpoint, cluster.supervisor_pid, interval_ms=interval_ms, after=after
     )

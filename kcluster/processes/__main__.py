@@ -24,7 +24,7 @@ def main() -> int:
     platform.new_session()  # for systems on which `Launch` cannot request it
     inherited.reset_signals()
     inherited.close_files()
-    inherited.lift_restrictions()
+    inherited.raise_resource_limits()
     is_portable = bool(os.environ.get("KCLUSTER_PORTABLE"))
     spawner = Spawner.fork(list(ENTRIES.values()), is_portable=is_portable)
     # Import the supervisor's own code now, while the zygote imports that of the servers.

@@ -8,97 +8,97 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
-from kcluster.basics.model import COORDINATOR, counted
+from kcluster.basics.model import COORDINATOR, pluralize
 from kcluster.errors import UsageError
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.processes.check_machine import OK, WARNING, WRONG, Finding
+from kcluster.processes.check_machine import OK, WARNING, WRONG, DoctorFinding
 from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.workdir import is_locked, process_name
-from kcluster.processes.network.listeners import broker_port_problem, check_hosts, ports_of
-from kcluster.processes.network.ports import KeptPorts
-from kcluster.processes.network.sockets import left_by_older_versions
+from kcluster.processes.network.listeners import broker_port_problem, check_hosts, listener_ports
+from kcluster.processes.network.ports import PortReservations
+from kcluster.processes.network.sockets import find_legacy_sockets
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import (
     ClusterFile,
     connect,
-    data_missing,
-    holder,
+    data_missing_error,
     is_data_missing,
     list_clusters,
     locate,
+    lock_holder_pid,
     read_cluster,
     security_dir,
 )
 
 
-def check_cluster(name: str) -> Iterator[Finding]:
+def check_cluster(name: str) -> Iterator[DoctorFinding]:
     what = f"cluster {name}"
     pid = None
     directory = locate(name)
     try:
         stored = read_cluster(directory)
     except UsageError as error:
-        yield Finding(what, WRONG, f"{error.what}: {error.why}", error.hint)
+        yield DoctorFinding(what, WRONG, f"{error.what}: {error.why}", error.hint)
         return
     if stored is None and is_data_missing(name):
-        error_info = data_missing(name)
-        yield Finding(
+        error_info = data_missing_error(name)
+        yield DoctorFinding(
             what, WRONG, f"its data in {directory} is missing; {error_info.why}", error_info.hint
         )
     elif stored is None:
         others = [other for other, _ in list_clusters()]
         text = f"does not exist; others are {', '.join(others)}" if others else "does not exist yet"
-        yield Finding(what, OK, text, f"kcluster up -c {name}")
-    elif (pid := holder(directory)) is not None:
+        yield DoctorFinding(what, OK, text, f"kcluster up -c {name}")
+    elif (pid := lock_holder_pid(directory)) is not None:
         yield from _check_running(name, pid)
     else:
         yield from _check_stopped(name, directory, stored)
     if stored is not None and stored.security.has_tls:
         yield from _check_certificate(name, security_dir(directory), is_running=pid is not None)
-    if stale := left_by_older_versions():
+    if stale := find_legacy_sockets():
         text = f"{len(stale)} socket directories of supervisors that have ended"
-        yield Finding("leftovers", WARNING, text, f"rm -r {shlex.join(map(str, stale))}")
+        yield DoctorFinding("leftovers", WARNING, text, f"rm -r {shlex.join(map(str, stale))}")
 
 
-def _check_certificate(name: str, directory: Path, *, is_running: bool) -> Iterator[Finding]:
+def _check_certificate(name: str, directory: Path, *, is_running: bool) -> Iterator[DoctorFinding]:
     """Warn about a broker certificate that is invalid or expires soon. Only a running cluster is
     checked, because a start replaces such a certificate."""
-    certificate = certificates.current(directory)
+    certificate = certificates.read_certificate_info(directory)
     if certificate is None or not is_running:
         return
     if certificate.kind != "good":
         text = f"brokers show {certificates.KINDS[certificate.kind]}"
-        yield Finding("certificate", WARNING, text, f"kcluster cert good -c {name}")
+        yield DoctorFinding("certificate", WARNING, text, f"kcluster cert good -c {name}")
     elif not certificate.is_good_for([]):
         text = f"expires on {time.strftime('%Y-%m-%d', time.localtime(certificate.expires_s))}"
-        yield Finding("certificate", WARNING, text, f"kcluster cert good -c {name}")
+        yield DoctorFinding("certificate", WARNING, text, f"kcluster cert good -c {name}")
 
 
 # --- running clusters -----------------------------------------------------------------------
 
 
-def _check_running(name: str, pid: int) -> Iterator[Finding]:
+def _check_running(name: str, pid: int) -> Iterator[DoctorFinding]:
     what = f"cluster {name}"
     try:
         with connect(name) as control, BusClient() as servers:
             snapshot = request_snapshot(control, servers)
     except UsageError as error:
-        yield Finding(what, WRONG, f"{error.what}: {error.why}", error.hint)
+        yield DoctorFinding(what, WRONG, f"{error.what}: {error.why}", error.hint)
         return
     running = sum(broker.state == "running" for broker in snapshot.brokers)
-    brokers = counted(len(snapshot.brokers), "broker")
+    brokers = pluralize(len(snapshot.brokers), "broker")
     text = f"{snapshot.health}, {running} of {brokers} running, supervisor pid {pid}"
     if snapshot.is_healthy:
-        yield Finding(what, OK, text)
+        yield DoctorFinding(what, OK, text)
     else:
         problems = "; ".join(snapshot.problems)
-        yield Finding(what, WRONG, f"{text}: {problems}", _repair(name, snapshot))
+        yield DoctorFinding(what, WRONG, f"{text}: {problems}", _repair_command(name, snapshot))
     for notice in snapshot.notices:
-        yield Finding(what, WARNING, notice, f"kcluster verify -c {name}")
+        yield DoctorFinding(what, WARNING, notice, f"kcluster verify -c {name}")
 
 
-def _repair(name: str, snapshot: ClusterSnapshot) -> str:
+def _repair_command(name: str, snapshot: ClusterSnapshot) -> str:
     paused = [str(broker.id) for broker in snapshot.brokers if broker.state == "paused"]
     if paused:
         return f"kcluster resume-broker {' '.join(paused)} -c {name}"
@@ -111,31 +111,33 @@ def _repair(name: str, snapshot: ClusterSnapshot) -> str:
 # --- stopped clusters -----------------------------------------------------------------------
 
 
-def _check_stopped(name: str, directory: Path, stored: ClusterFile) -> Iterator[Finding]:
+def _check_stopped(name: str, directory: Path, stored: ClusterFile) -> Iterator[DoctorFinding]:
     what = f"cluster {name}"
     if stored.supervisor_pid or stored.control_endpoint:
         text = f"its supervisor (pid {stored.supervisor_pid}) ended without a clean stop"
-        yield Finding(what, WARNING, text, f"kcluster up -c {name}, which recovers the logs")
+        yield DoctorFinding(what, WARNING, text, f"kcluster up -c {name}, which recovers the logs")
     else:
-        brokers = counted(len(stored.brokers), "broker")
-        yield Finding(what, OK, f"stopped, {brokers}, in {directory}")
+        brokers = pluralize(len(stored.brokers), "broker")
+        yield DoctorFinding(what, OK, f"stopped, {brokers}, in {directory}")
     for id in (COORDINATOR, *(broker.id for broker in stored.brokers)):
         place = directory / process_name(id)
         if is_locked(place):
-            pid = holder(place)
+            pid = lock_holder_pid(place)
             who = f"pid {pid}" if pid else "a process"
             text = f"{place} is locked by {who}, although its supervisor has ended"
-            yield Finding(process_name(id), WRONG, text, f"kcluster down --force -c {name}")
+            yield DoctorFinding(process_name(id), WRONG, text, f"kcluster down --force -c {name}")
     try:
         check_hosts(stored)
     except UsageError as error:
-        yield Finding("addresses", WRONG, f"{error.what}; {error.why}", error.hint)
+        yield DoctorFinding("addresses", WRONG, f"{error.what}; {error.why}", error.hint)
     taken = []
     for broker in stored.brokers:
         # The check listens on the ports for a moment, which would fail the start of a cluster that
         # has reserved them.
-        with closing(KeptPorts()) as kept:
-            reserved = [port for port in ports_of(stored, broker.port) if not kept.keep(port)]
+        with closing(PortReservations()) as kept:
+            reserved = [
+                port for port in listener_ports(stored, broker.port) if not kept.reserve(port)
+            ]
             if reserved:
                 problem: str | None = f"port {reserved[0]} is in use by another cluster"
             else:
@@ -144,7 +146,7 @@ def _check_stopped(name: str, directory: Path, stored: ClusterFile) -> Iterator[
             taken.append(f"broker {broker.id}: {problem}")
     if taken:
         hint = f"end that program, or kcluster up -c {name} --any-port"
-        yield Finding("ports", WRONG, "; ".join(taken), hint)
+        yield DoctorFinding("ports", WRONG, "; ".join(taken), hint)
     else:
         ports = ", ".join(str(broker.port) for broker in stored.brokers)
-        yield Finding("ports", OK, f"{ports} are free on {', '.join(stored.hosts)}")
+        yield DoctorFinding("ports", OK, f"{ports} are free on {', '.join(stored.hosts)}")

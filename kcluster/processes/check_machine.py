@@ -18,8 +18,8 @@ from typing import Final
 import msgspec
 
 import kcluster
-from kcluster.basics.extras import EXTRAS, install_command, package_of
-from kcluster.processes.network.sockets import SOCKET_PATH_MAX, bases
+from kcluster.basics.extras import EXTRAS, install_command, package_name
+from kcluster.processes.network.sockets import SOCKET_PATH_MAX, socket_parent_dirs
 from kcluster.world.process_table import POLL_S
 
 OK: Final = "ok"
@@ -39,7 +39,7 @@ DISK_MIN: Final = 500 << 20
 MEMORY_LOW: Final = 512 << 20
 
 
-class Finding(msgspec.Struct, frozen=True):
+class DoctorFinding(msgspec.Struct, frozen=True):
     """The result of one check."""
 
     check: str
@@ -50,50 +50,54 @@ class Finding(msgspec.Struct, frozen=True):
     """What the user can do about it."""
 
 
-def check_machine(data: Path) -> Iterator[Finding]:
+def check_machine(data: Path) -> Iterator[DoctorFinding]:
     """Run all checks of this machine. `data` is the directory with the data of clusters."""
     yield check_python(sys.version_info[:3])
     yield check_kernel()
-    yield check_dependencies(requirements())
+    yield check_dependencies(read_requirements())
     yield from map(check_extra, EXTRAS)
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    yield check_files(soft, hard)
+    yield check_open_file_limit(soft, hard)
     yield from check_disk(data)
     yield from check_memory()
     yield from check_sockets()
 
 
-def check_python(version: tuple[int, ...]) -> Finding:
+def check_python(version: tuple[int, ...]) -> DoctorFinding:
     text = ".".join(map(str, version)) + f" ({sys.executable})"
     if version[:2] < PYTHON_MIN:
         wanted = ".".join(map(str, PYTHON_MIN))
-        return Finding(
+        return DoctorFinding(
             "python", WRONG, f"{text}: older than {wanted}", f"install {wanted} or newer"
         )
-    return Finding("python", OK, text)
+    return DoctorFinding("python", OK, text)
 
 
-def check_kernel() -> Finding:
+def check_kernel() -> DoctorFinding:
     text = f"{python_platform.system()} {python_platform.release()}"
     if sys.platform != "linux":
         if sys.platform == "darwin":
-            return Finding("kernel", OK, f"{text}: tested only by imitation, please report faults")
-        return Finding("kernel", WARNING, f"{text}: not tested", "use Linux, macOS or WSL 2")
+            return DoctorFinding(
+                "kernel", OK, f"{text}: tested only by imitation, please report faults"
+            )
+        return DoctorFinding("kernel", WARNING, f"{text}: not tested", "use Linux, macOS or WSL 2")
     if not hasattr(os, "pidfd_open"):  # conda builds Python with the headers of an old kernel
         late = f"the end of a broker is noticed up to {POLL_S * 1000:.0f} ms later"
-        return Finding("kernel", OK, f"{text}; this Python was built without pidfd, so {late}")
+        return DoctorFinding(
+            "kernel", OK, f"{text}; this Python was built without pidfd, so {late}"
+        )
     try:
         os.close(os.pidfd_open(os.getpid()))
     except OSError as error:
-        return Finding("kernel", WARNING, f"{text}: no pidfd ({error.strerror})",
+        return DoctorFinding("kernel", WARNING, f"{text}: no pidfd ({error.strerror})",
                        "use Linux 5.3 or newer; a sandbox may forbid pidfd")  # fmt: skip
-    return Finding("kernel", OK, f"{text}, pidfd")
+    return DoctorFinding("kernel", OK, f"{text}, pidfd")
 
 
 # --- dependencies ---------------------------------------------------------------------------
 
 
-def requirements() -> list[str]:
+def read_requirements() -> list[str]:
     """The dependencies of kcluster, such as "pyzmq<28,>=27", from the source tree or from the
     installed package. Those that only some versions of Python need are left out."""
     assert kcluster.__file__ is not None
@@ -109,20 +113,22 @@ def requirements() -> list[str]:
     return [line for line in wanted if ";" not in line]
 
 
-def check_extra(name: str) -> Finding:
+def check_extra(name: str) -> DoctorFinding:
     """Check that the packages of an optional extra are installed. A missing extra is only a
     warning, because clusters run without it."""
     extra = EXTRAS[name]
     # The command of uv removes the extras that it does not name, so each hint names all.
     finding = check_dependencies(list(extra.modules), *EXTRAS)
     verdict = OK if finding.verdict == OK else WARNING
-    return Finding("extra", verdict, f"{name}, for {extra.purpose}: {finding.text}", finding.hint)
+    return DoctorFinding(
+        "extra", verdict, f"{name}, for {extra.purpose}: {finding.text}", finding.hint
+    )
 
 
-def check_dependencies(wanted: list[str], *extras: str) -> Finding:
+def check_dependencies(wanted: list[str], *extras: str) -> DoctorFinding:
     present, problems, missing = [], [], []
     for line in wanted:
-        name = package_of(line)
+        name = package_name(line)
         try:
             version = importlib.metadata.version(name)
         except importlib.metadata.PackageNotFoundError:
@@ -131,23 +137,25 @@ def check_dependencies(wanted: list[str], *extras: str) -> Finding:
             continue
         present.append(f"{name} {version}")
         bounds = line[len(name) :]
-        if not fits(version, bounds):
+        if not satisfies_bounds(version, bounds):
             problems.append(f"{name} {version} is not {bounds.strip()}")
             missing.append(line)
     if problems:
         hint = install_command(missing, *extras)
-        return Finding("dependencies", WRONG, "; ".join(problems), hint)
-    return Finding("dependencies", OK, ", ".join(present) or "the list of dependencies is missing")
+        return DoctorFinding("dependencies", WRONG, "; ".join(problems), hint)
+    return DoctorFinding(
+        "dependencies", OK, ", ".join(present) or "the list of dependencies is missing"
+    )
 
 
-def fits(version: str, bounds: str) -> bool:
+def satisfies_bounds(version: str, bounds: str) -> bool:
     """Whether the version fulfils bounds such as ">=27,<28". Other operators are ignored."""
-    installed = _numbers(version)
+    installed = _parse_version(version)
     for bound in bounds.split(","):
         match = re.fullmatch(r"\s*(>=|<)\s*([0-9.]+)\s*", bound)
         if match is None:
             continue
-        limit = _numbers(match[2])
+        limit = _parse_version(match[2])
         width = max(len(installed), len(limit))
         left, right = installed + [0] * (width - len(installed)), limit + [0] * (width - len(limit))
         if (left < right) if match[1] == ">=" else (left >= right):
@@ -155,7 +163,7 @@ def fits(version: str, bounds: str) -> bool:
     return True
 
 
-def _numbers(version: str) -> list[int]:
+def _parse_version(version: str) -> list[int]:
     match = re.match(r"[0-9]+(\.[0-9]+)*", version)
     return [int(part) for part in match[0].split(".")] if match else []
 
@@ -163,68 +171,74 @@ def _numbers(version: str) -> list[int]:
 # --- resources ------------------------------------------------------------------------------
 
 
-def check_files(soft: int, hard: int) -> Finding:
+def check_open_file_limit(soft: int, hard: int) -> DoctorFinding:
     """Check the limits of open files. Servers raise the soft limit to the hard one."""
-    text = f"{_limit(soft)}, servers raise it to {_limit(hard)}"
+    text = f"{_format_limit(soft)}, servers raise it to {_format_limit(hard)}"
     if 0 <= hard < FILES_MIN:
-        return Finding("descriptors", WRONG, f"{text}: too few for a broker", "ulimit -Hn 65536")
+        return DoctorFinding(
+            "descriptors", WRONG, f"{text}: too few for a broker", "ulimit -Hn 65536"
+        )
     if 0 <= hard < FILES_LOW:
-        return Finding("descriptors", WARNING, f"{text}: enough for few segments and clients",
+        return DoctorFinding("descriptors", WARNING, f"{text}: enough for few segments and clients",
                        "ulimit -Hn 65536, as root or in limits.conf")  # fmt: skip
-    return Finding("descriptors", OK, text)
+    return DoctorFinding("descriptors", OK, text)
 
 
-def _limit(number: int) -> str:
+def _format_limit(number: int) -> str:
     return "unlimited" if number < 0 else str(number)
 
 
-def check_disk(data: Path) -> Iterator[Finding]:
+def check_disk(data: Path) -> Iterator[DoctorFinding]:
     existing = next(place for place in (data, *data.absolute().parents) if place.exists())
     try:
         usage = shutil.disk_usage(existing)
     except OSError as error:
-        yield Finding("disk", WRONG, f"{existing}: {error.strerror}", "kcluster up --dir PATH")
+        yield DoctorFinding(
+            "disk", WRONG, f"{existing}: {error.strerror}", "kcluster up --dir PATH"
+        )
         return
-    text = f"{_size(usage.free)} free of {_size(usage.total)} at {existing}"
+    text = f"{_format_size(usage.free)} free of {_format_size(usage.total)} at {existing}"
     hint = "delete what is not needed: kcluster ls, kcluster purge; or kcluster up --dir PATH"
     if usage.free < DISK_MIN:
-        yield Finding("disk", WRONG, f"{text}: nearly full", hint)
+        yield DoctorFinding("disk", WRONG, f"{text}: nearly full", hint)
     elif usage.free < DISK_LOW:
-        yield Finding("disk", WARNING, f"{text}: low", hint)
+        yield DoctorFinding("disk", WARNING, f"{text}: low", hint)
     else:
-        yield Finding("disk", OK, text)
+        yield DoctorFinding("disk", OK, text)
     if not existing.is_dir() or not os.access(existing, os.W_OK | os.X_OK):
-        yield Finding("data", WRONG, f"{existing} cannot be written to", "kcluster up --dir PATH")
+        yield DoctorFinding(
+            "data", WRONG, f"{existing} cannot be written to", "kcluster up --dir PATH"
+        )
 
 
-def check_memory() -> Iterator[Finding]:
+def check_memory() -> Iterator[DoctorFinding]:
     import psutil  # noqa: PLC0415
 
     free = psutil.virtual_memory().available
-    text = f"{_size(free)} available"
+    text = f"{_format_size(free)} available"
     if free < MEMORY_LOW:
-        yield Finding("memory", WARNING, f"{text}: a broker needs 60 MB or more",
+        yield DoctorFinding("memory", WARNING, f"{text}: a broker needs 60 MB or more",
                       "kcluster up --brokers 1, or end another program")  # fmt: skip
     else:
-        yield Finding("memory", OK, text)
+        yield DoctorFinding("memory", OK, text)
 
 
-def check_sockets() -> Iterator[Finding]:
+def check_sockets() -> Iterator[DoctorFinding]:
     """Check that there is a usable directory for the unix sockets of servers."""
-    for base in bases():
+    for base in socket_parent_dirs():
         if len(os.fsencode(base)) + 10 > SOCKET_PATH_MAX:
-            yield Finding("sockets", WARNING, f"{base} is too long a path for a unix socket",
+            yield DoctorFinding("sockets", WARNING, f"{base} is too long a path for a unix socket",
                           "TMPDIR=/tmp, or KCLUSTER_SOCKETS=/a/short/path")  # fmt: skip
         elif not os.access(base, os.W_OK | os.X_OK):
-            yield Finding("sockets", WARNING, f"{base} cannot be written to",
+            yield DoctorFinding("sockets", WARNING, f"{base} cannot be written to",
                           "KCLUSTER_SOCKETS=/a/short/path")  # fmt: skip
         else:
-            yield Finding("sockets", OK, f"in {base}")
+            yield DoctorFinding("sockets", OK, f"in {base}")
             return
-    yield Finding(
+    yield DoctorFinding(
         "sockets", WRONG, "no directory for unix sockets", "KCLUSTER_SOCKETS=/a/short/path"
     )
 
 
-def _size(count: int) -> str:
+def _format_size(count: int) -> str:
     return f"{count / (1 << 30):.1f} GiB" if count >= 1 << 30 else f"{count / (1 << 20):.0f} MiB"

@@ -7,9 +7,9 @@ from pathlib import Path
 from kcluster.basics import clock
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
-from kcluster.processes.datadir.directories import remove_left_over
+from kcluster.processes.datadir.directories import remove_orphaned_cluster
 from kcluster.processes.datadir.workdir import Workdir, process_name
-from kcluster.supervisor_client.find import holder, read_cluster
+from kcluster.supervisor_client.find import lock_holder_pid, read_cluster
 from kcluster.world import process_table
 
 ENDS_S = 10.0
@@ -25,24 +25,24 @@ def kill_cluster(name: str, directory: Path) -> bool:
     cluster = read_cluster(directory)
     if cluster is None:
         return False
-    has_killed = _kill_holder(directory)
+    has_killed = _kill_lock_holder(directory)
     for id in (COORDINATOR, *(broker.id for broker in cluster.brokers)):
-        has_killed |= _kill_holder(directory / process_name(id))
+        has_killed |= _kill_lock_holder(directory / process_name(id))
     if has_killed:  # The lock ends a moment after /proc no longer shows the open file.
-        clock.wait_until(lambda: holder(directory) is None, ENDS_S)
-    if has_killed and not remove_left_over(name):
+        clock.wait_until(lambda: lock_holder_pid(directory) is None, ENDS_S)
+    if has_killed and not remove_orphaned_cluster(name):
         Workdir.claim(name, directory).release()
     return has_killed
 
 
-def _kill_holder(directory: Path) -> bool:
+def _kill_lock_holder(directory: Path) -> bool:
     """Kill the process that has locked the directory, and wait until it has exited. Returns False
     when there is none.
 
     Its pid is stored in the file `lock`. That may still be the pid of an earlier process, which
     another program has by now. So the process must also have this file open."""
-    pid, lock = holder(directory), directory / "lock"
-    if not pid or not process_table.kill_if_open(pid, lock):
+    pid, lock = lock_holder_pid(directory), directory / "lock"
+    if not pid or not process_table.kill_if_holding_file(pid, lock):
         return False
     if not clock.wait_until(lambda: not process_table.has_open(pid, lock), ENDS_S):
         raise UsageError(

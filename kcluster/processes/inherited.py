@@ -34,7 +34,7 @@ def close_files() -> None:
                 os.close(int(name))
 
 
-def lift_restrictions() -> None:
+def raise_resource_limits() -> None:
     """Raise the limits of memory, processor time and file size as far as this process may, and let
     its user read and write all files that it creates, whatever the umask."""
     os.umask(os.umask(0o22) & 0o77)

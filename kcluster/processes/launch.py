@@ -23,14 +23,14 @@ MODULE = "kcluster.processes"
 WAIT_POLL_S = 0.005
 
 
-class Launch:
+class SupervisorProcess:
     """A handle on a supervisor that runs as a child process, with pipes for its request and
     responses."""
 
     def __init__(self, module: str = MODULE) -> None:
         its_input, self._input = os.pipe()
         self._output, its_output = os.pipe()
-        command, environment = interpreter.command(module), interpreter.environment()
+        command, environment = interpreter.python_command(module), interpreter.child_environment()
         actions = [(os.POSIX_SPAWN_DUP2, its_input, 0), (os.POSIX_SPAWN_DUP2, its_output, 1)]
         # A debugger replaces `os.posix_spawn`, and would have the supervisor wait for it.
         try:

@@ -55,7 +55,7 @@ ROUNDS_MAX: Final = 20
 """How often a kill looks again for processes, which may have been started meanwhile."""
 
 
-class Programs:
+class ProgramRunner:
     """Starts user programs, kills them with their descendants, and provides a temporary directory
     for them."""
 
@@ -66,10 +66,10 @@ class Programs:
         self._has_run_commands = False
         self._marks: dict[subprocess.Popen[bytes], str] = {}
         """The programs of `start`."""
-        ending = interpreter.command(__name__, str(self.directory), self._mark)
+        ending = interpreter.python_command(__name__, str(self.directory), self._mark)
         self._guard = subprocess.Popen(
             ["/bin/sh", "-c", GUARD, "sh", *ending],
-            env=interpreter.environment(),
+            env=interpreter.child_environment(),
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
@@ -90,7 +90,7 @@ class Programs:
         except OSError as error:
             raise InvalidInput(f"cannot run {words[0]}", error.strerror or "") from None
         self._marks[process] = mark
-        self._tell_guard()
+        self._send_pids_to_guard()
         return process
 
     def run(
@@ -105,17 +105,17 @@ class Programs:
 
     def signal(self, process: subprocess.Popen[bytes], number: int) -> None:
         """Send a signal to a program and its descendants."""
-        _signal(self._marks[process], self._targets(process), number)
+        _signal_marked(self._marks[process], self._signal_targets(process), number)
 
     def is_running(self, process: subprocess.Popen[bytes]) -> bool:
         """Whether a program, or one of its descendants, still runs."""
-        return process.poll() is None or bool(_marked(self._marks[process]))
+        return process.poll() is None or bool(_find_marked_processes(self._marks[process]))
 
     def terminate(self, process: subprocess.Popen[bytes]) -> int | None:
         """Return the exit code of a program that has exited. Otherwise, stop it and its descendants
         with SIGTERM, kill what is left after `END_S`, and return None."""
         if (status := process.poll()) is not None:
-            return shell_status(status)
+            return shell_exit_code(status)
         self.signal(process, signal.SIGTERM)
         clock.wait_until(lambda: not self.is_running(process), END_S, POLL_S)
         self.kill(process)
@@ -124,19 +124,27 @@ class Programs:
     def kill(self, process: subprocess.Popen[bytes]) -> None:
         """Kill a program, if it still runs, and its descendants."""
         if process in self._marks:
-            _kill(self._marks[process], self._targets(process))
+            _kill_marked(self._marks[process], self._signal_targets(process))
             del self._marks[process]
-            self._tell_guard()
+            self._send_pids_to_guard()
         process.wait()
 
     def rss_bytes(self) -> int:
         """The memory of all processes of the programs."""
-        return sum(_each(_marked(self._mark), lambda process: process.memory_info().rss))
+        return sum(
+            _map_live_processes(
+                _find_marked_processes(self._mark), lambda process: process.memory_info().rss
+            )
+        )
 
     def processor_s(self) -> float:
         """The processor time that the running processes of the programs have used, with that of
         their children that have ended."""
-        return sum(_each(_marked(self._mark), lambda process: sum(process.cpu_times()[:4])))
+        return sum(
+            _map_live_processes(
+                _find_marked_processes(self._mark), lambda process: sum(process.cpu_times()[:4])
+            )
+        )
 
     def close(self) -> None:
         """Kill all programs that run, and all processes of those in the background. Delete the
@@ -145,30 +153,32 @@ class Programs:
             if not mark.startswith(FOREGROUND) or process.poll() is None:
                 self.kill(process)
         if self._has_run_commands:
-            _kill(self._mark, [])
+            _kill_marked(self._mark, [])
         shutil.rmtree(self.directory, ignore_errors=True)
         self._guard.kill()
         self._guard.communicate()
 
-    def _targets(self, process: subprocess.Popen[bytes]) -> list[int]:
+    def _signal_targets(self, process: subprocess.Popen[bytes]) -> list[int]:
         """Return what `os.kill` takes to reach a program."""
         if not self._marks[process].startswith(FOREGROUND):
             return [-process.pid]
         return [process.pid] if process.returncode is None else []
 
-    def _tell_guard(self) -> None:
+    def _send_pids_to_guard(self) -> None:
         assert self._guard.stdin is not None
-        pids = " ".join(str(pid) for process in self._marks for pid in self._targets(process))
+        pids = " ".join(
+            str(pid) for process in self._marks for pid in self._signal_targets(process)
+        )
         with contextlib.suppress(BrokenPipeError):  # somebody has killed the guard
             os.write(self._guard.stdin.fileno(), f"{pids}\n".encode())
 
 
-def shell_status(status: int) -> int:
+def shell_exit_code(status: int) -> int:
     """The exit code that a shell has for a program that ended with this status."""
     return status if status >= 0 else SIGNALLED - status
 
 
-def _each(processes: Iterable[P], function: Callable[[P], T]) -> list[T]:
+def _map_live_processes(processes: Iterable[P], function: Callable[[P], T]) -> list[T]:
     """Return the results of the function for the processes that have not ended meanwhile."""
     import psutil  # noqa: PLC0415 - `kcluster run` rarely needs it, and it takes 36 ms
 
@@ -179,44 +189,47 @@ def _each(processes: Iterable[P], function: Callable[[P], T]) -> list[T]:
     return results
 
 
-def _marked(mark: str) -> list[psutil.Process]:
+def _find_marked_processes(mark: str) -> list[psutil.Process]:
     """The running processes whose mark begins with this text."""
-    import psutil  # noqa: PLC0415 - see `_each`
+    import psutil  # noqa: PLC0415 - see `_map_live_processes`
 
-    marks = _each(
-        _each(psutil.pids(), psutil.Process), lambda process: (process, process.environ().get(MARK))
+    marks = _map_live_processes(
+        _map_live_processes(psutil.pids(), psutil.Process),
+        lambda process: (process, process.environ().get(MARK)),
     )
     return [process for process, value in marks if value and value.startswith(mark)]
 
 
-def _signal(mark: str, targets: Collection[int], number: int) -> bool:
+def _signal_marked(mark: str, targets: Collection[int], number: int) -> bool:
     """Signal these processes and groups, and the marked processes besides them. Returns whether a
     marked process was running."""
-    _each(targets, lambda target: os.kill(target, number))
+    _map_live_processes(targets, lambda target: os.kill(target, number))
 
-    def signal_other(process: psutil.Process) -> None:
+    def signal_if_missed(process: psutil.Process) -> None:
         if number == signal.SIGKILL or not {process.pid, -os.getpgid(process.pid)} & {*targets}:
             process.send_signal(number)
 
-    _each(marked := _marked(mark), signal_other)
+    _map_live_processes(marked := _find_marked_processes(mark), signal_if_missed)
     return bool(marked)
 
 
-def _kill(mark: str, targets: Collection[int]) -> None:
+def _kill_marked(mark: str, targets: Collection[int]) -> None:
     for _ in range(ROUNDS_MAX):
-        if not _signal(mark, targets, signal.SIGKILL):
+        if not _signal_marked(mark, targets, signal.SIGKILL):
             return
 
 
-def _end(directory: str, mark: str, *pids: str) -> None:
+def _clean_up_programs(directory: str, mark: str, *pids: str) -> None:
     """Stop the programs and delete their directory. The guard calls this when the parent process
     has died. A program in the foreground gets only SIGTERM, so it decides by itself how it
     exits."""
     targets = [*map(int, pids)]
-    _each([pid for pid in targets if pid > 0], lambda pid: os.kill(pid, signal.SIGTERM))
-    _kill(mark, [pid for pid in targets if pid < 0])
+    _map_live_processes(
+        [pid for pid in targets if pid > 0], lambda pid: os.kill(pid, signal.SIGTERM)
+    )
+    _kill_marked(mark, [pid for pid in targets if pid < 0])
     shutil.rmtree(directory, ignore_errors=True)
 
 
 if __name__ == "__main__":
-    _end(*sys.argv[1:])
+    _clean_up_programs(*sys.argv[1:])

@@ -47,11 +47,11 @@ class WorkerDied(UsageError):
     """The process of a worker has exited without a result, for example because it was killed."""
 
 
-class Ended(msgspec.Struct, frozen=True):
+class WorkerResult(msgspec.Struct, frozen=True):
     result: Any
 
 
-class Failed(msgspec.Struct, frozen=True):
+class WorkerFailure(msgspec.Struct, frozen=True):
     """The error that a worker's function has raised. It is sent in parts, because pickle cannot
     call the constructor of every exception class."""
 
@@ -75,8 +75,8 @@ class Worker(Generic[T]):
         self._connection, of_child = Pipe()
         with of_child:
             self.process = subprocess.Popen(
-                interpreter.command(__name__, name),
-                env=interpreter.environment(),
+                interpreter.python_command(__name__, name),
+                env=interpreter.child_environment(),
                 stdin=of_child.fileno(),
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
@@ -95,10 +95,10 @@ class Worker(Generic[T]):
         """Wait until the process has exited, and return the result of the function. Raises the
         function's error, or WorkerDied. Call it at once and in a thread, because the function waits
         when its progress is not read."""
-        while not isinstance(message := self._receive(), Ended | Failed):
+        while not isinstance(message := self._receive(), WorkerResult | WorkerFailure):
             on_progress(message)
         self.process.wait()
-        if isinstance(message, Failed):
+        if isinstance(message, WorkerFailure):
             error = message.kind.__new__(message.kind, *message.args)
             vars(error).update(message.attributes)
             raise error
@@ -147,11 +147,11 @@ def serve() -> None:
     threading.Thread(target=await_stop, name="parent", daemon=True).start()
     try:
         call = pkgutil.resolve_name(function) if isinstance(function, str) else function
-        parent.send(Ended(call(task, send_progress, interrupts)))
+        parent.send(WorkerResult(call(task, send_progress, interrupts)))
     except Exception as error:
         if not isinstance(error, KclusterError):
             error = UsageError(f"the {sys.argv[1]} has failed: {error}", traceback.format_exc())
-        parent.send(Failed(type(error), error.args, vars(error)))
+        parent.send(WorkerFailure(type(error), error.args, vars(error)))
 
 
 if __name__ == "__main__":

@@ -151,7 +151,7 @@ def kcluster_session(_kcluster_clusters: Clusters) -> Iterator[Cluster]:
 def _kcluster_repaired(
     request: pytest.FixtureRequest, kcluster_session: Cluster, _kcluster_clusters: Clusters
 ) -> Iterator[None]:
-    with _kcluster_clusters.repaired(request.node):
+    with _kcluster_clusters.repair_for_test(request.node):
         yield
 
 

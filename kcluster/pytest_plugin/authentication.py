@@ -15,7 +15,9 @@ def security_of(client: ClientSecurity) -> Security:
     return Security(client.is_encrypted, (client.mechanism,) if client.signs_in else ())
 
 
-def settings_of(bootstrap: str, client: ClientSecurity, directory: Path) -> ClientSettings:
+def external_client_settings(
+    bootstrap: str, client: ClientSecurity, directory: Path
+) -> ClientSettings:
     """Return the settings for clients of other libraries. Certificates and keys are written to
     `directory`, because other clients read them from files. A token is left out: each library takes
     tokens in its own way."""

@@ -21,18 +21,18 @@ from typing import Any, Final, NoReturn, Self
 
 import pytest
 
-from kcluster.basics.command_hints import PROJECT_FILE, typed, unused_parent_file
+from kcluster.basics.command_hints import PROJECT_FILE, rewrite_commands, unused_project_file_note
 from kcluster.cluster import Cluster
-from kcluster.cluster.of_run import VARIABLE, cluster_of_run
-from kcluster.config.start import checked_start
-from kcluster.config.values import texts
+from kcluster.cluster.of_run import VARIABLE, attach_from_environment
+from kcluster.config.start import validate_settings
+from kcluster.config.values import stringify_configs
 from kcluster.errors import AuthenticationFailed, KclusterError, UsageError
-from kcluster.pytest_plugin.existing import ExistingKafka, skip, turn
+from kcluster.pytest_plugin.existing import ExistingKafka, lock_shared_cluster, skip_test
 from kcluster.pytest_plugin.report import FailureReports
 from kcluster.pytest_plugin.shared import SharedCluster
 from kcluster.supervisor_client.find import recorded_cluster
 from kcluster.supervisor_client.like_kafka import check_release, checked_release
-from kcluster.supervisor_client.wording import worded_for
+from kcluster.supervisor_client.wording import option_spelling_for
 
 SHARED_MAX: Final = 2
 """How many shared clusters run at the same time. Tests with different marks need different ones."""
@@ -61,7 +61,7 @@ class Clusters:
         brokers = config.getini("kcluster_brokers")
         self._defaults: Arguments = {
             "brokers": None if brokers is None else int(brokers),
-            "config": dict(map(_setting, config.getini("kcluster_config"))),
+            "config": dict(map(_parse_config_line, config.getini("kcluster_config"))),
         }
         # An IDE may run a test in its own directory, where the project's file is not.
         places = (config.invocation_params.dir, config.rootpath)
@@ -80,17 +80,17 @@ class Clusters:
         _shorten_tracebacks()
         self._reports = FailureReports(tmp_paths)
         config.pluginmanager.register(self._reports)
-        self._existing = _existing(config)
+        self._existing = _connect_to_existing(config)
         if self._existing is not None and config.getoption("kcluster_like_kafka"):
             self._existing.close()
             error = UsageError("the tests use an existing Kafka", "its release cannot be chosen")
-            _refuse("--kcluster-like-kafka", error)
+            _fail_test("--kcluster-like-kafka", error)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._end_idle()
+        self._close_idle()
         if self._existing is not None:
             self._existing.close()
 
@@ -98,40 +98,42 @@ class Clusters:
     def shared(self, test: pytest.Item) -> Iterator[Cluster]:
         """Yield a shared cluster that has the arguments of this test, reset to the state of a new
         one."""
-        marked = _marked(test)
+        marked = _mark_arguments(test)
         if self._existing is not None:
             if marked and not (self._existing.has_registry and _wants_only_registry(marked)):
                 wanted = ", ".join(
                     f"{name}={value}" for mark in marked for name, value in mark.items()
                 )
-                skip(f"the test needs a cluster with {wanted}")
-            with turn(self._tmp_paths), self._existing.used():
+                skip_test(f"the test needs a cluster with {wanted}")
+            with lock_shared_cluster(self._tmp_paths), self._existing.cleanup_after_test():
                 yield self._existing
             return
         if VARIABLE in os.environ and not marked:
             if self._kept is not None:
                 error = UsageError("kcluster_session keeps its data", hint="kcluster_fresh")
-                _refuse("the cluster of `kcluster run` cannot be reset", error)
-            with turn(self._tmp_paths):
-                yield from self._lent(self._of_run(test), OF_RUN, test)
+                _fail_test("the cluster of `kcluster run` cannot be reset", error)
+            with lock_shared_cluster(self._tmp_paths):
+                yield from self._lend_to_test(self._shared_run_cluster(test), OF_RUN, test)
             return
-        arguments = _combined(self._defaults, *marked)
+        arguments = _merge_arguments(self._defaults, *marked)
         key = repr(sorted(arguments.items()))
         shared = self._idle.pop(key, None)
         if shared is None or not shared.reset(test):
-            self._end_idle(SHARED_MAX - 1)
+            self._close_idle(SHARED_MAX - 1)
             shared = SharedCluster(self._start(arguments))
-        yield from self._lent(shared, key, test)
+        yield from self._lend_to_test(shared, key, test)
 
-    def _lent(self, shared: SharedCluster, key: str, test: pytest.Item) -> Iterator[Cluster]:
+    def _lend_to_test(
+        self, shared: SharedCluster, key: str, test: pytest.Item
+    ) -> Iterator[Cluster]:
         try:
-            with self._reports.about(shared.cluster):
+            with self._reports.report_on_failure(shared.cluster):
                 yield shared.cluster
         finally:
             self._idle[key] = shared
             shared.warn_of_clients(test, self._warning)
 
-    def _of_run(self, test: pytest.Item) -> SharedCluster:
+    def _shared_run_cluster(self, test: pytest.Item) -> SharedCluster:
         """Return the cluster of the `kcluster run` command that has started these tests, after a
         reset."""
         shared = self._idle.pop(OF_RUN, None)
@@ -142,18 +144,18 @@ class Clusters:
 
     def _attach_to_run(self, *, is_reset: bool) -> Cluster:
         try:
-            return _of_run(self._defaults, is_reset=is_reset)
+            return _connect_to_run_cluster(self._defaults, is_reset=is_reset)
         except UsageError as error:
-            _refuse("the test cannot use the cluster of `kcluster run`", error)
+            _fail_test("the test cannot use the cluster of `kcluster run`", error)
 
     @contextmanager
     def kept(self) -> Iterator[Cluster]:
         """Yield the cluster for the whole session. Under `kcluster run`, it is that command's
         cluster."""
         with ExitStack() as stack:
-            if existing := _existing(self._config):
+            if existing := _connect_to_existing(self._config):
                 cluster: Cluster = stack.enter_context(existing)
-                stack.enter_context(existing.used())
+                stack.enter_context(existing.cleanup_after_test())
             elif VARIABLE in os.environ:
                 cluster = stack.enter_context(self._attach_to_run(is_reset=False))
             else:
@@ -162,29 +164,29 @@ class Clusters:
             yield cluster
 
     @contextmanager
-    def repaired(self, test: pytest.Function) -> Iterator[None]:
+    def repair_for_test(self, test: pytest.Function) -> Iterator[None]:
         """Repair the session's cluster for this test, and report its state if the test fails."""
         cluster = self._kept
         assert cluster is not None
-        if _marked(test) and MARKED_FIXTURES.isdisjoint(test.fixturenames):
+        if _mark_arguments(test) and MARKED_FIXTURES.isdisjoint(test.fixturenames):
             error = UsageError("all tests share it", hint="the configuration of pytest")
-            _refuse("a mark cannot change the cluster of kcluster_session", error)
+            _fail_test("a mark cannot change the cluster of kcluster_session", error)
         if not cluster._has_supervisor:
             yield
             return
-        with nullcontext() if cluster._is_owner else turn(self._tmp_paths):
+        with nullcontext() if cluster._is_owner else lock_shared_cluster(self._tmp_paths):
             try:
                 cluster.repair()
             except UsageError as error:
-                _refuse("the cluster of kcluster_session cannot be repaired", error)
-            with self._reports.about(cluster):
+                _fail_test("the cluster of kcluster_session cannot be repaired", error)
+            with self._reports.report_on_failure(cluster):
                 yield
 
     @contextmanager
     def fresh(self, test: pytest.Item) -> Iterator[Cluster]:
         """Yield a new cluster with the arguments of this test."""
         with self.factory() as start:
-            yield start(**_combined(*_marked(test)))
+            yield start(**_merge_arguments(*_mark_arguments(test)))
 
     @contextmanager
     def factory(self) -> Iterator[Callable[..., Cluster]]:
@@ -193,37 +195,37 @@ class Clusters:
 
             def start(*given: Any, **named: Any) -> Cluster:
                 if self._existing is not None:
-                    skip("the test needs a cluster of its own")
-                arguments = _combined(self._defaults, _by_name(given, named))
+                    skip_test("the test needs a cluster of its own")
+                arguments = _merge_arguments(self._defaults, _as_keyword_arguments(given, named))
                 cluster = self._start(arguments)
                 started.callback(cluster.close)
-                started.enter_context(self._reports.about(cluster))
+                started.enter_context(self._reports.report_on_failure(cluster))
                 return cluster
 
             yield start
 
     def _start(self, arguments: Arguments) -> Cluster:
         if "port" in arguments:
-            self._end_idle()  # one of them may use this port
-        if not self._defaults["file"] and (note := unused_parent_file()):
+            self._close_idle()  # one of them may use this port
+        if not self._defaults["file"] and (note := unused_project_file_note()):
             logging.getLogger("kcluster.cluster").warning(note)
         try:
             return Cluster(**arguments)
         except UsageError as error:
-            _refuse("the cluster for this test was not started", error)
+            _fail_test("the cluster for this test was not started", error)
 
-    def _end_idle(self, kept: int = 0) -> None:
+    def _close_idle(self, kept: int = 0) -> None:
         """Close the idle clusters, except for the `kept` ones that were used last."""
         while len(self._idle) > kept:
             self._idle.pop(next(iter(self._idle))).cluster.close()
 
 
-def _of_run(defaults: Arguments, *, is_reset: bool) -> Cluster:
+def _connect_to_run_cluster(defaults: Arguments, *, is_reset: bool) -> Cluster:
     """Connect to the cluster of `kcluster run`. Raises UsageError."""
-    cluster = cluster_of_run()
+    cluster = attach_from_environment()
     try:
         _check_configs(cluster, defaults["config"])
-        with worded_for("run"):
+        with option_spelling_for("run"):
             wanted = checked_release(defaults.get("like_kafka"))
             check_release(recorded_cluster(cluster.name)[1], wanted)
         wants_registry = "schema_registry" in defaults or "schemas" in defaults
@@ -248,7 +250,9 @@ def _check_configs(cluster: Cluster, wanted: Mapping[str, str]) -> None:
     `kcluster_config` sets for all tests."""
     admin = cluster.own_admin
     present = {c.name: c.value for c in admin.configs(str(min(admin.ids())), "broker")}
-    options = checked_start(texts(wanted), "kcluster up -X num.partitions=3").options
+    options = validate_settings(
+        stringify_configs(wanted), "kcluster up -X num.partitions=3"
+    ).options
     missing = [f"{name}={value}" for name, value in options.items() if present.get(name) != value]
     if missing:
         flags = " ".join(f"-X {setting}" for setting in missing)
@@ -259,7 +263,7 @@ def _check_configs(cluster: Cluster, wanted: Mapping[str, str]) -> None:
         )
 
 
-def _existing(config: pytest.Config) -> ExistingKafka | None:
+def _connect_to_existing(config: pytest.Config) -> ExistingKafka | None:
     """Connect to the existing Kafka that the options of pytest name. Return None if they name
     none."""
     bootstrap, file = map(config.getoption, ("kcluster_bootstrap", "kcluster_client_config"))
@@ -272,10 +276,10 @@ def _existing(config: pytest.Config) -> ExistingKafka | None:
         kafka.own_admin.ids()
     except UsageError as error:
         if file:
-            _refuse("--kcluster-client-config", error)
+            _fail_test("--kcluster-client-config", error)
         if isinstance(error, AuthenticationFailed):
             error.hint = "pytest --kcluster-client-config client.properties"
-        _refuse("--kcluster-bootstrap", error)
+        _fail_test("--kcluster-bootstrap", error)
     return kafka
 
 
@@ -287,7 +291,7 @@ def _shorten_tracebacks() -> None:
             vars(module)["__tracebackhide__"] = lambda error: error.errisinstance(KclusterError)
 
 
-def _setting(line: str) -> tuple[str, str]:
+def _parse_config_line(line: str) -> tuple[str, str]:
     """Return the name and the value in a line of the ini option `kcluster_config`."""
     name, equals, value = line.partition("=")
     if not equals:
@@ -295,20 +299,22 @@ def _setting(line: str) -> tuple[str, str]:
     return name.strip(), value.strip()
 
 
-def _marked(test: pytest.Item) -> list[Arguments]:
+def _mark_arguments(test: pytest.Item) -> list[Arguments]:
     """Return the arguments of each `kcluster` mark of a test, the closest mark last."""
-    return [_by_name(mark.args, mark.kwargs) for mark in test.iter_markers("kcluster")][::-1]
+    return [
+        _as_keyword_arguments(mark.args, mark.kwargs) for mark in test.iter_markers("kcluster")
+    ][::-1]
 
 
 def _wants_only_registry(marked: Sequence[Arguments]) -> bool:
     return all(mark == {"schema_registry": True} for mark in marked)
 
 
-def _by_name(given: Sequence[Any], named: Mapping[str, Any]) -> Arguments:
+def _as_keyword_arguments(given: Sequence[Any], named: Mapping[str, Any]) -> Arguments:
     return dict(zip(("brokers", "config"), given, strict=False)) | dict(named)
 
 
-def _combined(*all_: Arguments) -> Arguments:
+def _merge_arguments(*all_: Arguments) -> Arguments:
     """Merge arguments of `Cluster`. Later ones replace earlier ones, and broker configs are merged
     by name."""
     config = {name: value for args in all_ for name, value in (args.get("config") or {}).items()}
@@ -318,8 +324,8 @@ def _combined(*all_: Arguments) -> Arguments:
     return combined
 
 
-def _refuse(what: str, error: UsageError) -> NoReturn:
+def _fail_test(what: str, error: UsageError) -> NoReturn:
     """Fail the test with the message of this error, without a traceback."""
-    hint = f"try: {typed(error.hint)}" if error.hint else ""
+    hint = f"try: {rewrite_commands(error.hint)}" if error.hint else ""
     text = "\n".join(filter(None, (f"{what}: {error}", error.why, hint)))
     raise pytest.fail.Exception(text, pytrace=False) from None

@@ -22,30 +22,30 @@ from typing import Any, Final, NoReturn
 
 import pytest
 
-from kcluster.basics.model import address_text
+from kcluster.basics.model import format_address
 from kcluster.client.security import properties
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.cluster import Cluster, ClusterTimeout, Topic
-from kcluster.cluster.connections import Connections
-from kcluster.cluster.reset import topic_exists
+from kcluster.cluster.connections import ThreadConnections
+from kcluster.cluster.reset import topic_exists_error
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import UsageError
-from kcluster.pytest_plugin.authentication import security_of, settings_of
+from kcluster.pytest_plugin.authentication import external_client_settings, security_of
 from kcluster.supervisor_client.client_settings import ClientSettings
 
 BREAKS: Final = "the test breaks or inspects brokers"
 USERS: Final = "the test needs users of its own"
 
 
-def skip(why: str) -> NoReturn:
+def skip_test(why: str) -> NoReturn:
     """Skip the current test, because it is not possible with an existing Kafka."""
     pytest.skip(f"not possible with an existing Kafka: {why}")
 
 
 @contextmanager
-def turn(tmp_paths: pytest.TempPathFactory) -> Iterator[None]:
+def lock_shared_cluster(tmp_paths: pytest.TempPathFactory) -> Iterator[None]:
     """Hold a lock while a test uses a cluster that other workers of pytest-xdist use as well. Such
     tests run one at a time, because their topics may have the same names."""
     with (tmp_paths.getbasetemp().parent / "kcluster.lock").open("w") as lock:
@@ -68,7 +68,7 @@ class ExistingKafka(Cluster):
         self._options = ""
         """The options after -b that a command in a hint needs to connect."""
         if client_config is not None:
-            address, security = properties.read(client_config)
+            address, security = properties.read_client_config(client_config)
             bootstrap = bootstrap or address
             self.security = security_of(security)
             self._options = f" --client-config {shlex.quote(str(client_config))}"
@@ -83,7 +83,7 @@ class ExistingKafka(Cluster):
         self.has_registry = bool(registry_url)
         addresses = parse_bootstrap(bootstrap)
         # Not all client libraries take an address that begins with a protocol.
-        self.name = self.bootstrap = ",".join(address_text(*each) for each in addresses)
+        self.name = self.bootstrap = ",".join(format_address(*each) for each in addresses)
         self.host, self.port = addresses[0]
         self._is_open = True
         self._local = threading.local()
@@ -98,44 +98,46 @@ class ExistingKafka(Cluster):
 
     @property
     def schema_registry_url(self) -> str:
-        return self._registry_url or skip("the test needs --kcluster-schema-registry URL")
+        return self._registry_url or skip_test("the test needs --kcluster-schema-registry URL")
 
-    def _connect(self) -> Connections:
-        return Connections(lambda: skip(BREAKS), self.bootstrap, self._client_security)
+    def _connect(self) -> ThreadConnections:
+        return ThreadConnections(lambda: skip_test(BREAKS), self.bootstrap, self._client_security)
 
     def destination(self, settings: Mapping[str, Any]) -> dict[str, Any]:
         if "user" in settings:
-            skip(USERS)
+            skip_test(USERS)
         default = {} if "security" in settings else {"security": self._client_security}
         return {"where": self.bootstrap, **default}
 
     def add_user(self, *_: Any, **__: Any) -> NoReturn:
         """Skip the test, because the users and ACLs of an existing Kafka are never changed."""
-        skip(USERS)
+        skip_test(USERS)
 
     allow = deny = add_user
 
     def client_settings(self, user: str | None = None) -> ClientSettings:
         if user is not None:
-            skip(USERS)
+            skip_test(USERS)
         if self._client_security is None:
             return ClientSettings(self.bootstrap, registry_url=self._registry_url)
-        settings = settings_of(self.bootstrap, self._client_security, Path(self._files.name))
+        settings = external_client_settings(
+            self.bootstrap, self._client_security, Path(self._certificate_dir.name)
+        )
         return replace(settings, registry_url=self._registry_url)
 
     @cached_property
-    def _files(self) -> TemporaryDirectory[str]:
+    def _certificate_dir(self) -> TemporaryDirectory[str]:
         """A temporary directory with the certificates for clients of other libraries. `close`
         deletes it."""
         return TemporaryDirectory(prefix="kcluster-certificates-")
 
     def __getattr__(self, name: str) -> Any:
         if name == "directory":
-            skip(BREAKS)
+            skip_test(BREAKS)
         raise AttributeError(name)
 
     @contextmanager
-    def used(self) -> Iterator[None]:
+    def cleanup_after_test(self) -> Iterator[None]:
         """Remember which topics exist before a test, and delete the test's own topics after the
         block."""
         self._foreign = set(self.image().topics)
@@ -161,8 +163,8 @@ class ExistingKafka(Cluster):
         self._named.add(name)
         return super().topic(name, partitions, config, replicas=replicas)
 
-    def _topic_exists(self, name: str, partitions: int) -> UsageError:
-        return topic_exists(name, partitions, {})
+    def _topic_exists_error(self, name: str, partitions: int) -> UsageError:
+        return topic_exists_error(name, partitions, {})
 
     def image(self) -> ClusterImage:
         """Return an image that has only the topics and partitions. Topic names serve as their
@@ -177,7 +179,7 @@ class ExistingKafka(Cluster):
                 )
         return image
 
-    def _running(self) -> list[int]:
+    def _running_ids(self) -> list[int]:
         return self.own_admin.ids()
 
     def timed_out(self, what: str, timeout: float) -> ClusterTimeout:
@@ -186,15 +188,15 @@ class ExistingKafka(Cluster):
     def reset(self, *, file: str | Path | None = None) -> None:
         """Delete the topics that the test has named."""
         if file is not None:
-            skip("the test applies a file to the cluster")
+            skip_test("the test applies a file to the cluster")
         if created := self._named & self.image().topics.keys():
             self.own_admin.delete_topics(*sorted(created))
-            self._wait(lambda image: created.isdisjoint(image.topics) or "topics remain", 30)
+            self._poll_until(lambda image: created.isdisjoint(image.topics) or "topics remain", 30)
         self._named.clear()
-        self._forget()
+        self._drop_test_connections()
 
     def close(self) -> None:
         for connections in self._connected:
             connections.close()
         if "_files" in vars(self):
-            self._files.cleanup()
+            self._certificate_dir.cleanup()

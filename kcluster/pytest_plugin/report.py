@@ -23,7 +23,7 @@ class FailureReports:
         """The clusters that the current test uses, each since a monotonic time in ns."""
 
     @contextmanager
-    def about(self, cluster: Cluster) -> Iterator[None]:
+    def report_on_failure(self, cluster: Cluster) -> Iterator[None]:
         """Report this cluster when a test fails inside the `with` block."""
         used = (cluster, clock.monotonic_ns())
         self._used.append(used)

@@ -49,14 +49,16 @@ class SharedCluster:
 
     def ignore_clients(self) -> None:
         """Do not warn of the clients that are connected now."""
-        self._left_open = self._open()
+        self._left_open = self._open_connections()
 
     def warn_of_clients(self, test: pytest.Item, warning: type[Warning]) -> None:
         """Call this at the end of a test. It warns of clients that the test has left connected,
         because they can create topics and join groups while the next test runs."""
         try:
-            clock.wait_until(lambda: not self._open().keys() - self._left_open, CLOSING_S, POLL_S)
-            current = self._open()
+            clock.wait_until(
+                lambda: not self._open_connections().keys() - self._left_open, CLOSING_S, POLL_S
+            )
+            current = self._open_connections()
         except KclusterError:
             return  # the test has closed the cluster, or broken it
         new = {client_text(current[key]) for key in current.keys() - self._left_open}
@@ -69,7 +71,7 @@ class SharedCluster:
                 )
             )
 
-    def _open(self) -> Open:
+    def _open_connections(self) -> Open:
         return {
             (broker, connection.number): connection
             for broker, connections in self.cluster.clients().items()

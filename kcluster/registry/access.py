@@ -23,16 +23,16 @@ from typing import Final, TypeVar
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.client.admin import Admin
-from kcluster.client.security.access import Access, secured
+from kcluster.client.security.access import ConnectionSecurity, secure_socket
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client_core.authentication import SaslExchange
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
-from kcluster.client_core.mechanisms import Refused
+from kcluster.client_core.mechanisms import SaslRefused
 from kcluster.client_core.security_operations import describe_acls_at
-from kcluster.config.principal_rules import parse_rules, user_of
+from kcluster.config.principal_rules import parse_rules, user_of_subject
 from kcluster.config.settings import Settings
-from kcluster.core.metadata.acls import Acls, Authorizer, Client
-from kcluster.core.sasl.tokens import user_in
+from kcluster.core.metadata.acls import Acls, AclSubject, Authorizer
+from kcluster.core.sasl.tokens import user_of_token
 from kcluster.errors import KclusterError, UsageError
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.topic import TOPIC
@@ -44,7 +44,7 @@ from kcluster.wire.acl import AclFilter, Operation, Pattern, Resource
 from kcluster.wire.bus.control import ProcessInfo
 from kcluster.wire.certificate_names import subject_of
 from kcluster.wire.security import ANONYMOUS
-from kcluster.world.tcp.handshakes import Certificates
+from kcluster.world.tcp.handshakes import BrokerTlsConfig
 
 BROKER_S: Final = 3
 """How long the registry waits for each response of a broker."""
@@ -55,7 +55,7 @@ _TOKEN: Final = re.compile(r"[A-Za-z0-9._~+/-]+=*")
 """RFC 6750, section 2.1."""
 
 
-class Gate:
+class RegistryAccessControl:
     """The TLS settings of a registry, and the check of each request. Threads can share it."""
 
     def __init__(self, directory: Path, cluster: ClusterFile) -> None:
@@ -70,16 +70,18 @@ class Gate:
         self.tls: Callable[[], ssl.SSLContext] | None = None
         """Returns the settings for a new connection, with the present certificate."""
         if security.has_tls:
-            # `check` requires the certificate, because the owner has none.
+            # `check_request` requires the certificate, because the owner has none.
             wish = "none" if self._client_auth == "none" else "requested"
-            self.tls = Certificates(files, wish).context
+            self.tls = BrokerTlsConfig(files, wish).context
         ca = str(files / "ca.pem") if security.has_tls and security.mechanisms else ""
-        self._to_brokers = Access(ClientSecurity(ca=ca, checks_host=False))
+        self._to_brokers = ConnectionSecurity(ClientSecurity(ca=ca, checks_host=False))
         self._control = ControlClient(cluster.control_endpoint, cluster.name)
         self._admin: Admin | None = None
         self._admin_lock = threading.Lock()
 
-    def check(self, authorization: str | None, is_write: bool, connection: socket.socket) -> None:
+    def check_request(
+        self, authorization: str | None, is_write: bool, connection: socket.socket
+    ) -> None:
         """Authenticate and authorize the caller at the other end of `connection`. Raises
         RegistryError if it may not send this request."""
         scheme, _, value = (authorization or "").strip().partition(" ")
@@ -88,55 +90,59 @@ class Gate:
             return
         security = self._cluster.security
         user = (
-            self._authenticated(scheme, value)
+            self._user_from_credentials(scheme, value)
             if security.mechanisms
-            else self._certified(connection)
+            else self._user_from_certificate(connection)
         )
         if security.has_acls:
             operation = Operation.WRITE if is_write else Operation.READ
-            self._authorize(Client(user, connection.getpeername()[0]), operation)
+            self._authorize(AclSubject(user, connection.getpeername()[0]), operation)
 
     # --- who calls ------------------------------------------------------------------------
 
-    def _certified(self, connection: socket.socket) -> str:
+    def _user_from_certificate(self, connection: socket.socket) -> str:
         """Return the user that the client certificate names, in a cluster without SASL."""
         certificate = (
             connection.getpeercert(True) if isinstance(connection, ssl.SSLSocket) else None
         )
         if certificate is None:
             if self._client_auth == "required":
-                raise _unauthenticated("This registry wants a client certificate.")
+                raise _authentication_error("This registry wants a client certificate.")
             return ANONYMOUS
         try:
             rules = parse_rules(self._settings.text("ssl.principal.mapping.rules"))
-            return user_of(rules, subject_of(certificate))
+            return user_of_subject(rules, subject_of(certificate))
         except ValueError as error:
-            raise _unauthenticated(f"The client certificate names no user: {error}") from None
+            raise _authentication_error(f"The client certificate names no user: {error}") from None
 
-    def _authenticated(self, scheme: str, value: str) -> str:
+    def _user_from_credentials(self, scheme: str, value: str) -> str:
         """The user whose password or token a broker has accepted."""
         offered = self._cluster.security.mechanisms
         with_password = [name for name in offered if name in WITH_PASSWORD]
         if scheme == "basic" and with_password:
-            user, password = _user_and_password(value)
+            user, password = _parse_basic_auth(value)
             if not user.isascii() and PLAIN in offered:
                 with_password = [PLAIN]  # SCRAM refuses such a name
             # A user need not have a password for each mechanism.
             for name in with_password:
-                if self._refusal(Credentials(name, user, password)) is None:
+                if self._authentication_failure(Credentials(name, user, password)) is None:
                     return user
-            raise _unauthenticated("The user or the password is wrong.")
+            raise _authentication_error("The user or the password is wrong.")
         if scheme == "bearer" and OAUTHBEARER in offered:
             if not _TOKEN.fullmatch(value):
-                raise _unauthenticated("The token is empty, or has characters that no token has.")
-            if (why := self._refusal(Credentials(OAUTHBEARER, token=value))) is not None:
-                raise _unauthenticated(f"The token is refused: {why}")
-            return user_in(value, self._settings.text("sasl.oauthbearer.sub.claim.name"))
+                raise _authentication_error(
+                    "The token is empty, or has characters that no token has."
+                )
+            if (
+                why := self._authentication_failure(Credentials(OAUTHBEARER, token=value))
+            ) is not None:
+                raise _authentication_error(f"The token is refused: {why}")
+            return user_of_token(value, self._settings.text("sasl.oauthbearer.sub.claim.name"))
         ways = ["a user and a password (Basic)"] if with_password else []
         ways += ["a token (Bearer)"] if OAUTHBEARER in offered else []
-        raise _unauthenticated(f"This registry wants {' or '.join(ways)}.")
+        raise _authentication_error(f"This registry wants {' or '.join(ways)}.")
 
-    def _refusal(self, credentials: Credentials) -> str | None:
+    def _authentication_failure(self, credentials: Credentials) -> str | None:
         """Why a broker refuses these credentials. None if it accepts them."""
         host = local_host(self._cluster.hosts[0])
 
@@ -145,8 +151,8 @@ class Gate:
             opened = socket.create_connection((host, broker.port), BROKER_S)
             opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             try:
-                secured(opened, host, self._to_brokers, exchange).close()
-            except Refused as error:
+                secure_socket(opened, host, self._to_brokers, exchange).close()
+            except SaslRefused as error:
                 return str(error)
             return None
 
@@ -169,21 +175,21 @@ class Gate:
 
     # --- what the caller may do -----------------------------------------------------------
 
-    def _authorize(self, client: Client, operation: Operation) -> None:
+    def _authorize(self, client: AclSubject, operation: Operation) -> None:
         authorizer = Authorizer(
             self._settings.text("super.users"),
             self._settings.bool("allow.everyone.if.no.acl.found"),
         )
         if authorizer.is_super_user(client.user):
             return
-        acls = self._first_response(self._acls_of)
+        acls = self._first_response(self._fetch_acls)
         if not authorizer.allows(acls, client, operation, Resource.TOPIC, TOPIC):
             raise RegistryError(
                 Code.NOT_PERMITTED,
                 f"User {client.user} needs the permission {operation.name} on the topic {TOPIC}.",
             )
 
-    def _acls_of(self, broker: ProcessInfo) -> Acls:
+    def _fetch_acls(self, broker: ProcessInfo) -> Acls:
         """The ACLs that apply to the topic, whether it exists or not."""
         matching = AclFilter(Resource.TOPIC, Pattern.MATCH, TOPIC)
         with self._admin_lock:
@@ -196,16 +202,16 @@ class Gate:
         return acls
 
 
-def _user_and_password(value: str) -> tuple[str, str]:
+def _parse_basic_auth(value: str) -> tuple[str, str]:
     """Reads the value of the scheme Basic (RFC 7617). Raises RegistryError."""
     try:
         user, _, password = base64.b64decode(value, validate=True).decode().partition(":")
     except ValueError:
         user = password = ""
     if not user or not password or "\0" in user + password:
-        raise _unauthenticated("Basic needs USER:PASSWORD in UTF-8 and base64.")
+        raise _authentication_error("Basic needs USER:PASSWORD in UTF-8 and base64.")
     return user, password
 
 
-def _unauthenticated(why: str) -> RegistryError:
+def _authentication_error(why: str) -> RegistryError:
     return RegistryError(Code.NOT_AUTHENTICATED, why)

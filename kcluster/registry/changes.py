@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from kcluster.registry import records as r
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.formats.schema import InvalidSchema, Schema, SchemaType
-from kcluster.registry.records import Config, Entry, Version, entry_of
+from kcluster.registry.records import RawRecord, SchemaVersion, SubjectConfig, encode_record
 from kcluster.registry.subjects import LATEST, LEVELS, MODES, Subjects
 
 NOT_GIVEN: Final = -1
@@ -30,11 +30,11 @@ _IDENTITY: Final = methodcaller("identity")
 
 
 @dataclass(frozen=True, slots=True)
-class Candidate:
+class CandidateSchema:
     """The parsed schema of a request, with the forms of its text by which stored versions are
     matched."""
 
-    given: Version
+    given: SchemaVersion
     schema: Schema
     text: str
     """The canonical text, or the normalized one."""
@@ -43,14 +43,16 @@ class Candidate:
     """The text as karapace stores it, which has lost the order of the keys of JSON."""
     identity: str
 
-    def ensure_flawless(self) -> None:
+    def ensure_strictly_valid(self) -> None:
         """Raise InvalidSchema if the schema breaks a rule for new schemas. Such a schema can only
         be imported, or found where it is stored already."""
         if self.schema.flaw:
             raise InvalidSchema(self.schema.flaw)
 
 
-def candidate(subjects: Subjects, given: Version, *, normalize: bool) -> Candidate:
+def parse_candidate(
+    subjects: Subjects, given: SchemaVersion, *, normalize: bool
+) -> CandidateSchema:
     """Parse the schema of a request. Raises InvalidSchema."""
     references = []
     for ref in given.references or ():
@@ -59,23 +61,25 @@ def candidate(subjects: Subjects, given: Version, *, normalize: bool) -> Candida
     if len({ref.name for ref in references}) < len(set(references)):
         raise InvalidSchema("two of its references have the same name")
     given = replace(given, references=tuple(references) or None)
-    schema = subjects.parsed.of(given)
+    schema = subjects.parsed.parse_version(given)
     normalize = normalize or bool(subjects.config(given.subject).normalize)
-    text = subjects.parsed.text(given, _NORMALIZED if normalize else _CANONICAL)
+    text = subjects.parsed.text_in_form(given, _NORMALIZED if normalize else _CANONICAL)
     try:
         sorted_text = json.encode(json.decode(given.schema), order="sorted").decode()
     except DecodeError:
         sorted_text = text
-    identity = subjects.parsed.text(replace(given, schema=text) if normalize else given, _IDENTITY)
-    return Candidate(given, schema, text, normalize, sorted_text, identity)
+    identity = subjects.parsed.text_in_form(
+        replace(given, schema=text) if normalize else given, _IDENTITY
+    )
+    return CandidateSchema(given, schema, text, normalize, sorted_text, identity)
 
 
-def _has_same_references(new: Candidate, stored: Version) -> bool:
+def _has_same_references(new: CandidateSchema, stored: SchemaVersion) -> bool:
     order = frozenset if new.is_normalized else tuple
     return order(stored.references or ()) == order(new.given.references or ())
 
 
-def is_same(subjects: Subjects, new: Candidate, stored: Version) -> bool:
+def has_same_text(subjects: Subjects, new: CandidateSchema, stored: SchemaVersion) -> bool:
     """Whether a version has the text of this schema, perhaps in the form of another registry."""
     form = _NORMALIZED if new.is_normalized else _CANONICAL
     return (
@@ -88,7 +92,7 @@ def is_same(subjects: Subjects, new: Candidate, stored: Version) -> bool:
     )
 
 
-def _is_equivalent(subjects: Subjects, new: Candidate, stored: Version) -> bool:
+def _is_equivalent(subjects: Subjects, new: CandidateSchema, stored: SchemaVersion) -> bool:
     """Return whether a stored version defines the same types as the new schema. A schema without
     references may have the referenced types written out (`ParsedSchema.canLookup`)."""
     if new.given.references and not _has_same_references(new, stored):
@@ -96,36 +100,44 @@ def _is_equivalent(subjects: Subjects, new: Candidate, stored: Version) -> bool:
     return subjects.parsed.has_text(stored, _IDENTITY, new.identity)
 
 
-def find(
-    subjects: Subjects, new: Candidate, versions: Sequence[Version], *, by_text: bool = False
-) -> Version | None:
+def find_matching_version(
+    subjects: Subjects,
+    new: CandidateSchema,
+    versions: Sequence[SchemaVersion],
+    *,
+    by_text: bool = False,
+) -> SchemaVersion | None:
     """The newest of these versions that has the text of this schema. Without one, and unless
     `by_text` is set, the newest that is equivalent. So equivalent versions keep their own ids."""
     newest_first = versions[::-1]
     for stored in newest_first:
-        if stored.schema in (new.text, new.sorted_text) and is_same(subjects, new, stored):
+        if stored.schema in (new.text, new.sorted_text) and has_same_text(subjects, new, stored):
             return stored
-    newest_first = subjects.parsed.resembling(replace(new.given, schema=new.text), newest_first)
+    newest_first = subjects.parsed.possible_matches(
+        replace(new.given, schema=new.text), newest_first
+    )
     equivalent = [stored for stored in newest_first if _is_equivalent(subjects, new, stored)]
     # Only normalizing can give the same text to schemas that are not equivalent.
     for stored in newest_first if new.is_normalized else equivalent:
-        if is_same(subjects, new, stored):
+        if has_same_text(subjects, new, stored):
             return stored
     return equivalent[0] if equivalent and not by_text else None
 
 
-def find_verbatim(given: Version, versions: Sequence[Version]) -> Version | None:
+def find_verbatim(given: SchemaVersion, versions: Sequence[SchemaVersion]) -> SchemaVersion | None:
     """Find a version by its exact text, which may be one that only another registry accepts."""
     wanted = given.schema, given.type, given.references or ()
     same = [v for v in versions if (v.schema, v.type, v.references or ()) == wanted]
     return same[-1] if same else None
 
 
-def incompatibilities(subjects: Subjects, new: Candidate, earlier: Sequence[Version]) -> list[str]:
+def incompatibilities(
+    subjects: Subjects, new: CandidateSchema, earlier: Sequence[SchemaVersion]
+) -> list[str]:
     """Return the reasons why the subject's compatibility level does not let a schema follow these
     versions. If it conflicts with several, the reasons name the newest. Raises InvalidSchema for a
     flaw."""
-    new.ensure_flawless()
+    new.ensure_strictly_valid()
     level = subjects.config(new.given.subject).compatibility_level or ""
     if level == "NONE":
         return []
@@ -145,7 +157,9 @@ def incompatibilities(subjects: Subjects, new: Candidate, earlier: Sequence[Vers
 # --- registering --------------------------------------------------------------------------
 
 
-def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[list[Entry], Version]:
+def register_schema(
+    subjects: Subjects, given: SchemaVersion, *, normalize: bool
+) -> tuple[list[RawRecord], SchemaVersion]:
     """Return the records that register a schema under its subject, and the resulting version. There
     are no records if the subject has this schema already."""
     subject = given.subject
@@ -158,28 +172,32 @@ def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[li
     ]
     if existing := find_verbatim(given, fitting):
         return [], existing
-    new = candidate(subjects, given, normalize=normalize)
-    if existing := find(subjects, new, fitting, by_text=given.id != NOT_GIVEN):
+    new = parse_candidate(subjects, given, normalize=normalize)
+    if existing := find_matching_version(subjects, new, fitting, by_text=given.id != NOT_GIVEN):
         return [], existing
     _ensure_writable(subjects, subject)
     number = versions[-1].version + 1 if versions else 1
     if subjects.mode(subject) == "IMPORT":
         # Confluent's registry neither validates nor normalizes in this mode
         # (`AbstractSchemaRegistry.maybeValidateAndNormalizeSchema`).
-        added = _imported(subjects, new, number if given.version == NOT_GIVEN else given.version)
+        added = _version_to_import(
+            subjects, new, number if given.version == NOT_GIVEN else given.version
+        )
     else:
-        _ensure_follows(subjects, new, live, number)
+        _ensure_valid_next_version(subjects, new, live, number)
         added = replace(new.given, version=number, schema=new.text)
         if not new.is_normalized:
-            subjects.parsed.keep(added, new.schema)
-        if same := find(subjects, new, versions, by_text=True) or _in_any_subject(subjects, new):
+            subjects.parsed.cache_schema(added, new.schema)
+        if same := find_matching_version(
+            subjects, new, versions, by_text=True
+        ) or _find_in_any_subject(subjects, new):
             # An id has one text under all subjects.
             added = replace(same, subject=subject, version=number, deleted=False)
         else:
             added = replace(added, id=subjects.highest_id + 1)
     if max(added.id, added.version) > r.NUMBER_MAX:
-        raise _forbidden(f"No id or version is left, because the highest is {r.NUMBER_MAX}.")
-    entries = [*_saved_id(subjects, added.id), entry_of(added)]
+        raise _forbidden_error(f"No id or version is left, because the highest is {r.NUMBER_MAX}.")
+    entries = [*_highest_id_records(subjects, added.id), encode_record(added)]
     # The new version replaces the soft-deleted ones with its id (`KafkaSchemaRegistry.register`).
     for stored in versions:
         is_replaced = stored.deleted and stored.id == added.id and stored.version < added.version
@@ -188,24 +206,26 @@ def register(subjects: Subjects, given: Version, *, normalize: bool) -> tuple[li
     return entries, added
 
 
-def _in_any_subject(subjects: Subjects, new: Candidate) -> Version | None:
+def _find_in_any_subject(subjects: Subjects, new: CandidateSchema) -> SchemaVersion | None:
     """Find the same schema under any subject. Only the usual forms of its text are looked up,
     because other forms would need all schemas to be parsed."""
     for text in dict.fromkeys([new.text, new.sorted_text, new.given.schema]):
-        for stored in subjects.with_guid(replace(new.given, schema=text).global_id()):
-            if not (stored.metadata or stored.rule_set) and is_same(subjects, new, stored):
+        for stored in subjects.versions_with_guid(replace(new.given, schema=text).global_id()):
+            if not (stored.metadata or stored.rule_set) and has_same_text(subjects, new, stored):
                 return stored
     return None
 
 
-def _ensure_follows(subjects: Subjects, new: Candidate, live: list[Version], number: int) -> None:
+def _ensure_valid_next_version(
+    subjects: Subjects, new: CandidateSchema, live: list[SchemaVersion], number: int
+) -> None:
     given = new.given
     if given.id != NOT_GIVEN:
-        raise _forbidden(f"Subject {given.subject} is not in import mode, so it takes no id.")
+        raise _forbidden_error(f"Subject {given.subject} is not in import mode, so it takes no id.")
     if given.version not in (NOT_GIVEN, number):
         raise InvalidSchema(f"it has the version {given.version}, but the next one is {number}")
     for ref in given.references or ():
-        target = subjects.at((ref.subject, ref.version))
+        target = subjects.version_at((ref.subject, ref.version))
         if target is None or target.deleted:
             raise InvalidSchema(
                 f"it refers to version {ref.version} of the subject '{ref.subject}', which is"
@@ -220,16 +240,20 @@ def _ensure_follows(subjects: Subjects, new: Candidate, live: list[Version], num
         )
 
 
-def _imported(subjects: Subjects, new: Candidate, number: int) -> Version:
+def _version_to_import(subjects: Subjects, new: CandidateSchema, number: int) -> SchemaVersion:
     given = new.given
     if given.id == NOT_GIVEN:
-        raise _forbidden(f"Subject {given.subject} is in import mode, so a schema needs an id.")
-    taken = subjects.at((given.subject, number))
+        raise _forbidden_error(
+            f"Subject {given.subject} is in import mode, so a schema needs an id."
+        )
+    taken = subjects.version_at((given.subject, number))
     if taken is not None and taken.id != given.id:
-        raise _forbidden(f"Version {number} of {given.subject} exists, and has the id {taken.id}.")
-    if same := subjects.with_id(given.id):
-        if not is_same(subjects, new, same):
-            raise _forbidden(f"Overwrite new schema with id {given.id} is not permitted.")
+        raise _forbidden_error(
+            f"Version {number} of {given.subject} exists, and has the id {taken.id}."
+        )
+    if same := subjects.version_with_id(given.id):
+        if not has_same_text(subjects, new, same):
+            raise _forbidden_error(f"Overwrite new schema with id {given.id} is not permitted.")
         return replace(same, subject=given.subject, version=number, deleted=False)
     # The text stays as the other registry has it, and so does its GUID.
     is_descriptor = given.type == SchemaType.PROTOBUF and not {";", "{"} & set(given.schema)
@@ -237,10 +261,10 @@ def _imported(subjects: Subjects, new: Candidate, number: int) -> Version:
     return replace(given, version=number, schema=text)
 
 
-def _saved_id(subjects: Subjects, new_id: int = 0) -> list[Entry]:
+def _highest_id_records(subjects: Subjects, new_id: int = 0) -> list[RawRecord]:
     """The record that keeps the highest id after its schema has been deleted for good."""
     highest = max(subjects.highest_id, new_id)
-    return [entry_of(r.HighestId(highest))] if highest > subjects.saved_highest_id else []
+    return [encode_record(r.HighestId(highest))] if highest > subjects.saved_highest_id else []
 
 
 # --- deleting -----------------------------------------------------------------------------
@@ -248,7 +272,7 @@ def _saved_id(subjects: Subjects, new_id: int = 0) -> list[Entry]:
 
 def delete_version(
     subjects: Subjects, subject: str, number: int, *, permanent: bool
-) -> tuple[list[Entry], int]:
+) -> tuple[list[RawRecord], int]:
     version = subjects.version(subject, number, deleted=permanent or number != LATEST)
     name = f"Subject '{subject}' Version {version.version}"
     if version.deleted and not permanent:
@@ -259,14 +283,14 @@ def delete_version(
         raise RegistryError(Code.VERSION_NOT_SOFT_DELETED, message)
     _ensure_deletable(subjects, [version], permanent=permanent)
     if permanent:
-        return _removed(subjects, [version]), version.version
-    return [entry_of(replace(version, deleted=True))], version.version
+        return _hard_delete_records(subjects, [version]), version.version
+    return [encode_record(replace(version, deleted=True))], version.version
 
 
 def delete_subject(
     subjects: Subjects, subject: str, *, permanent: bool
-) -> tuple[list[Entry], list[int]]:
-    versions, live = subjects.existing(subject, deleted=True), subjects.versions(subject)
+) -> tuple[list[RawRecord], list[int]]:
+    versions, live = subjects.require_versions(subject, deleted=True), subjects.versions(subject)
     if not live and not permanent:
         message = f"Subject '{subject}' was soft deleted. Set permanent=true to delete permanently."
         raise RegistryError(Code.SUBJECT_SOFT_DELETED, message)
@@ -275,12 +299,14 @@ def delete_subject(
         raise RegistryError(Code.SUBJECT_NOT_SOFT_DELETED, message)
     _ensure_deletable(subjects, live or versions, permanent=permanent)
     if permanent:
-        return _removed(subjects, versions), [v.version for v in versions]
-    entry = entry_of(r.DeletedSubject(subject, versions[-1].version))
+        return _hard_delete_records(subjects, versions), [v.version for v in versions]
+    entry = encode_record(r.DeletedSubject(subject, versions[-1].version))
     return [entry], [v.version for v in live]
 
 
-def _ensure_deletable(subjects: Subjects, versions: list[Version], *, permanent: bool) -> None:
+def _ensure_deletable(
+    subjects: Subjects, versions: list[SchemaVersion], *, permanent: bool
+) -> None:
     """Raise RegistryError if the subject is read-only, or another schema refers to one of these
     versions. A soft-deleted schema is still read by its id, so its references must stay stored."""
     _ensure_writable(subjects, versions[0].subject)
@@ -296,18 +322,18 @@ def _ensure_deletable(subjects: Subjects, versions: list[Version], *, permanent:
                 )
 
 
-def _removed(subjects: Subjects, versions: list[Version]) -> list[Entry]:
+def _hard_delete_records(subjects: Subjects, versions: list[SchemaVersion]) -> list[RawRecord]:
     """Return the tombstones that delete these versions permanently. The compatibility level and the
     mode of a subject are removed with its last stored version."""
-    entries, subject = _saved_id(subjects), versions[0].subject
+    entries, subject = _highest_id_records(subjects), versions[0].subject
     for version in versions:
         entries += subjects.tombstones("SCHEMA", subject, version.version)
     if len(versions) == len(subjects.versions(subject, deleted=True)):
-        entries += _without_settings(subjects, subject)
+        entries += _settings_tombstones(subjects, subject)
     return entries
 
 
-def _without_settings(subjects: Subjects, subject: str) -> list[Entry]:
+def _settings_tombstones(subjects: Subjects, subject: str) -> list[RawRecord]:
     config = subjects.tombstones("CONFIG", subject) if subject in subjects.configs else []
     return config + (subjects.tombstones("MODE", subject) if subject in subjects.modes else [])
 
@@ -315,7 +341,7 @@ def _without_settings(subjects: Subjects, subject: str) -> list[Entry]:
 # --- levels and modes; the subject None is the whole registry -------------------------------
 
 
-def set_config(subjects: Subjects, wanted: Config) -> list[Entry]:
+def set_config(subjects: Subjects, wanted: SubjectConfig) -> list[RawRecord]:
     """Return the record that sets the compatibility level or `normalize`. A setting that is None
     stays as it is."""
     subject, level = wanted.subject, wanted.compatibility_level
@@ -325,29 +351,31 @@ def set_config(subjects: Subjects, wanted: Config) -> list[Entry]:
     _ensure_writable(subjects, subject)
     # karapace cannot read a record without a level.
     level = level or subjects.config(subject).compatibility_level
-    old = subjects.configs.get(subject, Config())
+    old = subjects.configs.get(subject, SubjectConfig())
     normalize = old.normalize if wanted.normalize is None else wanted.normalize
-    return [entry_of(Config(subject, level, normalize))]
+    return [encode_record(SubjectConfig(subject, level, normalize))]
 
 
-def delete_config(subjects: Subjects, subject: str | None) -> list[Entry]:
+def delete_config(subjects: Subjects, subject: str | None) -> list[RawRecord]:
     if subject is not None and subject not in subjects.configs:
         raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' has no level of its own.")
     _ensure_writable(subjects, subject)
     return subjects.tombstones("CONFIG", subject)
 
 
-def set_mode(subjects: Subjects, subject: str | None, mode: str, *, force: bool) -> list[Entry]:
+def set_mode(subjects: Subjects, subject: str | None, mode: str, *, force: bool) -> list[RawRecord]:
     if mode not in MODES:
         message = f"Invalid mode. Valid values are {', '.join(MODES)}."
         raise RegistryError(Code.INVALID_MODE, message)
     begins_import = mode == "IMPORT" and subjects.mode(subject) != mode and not force
     if begins_import and (subjects.names() if subject is None else subjects.versions(subject)):
-        raise _forbidden("Cannot import since found existing subjects. Set force=true to allow it.")
-    return [entry_of(r.Mode(subject=subject, mode=mode))]
+        raise _forbidden_error(
+            "Cannot import since found existing subjects. Set force=true to allow it."
+        )
+    return [encode_record(r.Mode(subject=subject, mode=mode))]
 
 
-def delete_mode(subjects: Subjects, subject: str | None) -> list[Entry]:
+def delete_mode(subjects: Subjects, subject: str | None) -> list[RawRecord]:
     if subject is not None and subject not in subjects.modes:
         raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' has no mode of its own.")
     return subjects.tombstones("MODE", subject)
@@ -356,8 +384,8 @@ def delete_mode(subjects: Subjects, subject: str | None) -> list[Entry]:
 def _ensure_writable(subjects: Subjects, subject: str | None) -> None:
     if subjects.mode(subject) not in ("READWRITE", "IMPORT"):
         name = "The registry" if subject is None else f"Subject {subject}"
-        raise _forbidden(f"{name} is in read-only mode.")
+        raise _forbidden_error(f"{name} is in read-only mode.")
 
 
-def _forbidden(message: str) -> RegistryError:
+def _forbidden_error(message: str) -> RegistryError:
     return RegistryError(Code.FORBIDDEN_BY_MODE, message)

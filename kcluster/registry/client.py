@@ -66,25 +66,25 @@ MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
 T = TypeVar("T")
 
 
-class Reference(msgspec.Struct, frozen=True):
+class SchemaReference(msgspec.Struct, frozen=True):
     name: str
     subject: str
     version: int
 
 
-class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
+class SchemaEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     """A schema as it appears in the requests and responses of a registry. Fields that are not known
     have their defaults."""
 
     schema: str
     type: SchemaType = msgspec.field(name="schemaType", default=SchemaType.AVRO)
-    references: tuple[Reference, ...] | None = None
+    references: tuple[SchemaReference, ...] | None = None
     subject: str | None = None
     version: int | None = None
     id: int | None = None
 
 
-class _Failure(msgspec.Struct):
+class _ErrorResponse(msgspec.Struct):
     error_code: int
     message: str | None = None
 
@@ -98,26 +98,26 @@ class RequestFailed(UsageError):
     """How long the registry has asked its client to wait."""
 
 
-class Refused(RequestFailed):
+class RegistryRefused(RequestFailed):
     """The registry has responded with an error. `code` is an `errors.Code`, or an HTTP status."""
 
     status = 0
     code = 0
 
 
-class Missing(Refused, NotFound):
+class NotInRegistry(RegistryRefused, NotFound):
     """The registry does not have what the request names (HTTP status 404)."""
 
 
-class Unreachable(RequestFailed):
+class RegistryUnreachable(RequestFailed):
     """No valid response of a registry has arrived."""
 
 
-class NoResponse(Unreachable, NotRunning):
+class NoResponse(RegistryUnreachable, NotRunning):
     """The connection has failed, or has ended before a whole response."""
 
 
-class _TooLarge(OSError):
+class _ResponseTooLarge(OSError):
     """A response has more than RESPONSE_BYTES_MAX."""
 
 
@@ -193,40 +193,44 @@ class RegistryClient:
     # --- subjects and schemas
 
     def subjects(self) -> list[str]:
-        return sorted(self.ask(list[str], "GET", "/subjects"))
+        return sorted(self.request_as(list[str], "GET", "/subjects"))
 
     def versions(self, subject: str) -> list[int]:
-        return sorted(self.ask(list[int], "GET", f"{subject_path(subject)}/versions"))
+        return sorted(self.request_as(list[int], "GET", f"{subject_path(subject)}/versions"))
 
-    def version(self, subject: str, version: int | None = None, *, deleted: bool = False) -> Entry:
+    def version(
+        self, subject: str, version: int | None = None, *, deleted: bool = False
+    ) -> SchemaEntry:
         """Fetch a version, by default the latest. `deleted` also finds a soft-deleted one."""
         path = f"{subject_path(subject)}/versions/{'latest' if version is None else version}"
-        return self.ask(Entry, "GET", path + "?deleted=true" * deleted)
+        return self.request_as(SchemaEntry, "GET", path + "?deleted=true" * deleted)
 
-    def latest(self) -> list[Entry]:
+    def latest_versions(self) -> list[SchemaEntry]:
         """The latest version of each subject."""
         subjects = self.subjects()
         try:
-            listed = self.ask(list[Entry], "GET", "/schemas?latestOnly=true")
-        except Refused:
+            listed = self.request_as(list[SchemaEntry], "GET", "/schemas?latestOnly=true")
+        except RegistryRefused:
             listed = []
         # Some registries lack this route, and others limit the length of its response.
         newest = {each.subject: each for each in sorted(listed, key=lambda each: each.version or 0)}
         return [newest.get(subject) or self.version(subject) for subject in subjects]
 
-    def by_id(self, id: int | str) -> Entry:
+    def schema_by_id(self, id: int | str) -> SchemaEntry:
         """Fetch the schema with this id, or with this GUID if `id` is a string."""
-        return self.ask(Entry, "GET", f"/schemas/{'ids' if isinstance(id, int) else 'guids'}/{id}")
+        return self.request_as(
+            SchemaEntry, "GET", f"/schemas/{'ids' if isinstance(id, int) else 'guids'}/{id}"
+        )
 
-    def level(self, subject: str | None = None) -> str:
+    def compatibility_level(self, subject: str | None = None) -> str:
         """The level of compatibility of a subject: its own, or else that of the registry."""
         path = f"{subject_path(subject, 'config')}?defaultToGlobal=true"
-        config = None if subject is None else self.find(_Level, "GET", path)
-        return (config or self.ask(_Level, "GET", "/config")).level
+        config = None if subject is None else self.request_or_none(_ConfigResponse, "GET", path)
+        return (config or self.request_as(_ConfigResponse, "GET", "/config")).level
 
     def has_own_level(self, subject: str) -> bool:
         return "compatibilityLevel" in (
-            self.find(dict[str, object], "GET", subject_path(subject, "config")) or ()
+            self.request_or_none(dict[str, object], "GET", subject_path(subject, "config")) or ()
         )
 
     def set_level(self, subject: str | None, level: str | None) -> None:
@@ -242,39 +246,44 @@ class RegistryClient:
         permanently what is soft-deleted."""
         path, query = subject_path(subject), "?permanent=true" * permanent
         if version is None:
-            return self.ask(list[int], "DELETE", path + query)
-        return [self.ask(int, "DELETE", f"{path}/versions/{version}{query}")]
+            return self.request_as(list[int], "DELETE", path + query)
+        return [self.request_as(int, "DELETE", f"{path}/versions/{version}{query}")]
 
-    def look_up(self, subject: str, entry: Entry) -> Entry | None:
+    def look_up(self, subject: str, entry: SchemaEntry) -> SchemaEntry | None:
         """The version of the subject that is the same as `entry`, if there is one."""
-        return self.find(Entry, "POST", subject_path(subject), entry)
+        return self.request_or_none(SchemaEntry, "POST", subject_path(subject), entry)
 
-    def register(self, subject: str, entry: Entry) -> Entry:
+    def register(self, subject: str, entry: SchemaEntry) -> SchemaEntry:
         """Register a schema under the subject unless it is there already, and return its
         version."""
         path = f"{subject_path(subject)}/versions"
         try:
             self.request("POST", path, entry)
-        except Refused as refusal:
+        except RegistryRefused as refusal:
             if refusal.status != 409:
                 raise
             # The message has all reasons in one line, in a form that differs between registries.
             with contextlib.suppress(RequestFailed):
-                reasons = self.ask(_Reasons, "POST", f"/compatibility{path}?verbose=true", entry)
+                reasons = self.request_as(
+                    _CompatibilityResponse, "POST", f"/compatibility{path}?verbose=true", entry
+                )
                 if reasons.messages:
-                    first = f"it is incompatible with {subject} at the level {self.level(subject)}"
+                    first = (
+                        f"it is incompatible with {subject} at the level"
+                        f" {self.compatibility_level(subject)}"
+                    )
                     refusal.why = "\n".join(map(printable, [first, *reasons.messages]))[:REASON_MAX]
             raise
         # Registries before Confluent's 8.0 only respond with the id.
-        return self.ask(Entry, "POST", subject_path(subject), entry)
+        return self.request_as(SchemaEntry, "POST", subject_path(subject), entry)
 
-    def parsed(self, entry: Entry) -> tuple[Schema, int]:
+    def parse_with_references(self, entry: SchemaEntry) -> tuple[Schema, int]:
         """Fetch the references of a schema and parse it. Return the schema and the total length of
         all texts. Raises InvalidSchema."""
         schemas: dict[tuple[str, int], Schema] = {}
         size = count = 0
 
-        def read(entry: Entry, chain: tuple[tuple[str, int], ...]) -> Schema:
+        def parse_recursively(entry: SchemaEntry, chain: tuple[tuple[str, int], ...]) -> Schema:
             nonlocal size, count
             size, count = size + len(entry.schema), count + 1
             if len(chain) > DEPTH_MAX or count > REFERENCED_MAX or size > REFERENCED_BYTES_MAX:
@@ -285,37 +294,43 @@ class RegistryClient:
                 if key in chain:
                     raise InvalidSchema(f"the references of {ref.subject} form a circle")
                 if key not in schemas:
-                    schemas[key] = read(self.version(*key, deleted=True), (*chain, key))
+                    schemas[key] = parse_recursively(
+                        self.version(*key, deleted=True), (*chain, key)
+                    )
                 references[ref.name] = schemas[key]
             return parse(entry.type, entry.schema, references, is_stored=True)
 
-        return read(entry, ()), size
+        return parse_recursively(entry, ()), size
 
     # --- requests
 
     def request(self, method: str, path: str, body: object = None) -> Any:
         """Send `body` as JSON, and return the JSON of the response. `path` begins with a slash."""
-        return self.ask(object, method, path, body)
+        return self.request_as(object, method, path, body)
 
-    def find(self, kind: type[T], method: str, path: str, body: object = None) -> T | None:
+    def request_or_none(
+        self, kind: type[T], method: str, path: str, body: object = None
+    ) -> T | None:
         """Send a request as `request_as` does, but return None if the registry responds with
         404."""
         try:
-            return self.ask(kind, method, path, body)
-        except Missing:
+            return self.request_as(kind, method, path, body)
+        except NotInRegistry:
             return None
 
-    def ask(self, kind: type[T], method: str, path: str, body: object = None) -> T:
+    def request_as(self, kind: type[T], method: str, path: str, body: object = None) -> T:
         """Send `body` as JSON, and decode the response as the type `kind`."""
         content = None if body is None else msgspec.json.encode(body)
-        response = self._with_retries(method, path, content)
+        response = self._send_with_retries(method, path, content)
         try:
             return msgspec.json.decode(response or b"null", type=kind)
         except (ValueError, RecursionError) as error:
             why = printable(f"its response to {method} {path} cannot be read: {error}")
-            raise Unreachable(f"{self.url} does not respond like a schema registry", why) from None
+            raise RegistryUnreachable(
+                f"{self.url} does not respond like a schema registry", why
+            ) from None
 
-    def pages(self, kind: type[list[T]], path: str) -> tuple[list[T], bool]:
+    def fetch_all_pages(self, kind: type[list[T]], path: str) -> tuple[list[T], bool]:
         """The items of a list whose responses the registry may cut off, as Confluent's does with
         `/schemas` after 1,000, and whether they are known to be all. That is unknown if the
         registry ignores `offset`. `path` has a query, and the items are hashable."""
@@ -323,8 +338,8 @@ class RegistryClient:
         offset = 0
         for _ in range(PAGES_MAX):
             try:
-                page = self.ask(kind, "GET", path + f"&offset={offset}" * bool(offset))
-            except Refused as refusal:
+                page = self.request_as(kind, "GET", path + f"&offset={offset}" * bool(offset))
+            except RegistryRefused as refusal:
                 # A registry may refuse the parameter, or an offset beyond the end.
                 if not offset or refusal.status not in (400, 404, 422):
                     raise
@@ -334,43 +349,43 @@ class RegistryClient:
             items |= dict.fromkeys(page)
             offset += len(page)
         why = f"its response to GET {path} has more than {PAGES_MAX:,} pages"
-        raise Unreachable(f"{self.url} does not respond like a schema registry", why)
+        raise RegistryUnreachable(f"{self.url} does not respond like a schema registry", why)
 
-    def _with_retries(self, method: str, path: str, content: bytes | None) -> bytes:
+    def _send_with_retries(self, method: str, path: str, content: bytes | None) -> bytes:
         began, count = clock.monotonic(), 0
         while True:
             attempted = clock.monotonic()
             try:
-                return self._attempt(method, path, content)
+                return self._send_once(method, path, content)
             except RequestFailed as failure:
                 now = clock.monotonic()
                 # Confluent's client also waits for a registry that is down from the start. Its
                 # user is a program, and ours may have mistyped the address.
-                is_down = isinstance(failure, Unreachable) or now - attempted >= SLOW_S
+                is_down = isinstance(failure, RegistryUnreachable) or now - attempted >= SLOW_S
                 if not failure.is_temporary or (is_down and not self._has_served):
                     raise
                 left_s = began + self.patience_s - now
-                pause_s = retries.pause_s(count, failure.retry_after_s, left_s, self._random)
-                if pause_s is None or not retries.wait(pause_s):
+                pause_s = retries.retry_pause_s(count, failure.retry_after_s, left_s, self._random)
+                if pause_s is None or not retries.wait_before_retry(pause_s):
                     raise
             count += 1
 
-    def _attempt(self, method: str, path: str, content: bytes | None) -> bytes:
+    def _send_once(self, method: str, path: str, content: bytes | None) -> bytes:
         try:
             connection = self._idle.pop()
         except IndexError:
             self._connections.append(connection := self._new_connection())
         try:
-            response, result = self._exchange(connection, method, path, content)
+            response, result = self._send_on_connection(connection, method, path, content)
         finally:
             self._idle.append(connection)
         if response.status not in retries.TEMPORARY_STATUSES:
             self._has_served = True
         if not 200 <= response.status < 300:
-            raise self._refusal(response, result)
+            raise self._error_from_response(response, result)
         return result
 
-    def _exchange(
+    def _send_on_connection(
         self, connection: http.client.HTTPConnection, method: str, path: str, content: bytes | None
     ) -> tuple[http.client.HTTPResponse, bytes]:
         connection.timeout = self.timeout_s
@@ -379,32 +394,32 @@ class RegistryClient:
             try:
                 if was_open:
                     connection.sock.settimeout(self.timeout_s)
-                connection.request(method, self._path + path, content, self._headers())
+                connection.request(method, self._path + path, content, self._request_headers())
                 with connection.getresponse() as response:
-                    return response, self._body(response)
+                    return response, self._read_body(response)
             except (OSError, UnicodeError, http.client.HTTPException) as error:
                 connection.close()
                 # A server may close an idle connection at any time.
                 if not (was_open and isinstance(error, ConnectionError | ssl.SSLEOFError)):
-                    raise self._unreachable(error) from None
+                    raise self._connection_error(error) from None
             except BaseException:
                 connection.close()  # After Ctrl-C, it may be in the middle of a response.
                 raise
 
-    def _body(self, response: http.client.HTTPResponse) -> bytes:
+    def _read_body(self, response: http.client.HTTPResponse) -> bytes:
         body, deadline = bytearray(), time.monotonic() + self.timeout_s
         while piece := response.read1(1 << 16):
             body += piece
             if len(body) > RESPONSE_BYTES_MAX:
-                raise _TooLarge(f"its response has more than {RESPONSE_BYTES_MAX:,} bytes")
+                raise _ResponseTooLarge(f"its response has more than {RESPONSE_BYTES_MAX:,} bytes")
             if time.monotonic() > deadline:
                 raise TimeoutError
         return bytes(body)
 
-    def _headers(self) -> dict[str, str]:
+    def _request_headers(self) -> dict[str, str]:
         headers = {"Accept": f"{MEDIA_TYPE}, application/json", "Content-Type": MEDIA_TYPE}
         if self._token_file:
-            token = access.file_text(self._token_file, "the token").strip()
+            token = access.read_file_or_pem(self._token_file, "the token").strip()
             if re.search("[^!-~]", token):
                 why = "it is not one word in ASCII"
                 raise UsageError(f"cannot read the token in {self._token_file}", why)
@@ -414,27 +429,31 @@ class RegistryClient:
             headers["Authorization"] = f"Basic {base64.b64encode(pair).decode()}"
         return headers
 
-    def _unreachable(self, error: Exception) -> Unreachable:
+    def _connection_error(self, error: Exception) -> RegistryUnreachable:
         why, hint = getattr(error, "strerror", None) or str(error), ""
         if isinstance(error, TimeoutError):
             why = f"it has not responded in {self.timeout_s:g} s"
         elif isinstance(error, ssl.SSLError):
-            why = access.tls_problem(error)
+            why = access.explain_tls_error(error)
             hint = ConnectionOptions("--registry-ca FILE") if access.is_unknown_ca(error) else ""
         elif isinstance(error, ConnectionResetError | http.client.HTTPException):
             is_plain = self.url.startswith("http:")
             why = "it has not responded in HTTP" + "; it may need https://" * is_plain
         what = f"cannot reach the schema registry at {self.url}"
         failure = NoResponse(what, why, hint)
-        failure.is_temporary = not isinstance(error, _TooLarge | ssl.SSLCertVerificationError)
+        failure.is_temporary = not isinstance(
+            error, _ResponseTooLarge | ssl.SSLCertVerificationError
+        )
         return failure
 
-    def _refusal(self, response: http.client.HTTPResponse, result: bytes) -> Refused:
+    def _error_from_response(
+        self, response: http.client.HTTPResponse, result: bytes
+    ) -> RegistryRefused:
         status, hint = response.status, ""
         try:
-            failure = msgspec.json.decode(result, type=_Failure)
+            failure = msgspec.json.decode(result, type=_ErrorResponse)
         except (ValueError, RecursionError):
-            failure = _Failure(status)
+            failure = _ErrorResponse(status)
         why = failure.message or f"HTTP status {status}, {response.reason}"
         header = response.getheader
         wait_s = retries.retry_after_s(header("Retry-After"), header("Date"), time.time())
@@ -445,24 +464,24 @@ class RegistryClient:
         elif wait_s:
             why += f"; it asks for a pause of {wait_s:,.0f} s"
         what = f"the schema registry at {self.url} refuses the request"
-        kind = Missing if status == 404 else Refused
+        kind = NotInRegistry if status == 404 else RegistryRefused
         refusal = kind(what, printable(why[:REASON_MAX]), hint)
         refusal.status, refusal.code = status, failure.error_code
         refusal.is_temporary, refusal.retry_after_s = status in retries.TEMPORARY_STATUSES, wait_s
         return refusal
 
 
-class _Level(msgspec.Struct):
+class _ConfigResponse(msgspec.Struct):
     level: str = msgspec.field(name="compatibilityLevel")
 
 
-class _Reasons(msgspec.Struct):
+class _CompatibilityResponse(msgspec.Struct):
     messages: list[str] | None = None
 
 
 # msgspec 0.22 examines a class at its first use, and crashes when another thread decodes the same
 # class meanwhile. So that first use is here.
-msgspec.json.Decoder(tuple[Entry, _Failure, _Level, _Reasons])
+msgspec.json.Decoder(tuple[SchemaEntry, _ErrorResponse, _ConfigResponse, _CompatibilityResponse])
 
 
 def local_registry(cluster: str, user: str | None = None) -> RegistryClient | None:

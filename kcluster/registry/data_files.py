@@ -20,7 +20,7 @@ _POSSIBLE: Final = """$schema $id $comment title description default examples de
 _KEYWORDS: Final = frozenset(f"{_CERTAIN} {_LIKELY} {_POSSIBLE}".split())
 
 
-def is_data(text: str, *, expects_schema: bool) -> bool:
+def is_example_data(text: str, *, expects_schema: bool) -> bool:
     """Return whether JSON text is example data rather than a JSON Schema. `text` may be the start
     of a large file. `expects_schema` decides about an object that can be either, such as `{}` or
     `{"title": "Dune"}`."""

@@ -10,60 +10,71 @@ from typing import NoReturn
 
 from kcluster.basics.model import printable
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.registry.client import Refused
-from kcluster.registry.formats.schema import InvalidSchema, Schema, SchemaType, violations
-from kcluster.registry.schema_files import ENDINGS, Checked, SchemaFiles, _about, _File
+from kcluster.registry.client import RegistryRefused
+from kcluster.registry.formats.schema import (
+    InvalidSchema,
+    Schema,
+    SchemaType,
+    compatibility_violations,
+)
+from kcluster.registry.schema_files import (
+    ENDINGS,
+    FileCheckResult,
+    SchemaFiles,
+    _name_file_in_errors,
+    _SchemaFile,
+)
 
 
 class CheckedFiles(SchemaFiles):
-    def same_types(self, subject: str) -> dict[str, list[str]]:
+    def subjects_sharing_types(self, subject: str) -> dict[str, list[str]]:
         """The other subjects whose latest version has a type of the file with this subject, each
         with the names of these types. Those that the user may not read are left out."""
-        schema = self._schema(next(f for f in self._files.values() if f.subject == subject))
+        schema = self._parse_schema(next(f for f in self._files.values() if f.subject == subject))
         names, subjects = set(schema.type_names()), {}
-        with contextlib.suppress(Refused):
-            for entry in self._latest if names else ():
+        with contextlib.suppress(RegistryRefused):
+            for entry in self._latest_versions if names else ():
                 # Parsing can start a compiler, so the text is searched first.
                 is_likely = any(name.rpartition(".")[2] in entry.schema for name in names)
                 if is_likely and entry.type is schema.type and entry.subject != subject:
-                    with contextlib.suppress(InvalidSchema, Refused):
-                        if same := names.intersection(self._schema(entry).type_names()):
+                    with contextlib.suppress(InvalidSchema, RegistryRefused):
+                        if same := names.intersection(self._parse_schema(entry).type_names()):
                             subjects[entry.subject or ""] = sorted(same)
         return subjects
 
 
-class _WithoutRegistry(SchemaFiles):
+class _LocalSchemaFiles(SchemaFiles):
     """Schema files whose references are resolved without a registry. A file that the user did not
     name is only compared as a part of those that refer to it."""
 
-    def parsed(self, subject: str) -> Schema:
-        with _about(self.given[subject].path):
-            return self._schema(self.given[subject])
+    def parse_subject(self, subject: str) -> Schema:
+        with _name_file_in_errors(self.given[subject].path):
+            return self._parse_schema(self.given[subject])
 
-    def _stored(self, name: str, file: _File) -> NoReturn:
+    def _find_referenced_subject(self, name: str, file: _SchemaFile) -> NoReturn:
         what = printable(f"{file.path} refers to {name}, which is not found")
         raise UsageError(what, "no file beside it has this name or defines it")
 
 
-def compare(
+def compare_schema_files(
     paths: Sequence[Path],
     against: Path,
     level: str,
     subject: str | None,
     kind: SchemaType | None,
     note: Callable[[str], None],
-) -> tuple[list[Checked], dict[str, Path]]:
+) -> tuple[list[FileCheckResult], dict[str, Path]]:
     """Compare each file with the earlier one that has its subject, or two single files whatever
     their names are. Returns the results, and all earlier files by their subjects. `note` is told
     which files are left out. Raises UsageError, also when there is nothing to compare."""
-    new = _WithoutRegistry(None, paths, subject, kind)
+    new = _LocalSchemaFiles(None, paths, subject, kind)
     if len(paths) == 1 and not (paths[0].is_dir() or against.is_dir()):
         ((subject, file),) = new.given.items()
         # The name of a pipe, as of <(git show ...), has no extension.
         kind = kind or ENDINGS.get(against.suffix.lower(), file.type)
-        old = _WithoutRegistry(None, [against], subject, kind)
+        old = _LocalSchemaFiles(None, [against], subject, kind)
     else:
-        old = _WithoutRegistry(None, [against], None, kind)
+        old = _LocalSchemaFiles(None, [against], None, kind)
     for text in (*new.notes, *old.notes):
         note(text)
     for path in sorted(new._files.keys() & old._files.keys()):
@@ -71,16 +82,16 @@ def compare(
     earlier = {name: file.path for name, file in old.given.items()}
     results = []
     for name, file in new.given.items():
-        schema, is_first = new.parsed(name), name not in earlier
+        schema, is_first = new.parse_subject(name), name not in earlier
         if is_first:
             reasons = []
-        elif (before := old.parsed(name)).type is schema.type:
-            reasons = violations(level, schema, before)
+        elif (before := old.parse_subject(name)).type is schema.type:
+            reasons = compatibility_violations(level, schema, before)
         else:
             reasons = [
                 f"The new schema has the type {schema.type}, and the old one has {before.type}."
             ]
-        results.append(Checked(file.path, name, None, is_first, reasons))
+        results.append(FileCheckResult(file.path, name, None, is_first, reasons))
     if all(r.is_first or r.path.samefile(earlier[r.subject]) for r in results):
         lines = [
             "no new file has the subject of a different old file",

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-from kcluster.basics.command_hints import naming
+from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.model import printable, similar_names
 from kcluster.errors import NotFound
-from kcluster.registry.client import Entry, Refused, RegistryClient
+from kcluster.registry.client import RegistryClient, RegistryRefused, SchemaEntry
 from kcluster.registry.errors import Code
 
 
-def find_version(client: RegistryClient, subject: str, version: int | None = None) -> Entry:
+def find_version(client: RegistryClient, subject: str, version: int | None = None) -> SchemaEntry:
     """Return this version of a subject, or the latest one. Raises NotFound, which names similar
     subjects or the existing versions."""
     try:
         return client.version(subject, version)
-    except Refused as refusal:
+    except RegistryRefused as refusal:
         if refusal.code == Code.NO_VERSION and version is not None:
             what = f"subject {subject} has no version {version}"
             why = f"its versions are {', '.join(map(str, client.versions(subject)))}"
-            hint = naming("schema show", subject)
+            hint = command_with_name("schema show", subject)
         elif refusal.code == Code.NO_SUBJECT:
             similar = ", ".join(similar_names(subject, client.subjects()))
             what, hint = f"there is no subject {subject}", "kcluster schema ls"

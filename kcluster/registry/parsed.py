@@ -18,11 +18,11 @@ from kcluster.registry.formats.schema import (
     InvalidSchema,
     Schema,
     SchemaType,
-    imported,
+    compatibility_violations,
+    import_format_module,
     parse,
-    violations,
 )
-from kcluster.registry.records import Place, Reference, Version
+from kcluster.registry.records import Place, SchemaVersion, StoredReference
 
 REFERENCES_MAX: Final = 1000
 REFERENCED_BYTES_MAX: Final = 8 << 20
@@ -51,7 +51,9 @@ class ParsedSchemas:
     InvalidSchema, or UsageError as `parse` does. A version need not be stored, and its schema may
     have a flaw."""
 
-    def __init__(self, version_at: Callable[[Place], Version | None], unlocked: Unlocked) -> None:
+    def __init__(
+        self, version_at: Callable[[Place], SchemaVersion | None], unlocked: Unlocked
+    ) -> None:
         self._version_at, self._unlocked = version_at, unlocked
         self._schemas = LruCache[Schema](CACHE_BYTES_MAX)
         self._reasons = LruCache[list[str]](CACHE_BYTES_MAX)
@@ -60,72 +62,79 @@ class ParsedSchemas:
         """The hash of a schema chooses its lock, so simultaneous requests parse it only once."""
         self._comparing = threading.Lock()
 
-    def of(self, version: Version) -> Schema:
-        needed = self._referenced(version)
+    def parse_version(self, version: SchemaVersion) -> Schema:
+        needed = self._referenced_versions(version)
         with self._unlocked():
-            return self._parsed(version, needed)
+            return self._parse_with_references(version, needed)
 
-    def text(self, version: Version, form: Form) -> str:
-        schema = self.of(version)
+    def text_in_form(self, version: SchemaVersion, form: Form) -> str:
+        schema = self.parse_version(version)
         with self._unlocked():
             return form(schema)
 
-    def has_text(self, version: Version, form: Form, text: str) -> bool:
+    def has_text(self, version: SchemaVersion, form: Form, text: str) -> bool:
         """Whether this form of a version is this text. False if the version cannot be parsed."""
         try:
-            needed = self._referenced(version)
+            needed = self._referenced_versions(version)
             with self._unlocked():
-                key = _key(version, _keys(needed)), form
+                key = _cache_key(version, _cache_keys(needed)), form
                 if (digest := self._digests.get(key)) is None:
-                    digest = _digest(form(self._parsed(version, needed)))
+                    digest = _digest(form(self._parse_with_references(version, needed)))
                     self._digests.put(key, digest)
                 return digest == _digest(text)
         except InvalidSchema:
             return False
 
-    def resembling(self, new: Version, versions: Sequence[Version]) -> list[Version]:
+    def possible_matches(
+        self, new: SchemaVersion, versions: Sequence[SchemaVersion]
+    ) -> list[SchemaVersion]:
         """Return those of the versions that can have the same schema as `new`. This needs no
         protoc."""
         same_type = [v for v in versions if v.type == new.type]
         if new.type != SchemaType.PROTOBUF:
             return same_type
         with self._unlocked():
-            wanted, unknown = self._outline(new.schema), _digest("")  # a descriptor has no outline
-            return [v for v in same_type if self._outline(v.schema) in (wanted, unknown)]
+            wanted, unknown = (
+                self._outline_digest(new.schema),
+                _digest(""),
+            )  # a descriptor has no outline
+            return [v for v in same_type if self._outline_digest(v.schema) in (wanted, unknown)]
 
-    def _outline(self, text: str) -> bytes:
+    def _outline_digest(self, text: str) -> bytes:
         if (digest := self._digests.get(key := _digest(text))) is None:
-            protobuf = imported(SchemaType.PROTOBUF, "protobuf_schema").ProtobufSchema
+            protobuf = import_format_module(SchemaType.PROTOBUF, "protobuf_schema").ProtobufSchema
             self._digests.put(key, digest := _digest(protobuf.outline(text)))
         return digest
 
-    def violations(self, level: str, new: Version, old: Version) -> list[str]:
+    def violations(self, level: str, new: SchemaVersion, old: SchemaVersion) -> list[str]:
         """The reasons why a level does not let `new` follow `old`, which has the same type."""
-        pair = [(v, self._referenced(v)) for v in (new, old)]
+        pair = [(v, self._referenced_versions(v)) for v in (new, old)]
         with self._unlocked():
-            key = level, old.version, *(_key(v, _keys(needed)) for v, needed in pair)
+            key = level, old.version, *(_cache_key(v, _cache_keys(needed)) for v, needed in pair)
             if (reasons := self._reasons.get(key)) is None:
-                ours, theirs = (self._parsed(v, needed) for v, needed in pair)
+                ours, theirs = (self._parse_with_references(v, needed) for v, needed in pair)
                 with self._comparing:
-                    reasons = violations(level, ours, theirs, old.version)
+                    reasons = compatibility_violations(level, ours, theirs, old.version)
                 self._reasons.put(key, reasons, ENTRY_BYTES + sum(map(len, reasons)))
             return reasons
 
-    def _parsed(self, root: Version, needed: list[Version]) -> Schema:
-        keys = _keys(needed)
-        if known := self._schemas.get(_key(root, keys)):
+    def _parse_with_references(self, root: SchemaVersion, needed: list[SchemaVersion]) -> Schema:
+        keys = _cache_keys(needed)
+        if known := self._schemas.get(_cache_key(root, keys)):
             return known
         parsed: dict[Place, Schema] = {}
         sizes: dict[Place, int] = {}
 
-        def parse_one(version: Version, size: int) -> Schema:
+        def parse_one(version: SchemaVersion, size: int) -> Schema:
             if version.type not in SchemaType.__members__:
                 known = ", ".join(SchemaType)
                 raise InvalidSchema(f"the schema type '{version.type}' is none of {known}")
-            key = _key(version, keys)
+            key = _cache_key(version, keys)
             if schema := self._schemas.get(key):
                 return schema
-            direct = {ref.name: parsed[_place(ref)] for ref in version.references or ()}
+            direct = {
+                ref.name: parsed[_subject_and_version(ref)] for ref in version.references or ()
+            }
             with self._parsers[key[0] % PARSERS_MAX]:
                 schema = self._schemas.get(key) or parse(
                     SchemaType(version.type), version.schema, direct, is_stored=True
@@ -137,35 +146,41 @@ class ParsedSchemas:
         for target in needed:
             total += len(target.schema) + ENTRY_BYTES
             # The sum counts shared references twice; `total` is another upper bound.
-            below = sum(sizes[_place(ref)] for ref in target.references or ())
+            below = sum(sizes[_subject_and_version(ref)] for ref in target.references or ())
             sizes[target.place] = min(total, len(target.schema) + ENTRY_BYTES + below)
             try:
                 parsed[target.place] = parse_one(target, sizes[target.place])
             except InvalidSchema as error:
-                raise InvalidSchema(f"it refers to {_named(target.place)}: {error}") from None
+                raise InvalidSchema(
+                    f"it refers to {_describe_version(target.place)}: {error}"
+                ) from None
         return parse_one(root, total + len(root.schema) + ENTRY_BYTES)
 
-    def keep(self, version: Version, schema: Schema) -> None:
+    def cache_schema(self, version: SchemaVersion, schema: Schema) -> None:
         """Keep a schema for a version that has its canonical text, which then needs no parsing."""
-        needed = self._referenced(version)
+        needed = self._referenced_versions(version)
         size = sum(len(v.schema) + ENTRY_BYTES for v in (*needed, version))
-        self._schemas.put(_key(version, _keys(needed)), schema, size)
+        self._schemas.put(_cache_key(version, _cache_keys(needed)), schema, size)
 
-    def _referenced(self, root: Version) -> list[Version]:
+    def _referenced_versions(self, root: SchemaVersion) -> list[SchemaVersion]:
         """All versions that `root` needs, each after those that it needs itself."""
-        needed: list[Version] = []
+        needed: list[SchemaVersion] = []
         depths: dict[Place, int] = {}
         path: list[Place] = []
 
-        def depth_below(version: Version) -> int:
+        def depth_below(version: SchemaVersion) -> int:
             depth = 0
-            for place in map(_place, version.references or ()):
+            for place in map(_subject_and_version, version.references or ()):
                 if place in path:
-                    raise InvalidSchema(f"its references form a circle through {_named(place)}")
+                    raise InvalidSchema(
+                        f"its references form a circle through {_describe_version(place)}"
+                    )
                 if place not in depths and len(path) < DEPTH_MAX:
                     target = self._version_at(place)
                     if target is None:
-                        raise InvalidSchema(f"it refers to {_named(place)}, which does not exist")
+                        raise InvalidSchema(
+                            f"it refers to {_describe_version(place)}, which does not exist"
+                        )
                     path.append(place)
                     depths[place] = depth_below(target)
                     path.pop()
@@ -183,27 +198,27 @@ class ParsedSchemas:
         return needed
 
 
-def _keys(versions: list[Version]) -> dict[Place, bytes]:
+def _cache_keys(versions: list[SchemaVersion]) -> dict[Place, bytes]:
     """Return the cache key of each version. In `versions`, each must come after those that it
     refers to."""
     keys: dict[Place, bytes] = {}
     for version in versions:
-        keys[version.place] = _key(version, keys)
+        keys[version.place] = _cache_key(version, keys)
     return keys
 
 
-def _key(version: Version, keys: dict[Place, bytes]) -> bytes:
+def _cache_key(version: SchemaVersion, keys: dict[Place, bytes]) -> bytes:
     """Return a hash of the type, the text and the references of a version. `keys` has the keys of
     its references."""
-    references = [(ref.name, keys[_place(ref)]) for ref in version.references or ()]
+    references = [(ref.name, keys[_subject_and_version(ref)]) for ref in version.references or ()]
     return _digest(f"{version.type!r} {references} {version.schema}")
 
 
-def _place(reference: Reference) -> Place:
+def _subject_and_version(reference: StoredReference) -> Place:
     return reference.subject, reference.version
 
 
-def _named(place: Place) -> str:
+def _describe_version(place: Place) -> str:
     subject, number = place
     return f"version {number} of the subject '{subject}'"
 

@@ -27,14 +27,14 @@ NOOP key, and pass over the record. Because of the space, their own NOOP records
 during compaction."""
 
 
-class Entry(NamedTuple):
+class RawRecord(NamedTuple):
     """The encoded key and value of a record in `_schemas`."""
 
     key: bytes
     value: bytes | None
 
 
-class Key(msgspec.Struct, omit_defaults=True, kw_only=True):
+class RecordKey(msgspec.Struct, omit_defaults=True, kw_only=True):
     keytype: str
     subject: str | None = None
     """The subject is None in the key of the level or the mode of the whole registry."""
@@ -44,13 +44,13 @@ class Key(msgspec.Struct, omit_defaults=True, kw_only=True):
     """Only Redpanda writes this: the offset at which the writer expected the record."""
 
 
-class Reference(msgspec.Struct, frozen=True, gc=False):
+class StoredReference(msgspec.Struct, frozen=True, gc=False):
     name: str
     subject: str
     version: Number
 
 
-class Version(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, rename="camel"):
+class SchemaVersion(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, rename="camel"):
     """One version of a subject: the value of a SCHEMA record."""
 
     subject: str
@@ -58,7 +58,7 @@ class Version(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, ren
     id: Number
     guid: str | None = None
     schema_type: str | None = None
-    references: tuple[Reference, ...] | None = None
+    references: tuple[StoredReference, ...] | None = None
     metadata: Any = None
     rule_set: Any = None
     """Metadata and rules come only from other registries. They are kept, and sent to clients."""
@@ -85,7 +85,7 @@ class Version(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True, ren
         return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
 
 
-class Config(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
+class SubjectConfig(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
     subject: str | None = None
     compatibility_level: str | None = None
     normalize: bool | None = None
@@ -108,21 +108,25 @@ class HighestId(msgspec.Struct, frozen=True, rename="camel"):
     highest_id: Number
 
 
-def key_of(keytype: str, subject: str | None, version: int | None = None) -> bytes:
+def encode_key(keytype: str, subject: str | None, version: int | None = None) -> bytes:
     magic = 1 if keytype == "SCHEMA" else 0
-    return msgspec.json.encode(Key(keytype=keytype, subject=subject, version=version, magic=magic))
+    return msgspec.json.encode(
+        RecordKey(keytype=keytype, subject=subject, version=version, magic=magic)
+    )
 
 
-def entry_of(value: Version | Config | Mode | DeletedSubject | HighestId) -> Entry:
+def encode_record(
+    value: SchemaVersion | SubjectConfig | Mode | DeletedSubject | HighestId,
+) -> RawRecord:
     match value:
-        case Version():
-            key = key_of("SCHEMA", value.subject, value.version)
-        case Config():
-            key = key_of("CONFIG", value.subject)
+        case SchemaVersion():
+            key = encode_key("SCHEMA", value.subject, value.version)
+        case SubjectConfig():
+            key = encode_key("CONFIG", value.subject)
         case Mode():
-            key = key_of("MODE", value.subject)
+            key = encode_key("MODE", value.subject)
         case DeletedSubject():
-            key = key_of("DELETE_SUBJECT", value.subject)
+            key = encode_key("DELETE_SUBJECT", value.subject)
         case HighestId():
             key = HIGHEST_ID_KEY
-    return Entry(key, msgspec.json.encode(value))
+    return RawRecord(key, msgspec.json.encode(value))

@@ -16,7 +16,13 @@ import msgspec
 
 from kcluster.registry.changes import NOT_GIVEN
 from kcluster.registry.errors import Code, RegistryError
-from kcluster.registry.records import NUMBER_MAX, Config, Number, Reference, Version
+from kcluster.registry.records import (
+    NUMBER_MAX,
+    Number,
+    SchemaVersion,
+    StoredReference,
+    SubjectConfig,
+)
 from kcluster.registry.subjects import LATEST
 
 SUBJECT_CHARACTERS_MAX: Final = 1000
@@ -33,14 +39,14 @@ _NOT_FOLLOWED: Final = (
 T = TypeVar("T")
 
 
-def unsupported(what: str) -> RegistryError:
+def unsupported_error(what: str) -> RegistryError:
     return RegistryError(HTTPStatus.UNPROCESSABLE_ENTITY, f"This registry does not support {what}.")
 
 
 class _SchemaBody(msgspec.Struct, rename="camel"):
     schema: str | None = None
     schema_type: str | None = None
-    references: tuple[Reference, ...] | None = None
+    references: tuple[StoredReference, ...] | None = None
     id: Number | None = None
     version: Number | None = None
     metadata: dict[str, Any] | None = None
@@ -57,7 +63,7 @@ class _ModeBody(msgspec.Struct):
 
 
 @dataclass(slots=True)
-class Request:
+class RestRequest:
     segments: list[str]
     """The parts of the path, with percent signs decoded."""
     query: dict[str, str]
@@ -68,7 +74,7 @@ class Request:
     """The segments that stand for a subject, a version or an id in the pattern of the route."""
 
     @classmethod
-    def of(cls, target: str, body: bytes, *, takes_new_fields: bool) -> Request:
+    def parse(cls, target: str, body: bytes, *, takes_new_fields: bool) -> RestRequest:
         path, _, query = target.partition("?")
         try:
             segments = [unquote(part, errors="strict") for part in path.strip("/").split("/")]
@@ -76,18 +82,18 @@ class Request:
             raise RegistryError(HTTPStatus.BAD_REQUEST, "The path is not UTF-8.") from None
         if segments[0] == "contexts" and len(segments) > 1:
             if segments[1] not in (".", ":.:"):
-                raise unsupported(CONTEXTS)
+                raise unsupported_error(CONTEXTS)
             del segments[:2]
         return cls(segments, dict(parse_qsl(query)), body, takes_new_fields)
 
-    def flag(self, name: str) -> bool:
+    def has_flag(self, name: str) -> bool:
         return self.query.get(name, "").lower() == "true"
 
-    def not_followed(self) -> list[str]:
+    def ignored_parameters(self) -> list[str]:
         """Return the parameters that this request sets and that have an effect only in Confluent's
         registry. The result comes from a fixed set of strings."""
         names = [name for name in _NOT_FOLLOWED if self.query.get(name, "false").lower() != "false"]
-        if self.flag("force") and self.segments[0] == "subjects":
+        if self.has_flag("force") and self.segments[0] == "subjects":
             names.append("force")
         if (form := self.query.get("format", "").lower()) in ("ignore_extensions", "logical"):
             names.append(f"format={form}")
@@ -105,26 +111,26 @@ class Request:
         return rest if limit < 1 else rest[:limit]
 
     @property
-    def prefix(self) -> str:
+    def subject_prefix(self) -> str:
         """The parameter `subjectPrefix` without its context. `:*:` asks for the subjects of all
         contexts."""
-        return _without_context(self.query.get("subjectPrefix", "").removeprefix(":*:"))
+        return _strip_default_context(self.query.get("subjectPrefix", "").removeprefix(":*:"))
 
     @property
     def subject(self) -> str:
-        return _without_context(self.named["subject"])
+        return _strip_default_context(self.named["subject"])
 
     @property
     def scope(self) -> str | None:
         """The subject to which a config or mode request applies; None for the whole registry."""
-        return self._new_subject() if "subject" in self.named and self.subject else None
+        return self._validated_subject() if "subject" in self.named and self.subject else None
 
     @property
     def version(self) -> int:
         text = self.named["version"].strip()
         if text.lower() in ("latest", "-1"):
             return LATEST
-        if number := _number(text):
+        if number := _parse_id_or_version(text):
             return number
         raise RegistryError(
             Code.INVALID_VERSION,
@@ -134,48 +140,48 @@ class Request:
 
     @property
     def id(self) -> int | None:
-        _without_context(self.query.get("subject", ""))
-        return _number(self.named["id"])
+        _strip_default_context(self.query.get("subject", ""))
+        return _parse_id_or_version(self.named["id"])
 
-    def schema(self) -> Version:
+    def schema(self) -> SchemaVersion:
         """The schema in the body, as a version of the subject in the path."""
-        body = self._decoded(_SchemaBody)
+        body = self._decode_body(_SchemaBody)
         if any((body.rule_set or {}).values()):
-            raise unsupported(RULES)
+            raise unsupported_error(RULES)
         if any((body.metadata or {}).values()):
-            raise unsupported("metadata of schemas")
+            raise unsupported_error("metadata of schemas")
         if not body.schema:
             raise RegistryError(Code.INVALID_SCHEMA, "Empty schema: the field `schema` is missing.")
         kind = (body.schema_type or "AVRO").upper()
-        return Version(
-            subject=self._new_subject(),
+        return SchemaVersion(
+            subject=self._validated_subject(),
             version=body.version or NOT_GIVEN,
             id=body.id or NOT_GIVEN,
             schema_type=None if kind == "AVRO" else kind,
             references=tuple(
-                Reference(ref.name, _without_context(ref.subject), ref.version)
+                StoredReference(ref.name, _strip_default_context(ref.subject), ref.version)
                 for ref in body.references or ()
             ),
             schema=body.schema,
             deleted=False,
         )
 
-    def config(self) -> Config:
-        body = self._decoded(_ConfigBody)
-        for name, value in self._decoded(dict).items():
+    def config(self) -> SubjectConfig:
+        body = self._decode_body(_ConfigBody)
+        for name, value in self._decode_body(dict).items():
             if value and name in ("defaultRuleSet", "overrideRuleSet"):
-                raise unsupported(RULES)
+                raise unsupported_error(RULES)
             if value and name in (
                 "alias", "compatibilityGroup", "defaultMetadata", "overrideMetadata",
             ):  # fmt: skip
-                raise unsupported(f"the setting {name}")
+                raise unsupported_error(f"the setting {name}")
         level = body.compatibility
-        return Config(self.scope, level and level.upper(), body.normalize)
+        return SubjectConfig(self.scope, level and level.upper(), body.normalize)
 
     def mode(self) -> str:
-        return (self._decoded(_ModeBody).mode or "").upper()
+        return (self._decode_body(_ModeBody).mode or "").upper()
 
-    def _new_subject(self) -> str:
+    def _validated_subject(self) -> str:
         subject = self.subject
         if not 0 < len(subject) <= SUBJECT_CHARACTERS_MAX or re.search("[\0-\x1f\x7f]", subject):
             raise RegistryError(
@@ -185,7 +191,7 @@ class Request:
             )
         return subject
 
-    def _decoded(self, kind: type[T]) -> T:
+    def _decode_body(self, kind: type[T]) -> T:
         try:
             return msgspec.json.decode(self.body.removeprefix(b"\xef\xbb\xbf") or b"{}", type=kind)
         except msgspec.ValidationError as error:
@@ -197,14 +203,14 @@ class Request:
         raise RegistryError(status, f"The body is not the JSON that this request needs: {why}.")
 
 
-def _without_context(subject: str) -> str:
+def _strip_default_context(subject: str) -> str:
     """Remove the prefix `:.:` of the default context from a subject. Raises RegistryError for
     another context, such as `:.dev:`."""
     subject = subject.removeprefix(":.:")
     if subject.startswith(":."):
-        raise unsupported(CONTEXTS)
+        raise unsupported_error(CONTEXTS)
     return subject
 
 
-def _number(text: str) -> int | None:
+def _parse_id_or_version(text: str) -> int | None:
     return int(text) if re.fullmatch("[0-9]{1,10}", text) and int(text) <= NUMBER_MAX else None

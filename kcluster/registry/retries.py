@@ -31,7 +31,9 @@ _STEP_S: Final = 0.1
 _is_ended: ContextVar[Callable[[], bool]] = ContextVar("is_ended", default=lambda: False)
 
 
-def pause_s(retries: int, retry_after_s: float, left_s: float, random: Random) -> float | None:
+def retry_pause_s(
+    retries: int, retry_after_s: float, left_s: float, random: Random
+) -> float | None:
     """The pause after a request that has been repeated so many times. None if the request is given
     up, which it also is if the pause would be longer than `left_s`."""
     pause = max(retry_after_s, random.uniform(0, BACKOFF_S * 2**retries))
@@ -43,11 +45,11 @@ def retry_after_s(header: str | None, date: str | None, now_s: float) -> float:
     if there is one, because the clock of the server may differ from the wall time `now_s`."""
     if header and re.fullmatch(r"[0-9]{1,20}(\.[0-9]+)?", header.strip()):
         return float(header)
-    until = _seconds(header)
-    return 0.0 if until is None else max(0.0, until - (_seconds(date) or now_s))
+    until = _parse_http_date(header)
+    return 0.0 if until is None else max(0.0, until - (_parse_http_date(date) or now_s))
 
 
-def _seconds(date: str | None) -> float | None:
+def _parse_http_date(date: str | None) -> float | None:
     try:
         parts = email.utils.parsedate_tz(date)
         return email.utils.mktime_tz(parts) if parts else None
@@ -56,7 +58,7 @@ def _seconds(date: str | None) -> float | None:
 
 
 @contextlib.contextmanager
-def ended_by(is_ended: Callable[[], bool]) -> Iterator[None]:
+def stop_retries_when(is_ended: Callable[[], bool]) -> Iterator[None]:
     """Within the block, this thread repeats no request once `is_ended` returns true."""
     token = _is_ended.set(is_ended)
     try:
@@ -65,6 +67,6 @@ def ended_by(is_ended: Callable[[], bool]) -> Iterator[None]:
         _is_ended.reset(token)
 
 
-def wait(seconds: float) -> bool:
+def wait_before_retry(seconds: float) -> bool:
     """Sleep before a retry. Return False, and early, if `stop_retries_when` ends the retries."""
     return not clock.wait_until(_is_ended.get(), seconds, min(seconds, _STEP_S))

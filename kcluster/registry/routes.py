@@ -15,13 +15,13 @@ from kcluster.errors import UsageError
 from kcluster.registry import changes
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.formats.schema import InvalidSchema, SchemaType
-from kcluster.registry.records import Entry, Version
-from kcluster.registry.request import RULES, Request, unsupported
+from kcluster.registry.records import RawRecord, SchemaVersion
+from kcluster.registry.request import RULES, RestRequest, unsupported_error
 from kcluster.registry.subjects import LATEST, Subjects
 
 
-class Needs(enum.Enum):
-    """The access to the topic `_schemas` that a route needs: none, data that is already known,
+class TopicAccess(enum.Enum):
+    """The access to the topic `_list_schemas` that a route needs: none, data that is already known,
     current data, or a write."""
 
     NOTHING = enum.auto()
@@ -32,27 +32,27 @@ class Needs(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Decision:
+class RouteResult:
     """The records that a request writes, and the response that is sent after they have been
     written."""
 
-    entries: Sequence[Entry]
+    entries: Sequence[RawRecord]
     response: object
 
 
-Handler = Callable[[Subjects, Request], object]
+Handler = Callable[[Subjects, RestRequest], object]
 """A handler returns the response as bytes or as a value for JSON. The handler of a write returns a
 RouteResult."""
 
 
 @dataclass(frozen=True, slots=True)
-class Route:
+class RestRoute:
     method: str
     pattern: list[str]
-    needs: Needs
+    needs: TopicAccess
     handler: Handler
 
-    def decide(self, subjects: Subjects, request: Request) -> Decision:
+    def decide(self, subjects: Subjects, request: RestRequest) -> RouteResult:
         try:
             result = self.handler(subjects, request)
         except InvalidSchema as error:
@@ -60,10 +60,10 @@ class Route:
         except UsageError as error:
             message = f"The registry cannot read it: {error.what}. Try: {error.hint}"
             raise RegistryError(Code.INVALID_SCHEMA, message) from None
-        return result if isinstance(result, Decision) else Decision((), result)
+        return result if isinstance(result, RouteResult) else RouteResult((), result)
 
 
-_ROUTES: Final[list[Route]] = []
+_ROUTES: Final[list[RestRoute]] = []
 
 _UNSUPPORTED: Final = {
     "exporters": "exporters, which copy schemas to another registry",
@@ -71,11 +71,11 @@ _UNSUPPORTED: Final = {
 }
 
 
-def route_of(method: str, request: Request) -> Route:
+def find_route(method: str, request: RestRequest) -> RestRoute:
     """Find the route, and set `request.named`. Raises RegistryError if there is none."""
     segments, methods = request.segments or [""], []
     if segments[0] in _UNSUPPORTED:
-        raise unsupported(_UNSUPPORTED[segments[0]])
+        raise unsupported_error(_UNSUPPORTED[segments[0]])
     for route in _ROUTES:
         if len(route.pattern) != len(segments):
             continue
@@ -92,31 +92,33 @@ def route_of(method: str, request: Request) -> Route:
     raise RegistryError(HTTPStatus.NOT_FOUND, "HTTP 404 Not Found")
 
 
-def _route(method: str, needs: Needs, *patterns: str) -> Callable[[Handler], Handler]:
-    def add(handler: Handler) -> Handler:
-        _ROUTES.extend(Route(method, path[1:].split("/"), needs, handler) for path in patterns)
+def _route(method: str, needs: TopicAccess, *patterns: str) -> Callable[[Handler], Handler]:
+    def register_handler(handler: Handler) -> Handler:
+        _ROUTES.extend(RestRoute(method, path[1:].split("/"), needs, handler) for path in patterns)
         return handler
 
-    return add
+    return register_handler
 
 
-_route("GET", Needs.NOTHING, "/")(lambda *_: {})
-_route("GET", Needs.NOTHING, "/contexts")(lambda *_: ["."])
-_route("GET", Needs.NOTHING, "/schemas/types")(lambda *_: list(SchemaType))
+_route("GET", TopicAccess.NOTHING, "/")(lambda *_: {})
+_route("GET", TopicAccess.NOTHING, "/contexts")(lambda *_: ["."])
+_route("GET", TopicAccess.NOTHING, "/schemas/types")(lambda *_: list(SchemaType))
 
 
 # --- the fields of responses ------------------------------------------------------------------
 
 
-def _text(subjects: Subjects, request: Request, version: Version) -> str:
+def _schema_text(subjects: Subjects, request: RestRequest, version: SchemaVersion) -> str:
     if request.query.get("format") == "serialized" and version.type == SchemaType.PROTOBUF:
-        return subjects.parsed.text(version, lambda schema: schema.serialized())
+        return subjects.parsed.text_in_form(version, lambda schema: schema.serialized())
     if request.query.get("format") == "resolved" and version.type == SchemaType.AVRO:
-        return subjects.parsed.text(version, lambda schema: schema.resolved())
+        return subjects.parsed.text_in_form(version, lambda schema: schema.resolved())
     return version.schema
 
 
-def _schema_fields(subjects: Subjects, request: Request, version: Version) -> dict[str, Any]:
+def _schema_fields(
+    subjects: Subjects, request: RestRequest, version: SchemaVersion
+) -> dict[str, Any]:
     is_new = request.takes_new_fields
     fields = {
         "guid": is_new and version.global_id(),
@@ -126,10 +128,12 @@ def _schema_fields(subjects: Subjects, request: Request, version: Version) -> di
         "ruleSet": version.rule_set,
     }
     present = {name: value for name, value in fields.items() if value}
-    return present | {"schema": _text(subjects, request, version)}
+    return present | {"schema": _schema_text(subjects, request, version)}
 
 
-def _version_fields(subjects: Subjects, request: Request, version: Version) -> dict[str, Any]:
+def _version_fields(
+    subjects: Subjects, request: RestRequest, version: SchemaVersion
+) -> dict[str, Any]:
     fields = {"subject": version.subject, "version": version.version, "id": version.id}
     deleted = {"deleted": bool(version.deleted)} if request.takes_new_fields else {}
     return fields | _schema_fields(subjects, request, version) | deleted
@@ -138,47 +142,51 @@ def _version_fields(subjects: Subjects, request: Request, version: Version) -> d
 # --- schemas ----------------------------------------------------------------------------------
 
 
-def _with_id(subjects: Subjects, request: Request) -> Version:
+def _find_version_by_id(subjects: Subjects, request: RestRequest) -> SchemaVersion:
     schema_id = request.id
-    if schema_id is not None and (version := subjects.with_id(schema_id)):
+    if schema_id is not None and (version := subjects.version_with_id(schema_id)):
         return version
     raise RegistryError(Code.NO_SCHEMA, f"Schema {request.named['id']} not found")
 
 
-@_route("GET", Needs.KNOWN, "/schemas/ids/{id}")
-def _schema_by_id(subjects: Subjects, request: Request) -> object:
-    highest = {"maxId": subjects.highest_id} if request.flag("fetchMaxId") else {}
-    return _schema_fields(subjects, request, _with_id(subjects, request)) | highest
+@_route("GET", TopicAccess.KNOWN, "/schemas/ids/{id}")
+def _get_schema_by_id(subjects: Subjects, request: RestRequest) -> object:
+    highest = {"maxId": subjects.highest_id} if request.has_flag("fetchMaxId") else {}
+    return _schema_fields(subjects, request, _find_version_by_id(subjects, request)) | highest
 
 
-@_route("GET", Needs.KNOWN, "/schemas/ids/{id}/schema")
-def _text_by_id(subjects: Subjects, request: Request) -> object:
-    return _text(subjects, request, _with_id(subjects, request)).encode()
+@_route("GET", TopicAccess.KNOWN, "/schemas/ids/{id}/schema")
+def _get_schema_text_by_id(subjects: Subjects, request: RestRequest) -> object:
+    return _schema_text(subjects, request, _find_version_by_id(subjects, request)).encode()
 
 
-@_route("GET", Needs.KNOWN, "/schemas/guids/{guid}")
-def _schema_by_guid(subjects: Subjects, request: Request) -> object:
-    if versions := subjects.with_guid(request.named["guid"].lower()):
+@_route("GET", TopicAccess.KNOWN, "/schemas/guids/{guid}")
+def _get_schema_by_guid(subjects: Subjects, request: RestRequest) -> object:
+    if versions := subjects.versions_with_guid(request.named["guid"].lower()):
         return _schema_fields(subjects, request, versions[0])
     raise RegistryError(Code.NO_SCHEMA, f"Schema {request.named['guid']} not found")
 
 
-@_route("GET", Needs.CURRENT, "/schemas/ids/{id}/versions")
-def _versions_of_id(subjects: Subjects, request: Request) -> object:
-    users = subjects.users_of(_with_id(subjects, request).id, deleted=request.flag("deleted"))
+@_route("GET", TopicAccess.CURRENT, "/schemas/ids/{id}/versions")
+def _list_versions_of_id(subjects: Subjects, request: RestRequest) -> object:
+    users = subjects.versions_using_id(
+        _find_version_by_id(subjects, request).id, deleted=request.has_flag("deleted")
+    )
     return request.page([{"subject": v.subject, "version": v.version} for v in users])
 
 
-@_route("GET", Needs.CURRENT, "/schemas/ids/{id}/subjects")
-def _subjects_of_id(subjects: Subjects, request: Request) -> object:
-    users = subjects.users_of(_with_id(subjects, request).id, deleted=request.flag("deleted"))
+@_route("GET", TopicAccess.CURRENT, "/schemas/ids/{id}/subjects")
+def _list_subjects_of_id(subjects: Subjects, request: RestRequest) -> object:
+    users = subjects.versions_using_id(
+        _find_version_by_id(subjects, request).id, deleted=request.has_flag("deleted")
+    )
     return request.page(sorted({v.subject for v in users}))
 
 
-@_route("GET", Needs.CURRENT, "/schemas")
-def _schemas(subjects: Subjects, request: Request) -> object:
-    deleted, prefix = request.flag("deleted"), request.prefix
-    first = -1 if request.flag("latestOnly") else 0
+@_route("GET", TopicAccess.CURRENT, "/schemas")
+def _list_schemas(subjects: Subjects, request: RestRequest) -> object:
+    deleted, prefix = request.has_flag("deleted"), request.subject_prefix
+    first = -1 if request.has_flag("latestOnly") else 0
     versions = [
         v
         for name in subjects.names(deleted=deleted)
@@ -191,85 +199,91 @@ def _schemas(subjects: Subjects, request: Request) -> object:
 # --- subjects ---------------------------------------------------------------------------------
 
 
-def _candidate(subjects: Subjects, request: Request) -> changes.Candidate:
-    return changes.candidate(subjects, request.schema(), normalize=request.flag("normalize"))
+def _parse_request_schema(subjects: Subjects, request: RestRequest) -> changes.CandidateSchema:
+    return changes.parse_candidate(
+        subjects, request.schema(), normalize=request.has_flag("normalize")
+    )
 
 
-def _version(subjects: Subjects, request: Request) -> Version:
-    return subjects.version(request.subject, request.version, deleted=request.flag("deleted"))
+def _find_requested_version(subjects: Subjects, request: RestRequest) -> SchemaVersion:
+    return subjects.version(request.subject, request.version, deleted=request.has_flag("deleted"))
 
 
-@_route("GET", Needs.CURRENT, "/subjects")
-def _subjects(subjects: Subjects, request: Request) -> object:
-    only_deleted, prefix = request.flag("deletedOnly"), request.prefix
-    names = subjects.names(deleted=only_deleted or request.flag("deleted"))
+@_route("GET", TopicAccess.CURRENT, "/subjects")
+def _list_subjects(subjects: Subjects, request: RestRequest) -> object:
+    only_deleted, prefix = request.has_flag("deletedOnly"), request.subject_prefix
+    names = subjects.names(deleted=only_deleted or request.has_flag("deleted"))
     if only_deleted:
         names = [name for name in names if not subjects.versions(name)]
     return request.page([name for name in names if name.startswith(prefix)])
 
 
-@_route("GET", Needs.CURRENT, "/subjects/{subject}/versions")
-def _versions(subjects: Subjects, request: Request) -> object:
-    only_deleted = request.flag("deletedOnly")
-    versions = subjects.existing(request.subject, deleted=only_deleted or request.flag("deleted"))
+@_route("GET", TopicAccess.CURRENT, "/subjects/{subject}/versions")
+def _list_versions(subjects: Subjects, request: RestRequest) -> object:
+    only_deleted = request.has_flag("deletedOnly")
+    versions = subjects.require_versions(
+        request.subject, deleted=only_deleted or request.has_flag("deleted")
+    )
     return request.page([v.version for v in versions if v.deleted or not only_deleted])
 
 
-@_route("GET", Needs.KNOWN, "/subjects/{subject}/versions/{version}")
-def _one_version(subjects: Subjects, request: Request) -> object:
-    return _version_fields(subjects, request, _version(subjects, request))
+@_route("GET", TopicAccess.KNOWN, "/subjects/{subject}/versions/{version}")
+def _get_version(subjects: Subjects, request: RestRequest) -> object:
+    return _version_fields(subjects, request, _find_requested_version(subjects, request))
 
 
-@_route("GET", Needs.KNOWN, "/subjects/{subject}/versions/{version}/schema")
-def _text_of_version(subjects: Subjects, request: Request) -> object:
-    return _text(subjects, request, _version(subjects, request)).encode()
+@_route("GET", TopicAccess.KNOWN, "/subjects/{subject}/versions/{version}/schema")
+def _get_version_text(subjects: Subjects, request: RestRequest) -> object:
+    return _schema_text(subjects, request, _find_requested_version(subjects, request)).encode()
 
 
-@_route("GET", Needs.CURRENT, "/subjects/{subject}/versions/{version}/referencedby")
-def _referrers(subjects: Subjects, request: Request) -> object:
+@_route("GET", TopicAccess.CURRENT, "/subjects/{subject}/versions/{version}/referencedby")
+def _list_referrers(subjects: Subjects, request: RestRequest) -> object:
     version = subjects.version(request.subject, request.version, deleted=request.version != LATEST)
     return request.page(sorted({v.id for v in subjects.referrers(version)}))
 
 
-@_route("POST", Needs.CURRENT, "/subjects/{subject}")
-def _look_up(subjects: Subjects, request: Request) -> object:
-    versions = subjects.existing(request.subject, deleted=request.flag("deleted"))
+@_route("POST", TopicAccess.CURRENT, "/subjects/{subject}")
+def _look_up_schema(subjects: Subjects, request: RestRequest) -> object:
+    versions = subjects.require_versions(request.subject, deleted=request.has_flag("deleted"))
     version = changes.find_verbatim(request.schema(), versions)
-    version = version or changes.find(subjects, new := _candidate(subjects, request), versions)
+    version = version or changes.find_matching_version(
+        subjects, new := _parse_request_schema(subjects, request), versions
+    )
     if version is None:
-        new.ensure_flawless()
+        new.ensure_strictly_valid()
         raise RegistryError(Code.NO_SCHEMA, "Schema not found")
     return _version_fields(subjects, request, version)
 
 
-@_route("POST", Needs.WRITE, "/subjects/{subject}/versions")
-def _register(subjects: Subjects, request: Request) -> object:
-    normalize = request.flag("normalize")
-    entries, version = changes.register(subjects, request.schema(), normalize=normalize)
+@_route("POST", TopicAccess.WRITE, "/subjects/{subject}/versions")
+def _register_schema(subjects: Subjects, request: RestRequest) -> object:
+    normalize = request.has_flag("normalize")
+    entries, version = changes.register_schema(subjects, request.schema(), normalize=normalize)
     if not request.takes_new_fields:
-        return Decision(entries, {"id": version.id})
-    return Decision(entries, _version_fields(subjects, request, version))
+        return RouteResult(entries, {"id": version.id})
+    return RouteResult(entries, _version_fields(subjects, request, version))
 
 
-@_route("DELETE", Needs.WRITE, "/subjects/{subject}")
-def _delete_subject(subjects: Subjects, request: Request) -> object:
-    permanent = request.flag("permanent")
-    return Decision(*changes.delete_subject(subjects, request.subject, permanent=permanent))
+@_route("DELETE", TopicAccess.WRITE, "/subjects/{subject}")
+def _delete_subject(subjects: Subjects, request: RestRequest) -> object:
+    permanent = request.has_flag("permanent")
+    return RouteResult(*changes.delete_subject(subjects, request.subject, permanent=permanent))
 
 
-@_route("DELETE", Needs.WRITE, "/subjects/{subject}/versions/{version}")
-def _delete_version(subjects: Subjects, request: Request) -> object:
-    subject, number, permanent = request.subject, request.version, request.flag("permanent")
-    return Decision(*changes.delete_version(subjects, subject, number, permanent=permanent))
+@_route("DELETE", TopicAccess.WRITE, "/subjects/{subject}/versions/{version}")
+def _delete_version(subjects: Subjects, request: RestRequest) -> object:
+    subject, number, permanent = request.subject, request.version, request.has_flag("permanent")
+    return RouteResult(*changes.delete_version(subjects, subject, number, permanent=permanent))
 
 
 @_route(
     "POST",
-    Needs.CURRENT,
+    TopicAccess.CURRENT,
     "/compatibility/subjects/{subject}/versions",
     "/compatibility/subjects/{subject}/versions/{version}",
 )
-def _compatibility(subjects: Subjects, request: Request) -> object:
+def _check_compatibility(subjects: Subjects, request: RestRequest) -> object:
     earlier = subjects.versions(request.subject)
     if "version" in request.named:
         number = request.version
@@ -277,12 +291,14 @@ def _compatibility(subjects: Subjects, request: Request) -> object:
         if not earlier and number != LATEST:
             raise RegistryError(Code.NO_VERSION, f"Version {number} not found.")
     try:
-        reasons = changes.incompatibilities(subjects, _candidate(subjects, request), earlier)
+        reasons = changes.incompatibilities(
+            subjects, _parse_request_schema(subjects, request), earlier
+        )
     except InvalidSchema as error:
-        if not request.flag("verbose"):
+        if not request.has_flag("verbose"):
             raise
         reasons = [f"Invalid schema: {error}"]
-    messages = {"messages": reasons} if request.flag("verbose") else {}
+    messages = {"messages": reasons} if request.has_flag("verbose") else {}
     return {"is_compatible": not reasons} | messages
 
 
@@ -292,44 +308,46 @@ _CONFIG: Final = ("/config", "/config/{subject}")
 _MODE: Final = ("/mode", "/mode/{subject}")
 
 
-@_route("GET", Needs.CURRENT, *_CONFIG)
-def _config(subjects: Subjects, request: Request) -> object:
+@_route("GET", TopicAccess.CURRENT, *_CONFIG)
+def _get_config(subjects: Subjects, request: RestRequest) -> object:
     scope = request.scope
-    if scope is None or scope in subjects.configs or request.flag("defaultToGlobal"):
+    if scope is None or scope in subjects.configs or request.has_flag("defaultToGlobal"):
         return subjects.config(scope)
     message = f"Subject '{scope}' does not have subject-level compatibility configured"
     raise RegistryError(Code.NO_LEVEL, message)
 
 
-@_route("PUT", Needs.WRITE, *_CONFIG)
-def _set_config(subjects: Subjects, request: Request) -> object:
+@_route("PUT", TopicAccess.WRITE, *_CONFIG)
+def _set_config(subjects: Subjects, request: RestRequest) -> object:
     wanted = request.config()
     fields = {"compatibility": wanted.compatibility_level, "normalize": wanted.normalize}
     present = {name: value for name, value in fields.items() if value is not None}
-    return Decision(changes.set_config(subjects, wanted), present)
+    return RouteResult(changes.set_config(subjects, wanted), present)
 
 
-@_route("DELETE", Needs.WRITE, *_CONFIG)
-def _delete_config(subjects: Subjects, request: Request) -> object:
-    return Decision(changes.delete_config(subjects, request.scope), subjects.config(request.scope))
+@_route("DELETE", TopicAccess.WRITE, *_CONFIG)
+def _delete_config(subjects: Subjects, request: RestRequest) -> object:
+    return RouteResult(
+        changes.delete_config(subjects, request.scope), subjects.config(request.scope)
+    )
 
 
-@_route("GET", Needs.CURRENT, *_MODE)
-def _mode(subjects: Subjects, request: Request) -> object:
+@_route("GET", TopicAccess.CURRENT, *_MODE)
+def _get_mode(subjects: Subjects, request: RestRequest) -> object:
     scope = request.scope
-    if scope is None or scope in subjects.modes or request.flag("defaultToGlobal"):
+    if scope is None or scope in subjects.modes or request.has_flag("defaultToGlobal"):
         return {"mode": subjects.mode(scope)}
     message = f"Subject '{scope}' does not have subject-level mode configured"
     raise RegistryError(Code.NO_MODE, message)
 
 
-@_route("PUT", Needs.WRITE, *_MODE)
-def _set_mode(subjects: Subjects, request: Request) -> object:
-    mode, force = request.mode(), request.flag("force")
-    return Decision(changes.set_mode(subjects, request.scope, mode, force=force), {"mode": mode})
+@_route("PUT", TopicAccess.WRITE, *_MODE)
+def _set_mode(subjects: Subjects, request: RestRequest) -> object:
+    mode, force = request.mode(), request.has_flag("force")
+    return RouteResult(changes.set_mode(subjects, request.scope, mode, force=force), {"mode": mode})
 
 
-@_route("DELETE", Needs.WRITE, *_MODE)
-def _delete_mode(subjects: Subjects, request: Request) -> object:
+@_route("DELETE", TopicAccess.WRITE, *_MODE)
+def _delete_mode(subjects: Subjects, request: RestRequest) -> object:
     scope = request.scope
-    return Decision(changes.delete_mode(subjects, scope), {"mode": subjects.mode(scope)})
+    return RouteResult(changes.delete_mode(subjects, scope), {"mode": subjects.mode(scope)})

@@ -26,26 +26,26 @@ import msgspec
 
 from kcluster.basics.model import printable
 from kcluster.errors import InvalidInput, NotFound, UsageError
-from kcluster.observe.files.encodings import decoded
+from kcluster.observe.files.encodings import decode_file
 from kcluster.registry.client import (
-    Entry,
-    Reference,
-    Refused,
     RegistryClient,
+    RegistryRefused,
     RequestFailed,
+    SchemaEntry,
+    SchemaReference,
     subject_path,
 )
-from kcluster.registry.data_files import is_data
-from kcluster.registry.formats.avro_types import Parser
+from kcluster.registry.data_files import is_example_data
+from kcluster.registry.formats.avro_types import AvroParser
 from kcluster.registry.formats.schema import (
     DEPTH_MAX,
     TEXT_BYTES_MAX,
     InvalidSchema,
     Schema,
     SchemaType,
-    class_of,
+    compatibility_violations,
     parse,
-    violations,
+    schema_class,
 )
 
 ENDINGS: Final = {".avsc": SchemaType.AVRO, ".json": SchemaType.JSON, ".proto": SchemaType.PROTOBUF}
@@ -60,7 +60,7 @@ _PACKAGE: Final = re.compile(r"(?:^|;)[ \t]*package\s+([\w.]+)\s*;", re.MULTILIN
 _WHY_DATA: Final = 'the file looks like data; if it is a JSON Schema, name its draft in "$schema"'
 
 
-class Registered(NamedTuple):
+class RegisteredFile(NamedTuple):
     path: Path
     subject: str
     version: int
@@ -69,7 +69,7 @@ class Registered(NamedTuple):
     """False if the subject had this schema already."""
 
 
-class Checked(NamedTuple):
+class FileCheckResult(NamedTuple):
     path: Path
     subject: str
     version: int | None
@@ -80,20 +80,20 @@ class Checked(NamedTuple):
 
 
 @dataclass(eq=False)
-class _File:
+class _SchemaFile:
     path: Path
     subject: str
     type: SchemaType
     text: str
-    references: dict[str, _File | Entry] = field(default_factory=dict)
-    stored: Entry | None = None
+    references: dict[str, _SchemaFile | SchemaEntry] = field(default_factory=dict)
+    stored: SchemaEntry | None = None
     """The same schema in the registry, once it is known."""
     schema: Schema | None = None
-    imported: dict[str, _File] = field(default_factory=dict)
+    imported: dict[str, _SchemaFile] = field(default_factory=dict)
     """The same file under each subject that is one of its import paths."""
 
 
-class _Verdict(msgspec.Struct):
+class _CompatibilityResult(msgspec.Struct):
     is_compatible: bool
     messages: list[str] | None = None
 
@@ -112,10 +112,14 @@ class SchemaFiles:
         """Read these files and directories. `subject` and `kind` take the place of what the names
         of the given files say. Without a client, the files can only be parsed."""
         self._registry = client
-        self._files: dict[Path, _File] = {}
+        self._files: dict[Path, _SchemaFile] = {}
         """The files by their absolute paths. Each comes after the files to which it refers."""
-        places = {path: _Place(path, kind, is_recursive=True) for path in paths if path.is_dir()}
-        beside = {path.parent: _Place(path.parent, kind) for path in paths if path not in places}
+        places = {
+            path: _SchemaDirectory(path, kind, is_recursive=True) for path in paths if path.is_dir()
+        }
+        beside = {
+            path.parent: _SchemaDirectory(path.parent, kind) for path in paths if path not in places
+        }
         self._places = [*places.values(), *beside.values()]
         data: list[Path] = []
         for path in paths:
@@ -124,17 +128,17 @@ class SchemaFiles:
                     why = f"the names of such files end with {', '.join(ENDINGS)}"
                     raise InvalidInput(f"{path} has no files with schemas", why)
                 for child in place.files:
-                    if kind in (None, SchemaType.JSON) and _has_data(
-                        child, _is_of_topic(child.stem)
+                    if kind in (None, SchemaType.JSON) and _is_data_file(
+                        child, _is_topic_subject(child.stem)
                     ):
                         data.append(child)
                     else:
-                        self._load(child, place, ())
-            elif kind is None and _has_data(path, expects_schema=True):
+                        self._load_file(child, place, ())
+            elif kind is None and _is_data_file(path, expects_schema=True):
                 raise InvalidInput(f"{path} is not a schema", _WHY_DATA)
             else:
                 place = beside[path.parent]
-                self._load(path, place, ()).subject = subject or place.subject_of(path)
+                self._load_file(path, place, ()).subject = subject or place.subject_of(path)
         if data and not self._files:
             what = f"{data[0]} is not a schema, and no other file is one"
             raise InvalidInput(what, _WHY_DATA)
@@ -149,7 +153,7 @@ class SchemaFiles:
             if not roots.isdisjoint((path, *path.parents))
         }
         """The files in `paths` by their subjects. Only references have led to the others."""
-        owners: dict[str, _File] = {}
+        owners: dict[str, _SchemaFile] = {}
         for file in self._files.values():
             if (other := owners.setdefault(file.subject, file)) is not file:
                 what = f"{other.path} and {file.path} have the same subject, {file.subject}"
@@ -165,15 +169,15 @@ class SchemaFiles:
         """Give each Protobuf file its import paths as further subjects. A file that nothing here
         imports gets its path in the directory, for other schemas."""
         protos = [file for file in self._files.values() if file.type is SchemaType.PROTOBUF]
-        targets: dict[str, set[_File]] = {}
+        targets: dict[str, set[_SchemaFile]] = {}
         for name, target in (pair for file in protos for pair in file.references.items()):
-            if isinstance(target, _File):
+            if isinstance(target, _SchemaFile):
                 targets.setdefault(name, set()).add(target)
         unused = set(protos).difference(*targets.values())
         for place in (p for p in self._places if p.is_recursive):
             for path in place.files:
                 file = self._files.get(_absolute(path))
-                if file in unused and not _is_of_topic(file.subject):
+                if file in unused and not _is_topic_subject(file.subject):
                     targets.setdefault(os.path.relpath(path, place.root), {file})
         for name, (file, *others) in targets.items():
             if others:
@@ -182,7 +186,7 @@ class SchemaFiles:
             else:
                 file.imported[name] = replace(file, subject=name, imported={})
 
-    def _with_each_subject(self, file: _File) -> list[_File]:
+    def _copies_per_subject(self, file: _SchemaFile) -> list[_SchemaFile]:
         """Return the file once for each subject under which it is registered: its own, and its
         import paths.
 
@@ -193,102 +197,108 @@ class SchemaFiles:
         imported = [*file.imported.values()]
         if not imported or file.subject in self.given:
             return [file, *imported]
-        if stored := self._latest_of(file.subject):
+        if stored := self._latest_version_of(file.subject):
             is_other = _PACKAGE.findall(stored.schema)[:1] != _PACKAGE.findall(file.text)[:1]
         else:
-            is_other = any(self._latest_of(copy.subject) for copy in imported)
+            is_other = any(self._latest_version_of(copy.subject) for copy in imported)
         return imported if is_other else [file, *imported]
 
-    def _latest_of(self, subject: str) -> Entry | None:
-        return self._client.find(Entry, "GET", f"{subject_path(subject)}/versions/latest")
+    def _latest_version_of(self, subject: str) -> SchemaEntry | None:
+        return self._client.request_or_none(
+            SchemaEntry, "GET", f"{subject_path(subject)}/versions/latest"
+        )
 
     def schemas(self) -> dict[str, Schema]:
         """The parsed schema of each subject."""
         schemas = {}
         for file in self._files.values():
-            with _about(file.path):
-                schemas[file.subject] = self._schema(file)
+            with _name_file_in_errors(file.path):
+                schemas[file.subject] = self._parse_schema(file)
         return schemas
 
-    def register(self) -> Iterator[Registered]:
+    def register(self) -> Iterator[RegisteredFile]:
         """Register all files, and yield one result for each subject of each file."""
         for first in self._files.values():
-            for file in self._with_each_subject(first):
-                with _about(file.path, file.subject):
-                    entry = _entry(file)
+            for file in self._copies_per_subject(first):
+                with _name_file_in_errors(file.path, file.subject):
+                    entry = _to_request_entry(file)
                     assert entry is not None
-                    known = self._look_up(file)
+                    known = self._find_registered_version(file)
                     file.stored = stored = known or self._client.register(file.subject, entry)
                     first.stored = first.stored or stored
-                yield Registered(
+                yield RegisteredFile(
                     file.path, file.subject, stored.version or 0, stored.id or 0, known is None
                 )
 
-    def check(self) -> Iterator[Checked]:
+    def check(self) -> Iterator[FileCheckResult]:
         """Find out whether `register` would succeed, without changing the registry. The subject of
         an import path only has a result if the file does not fit it."""
         for file in self._files.values():
-            with _about(file.path):
-                checked, *more = map(self._check, self._with_each_subject(file))
+            with _name_file_in_errors(file.path):
+                checked, *more = map(self._check_file, self._copies_per_subject(file))
             yield checked
             yield from (result for result in more if result.incompatibilities)
 
-    def _look_up(self, file: _File) -> Entry | None:
+    def _find_registered_version(self, file: _SchemaFile) -> SchemaEntry | None:
         """Return the version in the registry that equals the file, or None.
 
         Earlier releases referred to imports by subjects without an extension. Such a version is
         enough unless serializers use its subject: that of a topic, or the name of a message type.
         """
         name = re.escape(re.split("[.-]", file.subject)[-1])
-        is_used = _is_of_topic(file.subject) or re.search(rf"\bmessage\s+{name}\b", file.text)
-        entries = [_entry(file)]
+        is_used = _is_topic_subject(file.subject) or re.search(rf"\bmessage\s+{name}\b", file.text)
+        entries = [_to_request_entry(file)]
         if file.imported and not is_used:
-            entries.append(_entry(file, by_import_path=False))
+            entries.append(_to_request_entry(file, by_import_path=False))
         matches = (self._client.look_up(file.subject, x) for x in dict.fromkeys(entries) if x)
         return next(filter(None, matches), None)
 
-    def _check(self, file: _File) -> Checked:
-        client, path, entry = self._client, subject_path(file.subject), _entry(file)
-        versions = client.find(list[int], "GET", f"{path}/versions")
+    def _check_file(self, file: _SchemaFile) -> FileCheckResult:
+        client, path, entry = self._client, subject_path(file.subject), _to_request_entry(file)
+        versions = client.request_or_none(list[int], "GET", f"{path}/versions")
         verdict = None
-        file.stored = self._look_up(file) if versions else None
+        file.stored = self._find_registered_version(file) if versions else None
         if file.stored is not None:
-            return Checked(file.path, file.subject, file.stored.version, False, [])
+            return FileCheckResult(file.path, file.subject, file.stored.version, False, [])
         if versions and entry is not None:
             route = f"/compatibility{path}/versions?verbose=true"
-            verdict = client.find(_Verdict, "POST", route, entry)
+            verdict = client.request_or_none(_CompatibilityResult, "POST", route, entry)
         if verdict is None:
             # A registry cannot judge a schema whose references it does not have yet.
-            reasons = self._compare(file, sorted(versions or ()))
+            reasons = self._compare_locally(file, sorted(versions or ()))
         else:
             reasons = [] if verdict.is_compatible else verdict.messages or ["no reason is given"]
-        return Checked(file.path, file.subject, None, not versions, reasons)
+        return FileCheckResult(file.path, file.subject, None, not versions, reasons)
 
-    def _compare(self, file: _File, versions: list[int]) -> list[str]:
-        new = self._schema(file)
-        level = self._client.level(file.subject) if versions else "NONE"
+    def _compare_locally(self, file: _SchemaFile, versions: list[int]) -> list[str]:
+        new = self._parse_schema(file)
+        level = self._client.compatibility_level(file.subject) if versions else "NONE"
         if not level.endswith("TRANSITIVE"):
             versions = [] if level == "NONE" else versions[-1:]
         reasons = []
         for version in versions:
-            old, _ = self._client.parsed(self._client.version(file.subject, version))
+            old, _ = self._client.parse_with_references(self._client.version(file.subject, version))
             if old.type is not new.type:
                 reasons.append(f"Version {version} has the type {old.type}.")
                 continue
-            reasons += violations(level, new, old, version)
+            reasons += compatibility_violations(level, new, old, version)
         return reasons
 
-    def _schema(self, source: _File | Entry) -> Schema:
-        if isinstance(source, Entry):
-            return self._client.parsed(source)[0]
+    def _parse_schema(self, source: _SchemaFile | SchemaEntry) -> Schema:
+        if isinstance(source, SchemaEntry):
+            return self._client.parse_with_references(source)[0]
         if source.schema is None:
-            references = {name: self._schema(target) for name, target in source.references.items()}
+            references = {
+                name: self._parse_schema(target) for name, target in source.references.items()
+            }
             source.schema = parse(source.type, source.text, references)
         return source.schema
 
     # --- references
 
-    def _load(self, path: Path, place: _Place, chain: tuple[Path, ...]) -> _File:
+    def _load_file(
+        self, path: Path, place: _SchemaDirectory, chain: tuple[Path, ...]
+    ) -> _SchemaFile:
         """Read a file and those to which it refers. `chain` has the files that have led to it."""
         real = _absolute(path)
         if real in self._files:
@@ -299,19 +309,23 @@ class SchemaFiles:
         if len(chain) > DEPTH_MAX:
             why = f"a chain of references can have {DEPTH_MAX} files"
             raise UsageError(f"{chain[0]} refers to too many files", why)
-        text, kind = _read(path), place.kind or ENDINGS.get(path.suffix.lower())
+        text, kind = _read_schema_text(path), place.kind or ENDINGS.get(path.suffix.lower())
         if kind is None:
             why = f"its name does not end with {', '.join(ENDINGS)}"
             what = f"the type of the schema in {path} is not known"
             raise InvalidInput(what, why, "--type avro")
-        file = _File(path, place.subject_of(path), kind, text)
-        with _about(path):
-            needed = class_of(kind).names_in(text)
-            optional = class_of(kind).optional_names_in(text)
+        file = _SchemaFile(path, place.subject_of(path), kind, text)
+        with _name_file_in_errors(path):
+            needed = schema_class(kind).reference_names(text)
+            optional = schema_class(kind).optional_reference_names(text)
         for name in needed:
-            other = self._find(name, file, place)
+            other = self._find_referenced_file(name, file, place)
             try:
-                target = self._load(*other, (*chain, real)) if other else self._stored(name, file)
+                target = (
+                    self._load_file(*other, (*chain, real))
+                    if other
+                    else self._find_referenced_subject(name, file)
+                )
             except UsageError as error:
                 if isinstance(error, RequestFailed) or name not in optional:
                     raise
@@ -322,10 +336,12 @@ class SchemaFiles:
         self._files[real] = file
         return file
 
-    def _find(self, name: str, file: _File, own: _Place) -> tuple[Path, _Place] | None:
+    def _find_referenced_file(
+        self, name: str, file: _SchemaFile, own: _SchemaDirectory
+    ) -> tuple[Path, _SchemaDirectory] | None:
         """The file that a reference of `file` means, and the directory that gives its subject."""
         for place in (own, *self._places):
-            if path := place.find(name, file):
+            if path := place.find_reference(name, file):
                 return path, place
         if file.type is SchemaType.AVRO:
             return None
@@ -344,7 +360,7 @@ class SchemaFiles:
         beside = file.path.parent / wanted.name
         return (beside, own) if beside != file.path and _is_schema_file(beside) else None
 
-    def _stored(self, name: str, file: _File) -> Entry:
+    def _find_referenced_subject(self, name: str, file: _SchemaFile) -> SchemaEntry:
         """The latest version of the subject that a reference means."""
         if self._registry is None:
             raise NotFound(f"{file.path} refers to {name}, which no file defines")
@@ -353,12 +369,12 @@ class SchemaFiles:
         else:
             subjects = [name, name.rpartition(".")[0], PurePosixPath(name).stem]
         for subject in filter(None, dict.fromkeys(subjects)):
-            entry = self._latest_of(subject)
+            entry = self._latest_version_of(subject)
             if entry is not None and entry.type is file.type and subject != file.subject:
                 return entry
-        for entry in self._latest:
+        for entry in self._latest_versions:
             is_other = entry.type is file.type and entry.subject != file.subject
-            if is_other and name in _own_names(entry.type, entry.schema):
+            if is_other and name in _defined_names(entry.type, entry.schema):
                 return entry
         why = "no file beside it, no given file and no subject has this name or defines it"
         if file.type is SchemaType.JSON and PurePosixPath(name).name == file.path.name:
@@ -366,12 +382,12 @@ class SchemaFiles:
         raise UsageError(printable(f"{file.path} refers to {name}, which is not found"), why)
 
     @cached_property
-    def _latest(self) -> list[Entry]:
-        return self._client.latest()
+    def _latest_versions(self) -> list[SchemaEntry]:
+        return self._client.latest_versions()
 
 
 @dataclass
-class _Place:
+class _SchemaDirectory:
     """A directory in which the references between schema files are resolved."""
 
     root: Path
@@ -385,7 +401,7 @@ class _Place:
     def files(self) -> list[Path]:
         """The files with schemas, without hidden ones."""
         files: list[Path] = []
-        for directory, below, names in os.walk(self.root, onerror=_unreadable):
+        for directory, below, names in os.walk(self.root, onerror=_raise_unreadable):
             below[:] = sorted(name for name in below if self.is_recursive and name[0] != ".")
             links = filter(os.path.islink, (Path(directory, name) for name in below))
             self.notes += [f"{link} is left out: it is a link to a directory" for link in links]
@@ -398,13 +414,13 @@ class _Place:
         return files
 
     @cached_property
-    def _by_name(self) -> dict[tuple[SchemaType, str], Path]:
+    def _files_by_type_name(self) -> dict[tuple[SchemaType, str], Path]:
         single: dict[tuple[SchemaType, str], Path] = {}
         listed: dict[tuple[SchemaType, str], Path] = {}
         for path in filter(os.path.isfile, self.files):
             with contextlib.suppress(UsageError):  # the file may have nothing to do with ours
                 kind = self.kind or ENDINGS[path.suffix.lower()]
-                names = _own_names(kind, _read(path))
+                names = _defined_names(kind, _read_schema_text(path))
                 for name in names:
                     # A file of its own counts before a list that repeats the type.
                     (single if len(names) == 1 else listed).setdefault((kind, name), path)
@@ -414,12 +430,14 @@ class _Place:
         """Return the subject of a file. Files in different directories often have the same name, so
         the subject begins with the directory, unless it is that of a topic."""
         below = Path(os.path.relpath(path.parent, self.root))
-        is_plain = _is_of_topic(path.stem) or ".." in below.parts
+        is_plain = _is_topic_subject(path.stem) or ".." in below.parts
         return path.stem if is_plain else str(below / path.stem)
 
-    def find(self, name: str, file: _File) -> Path | None:
+    def find_reference(self, name: str, file: _SchemaFile) -> Path | None:
         """The file that a reference of `file` means."""
-        if (named := self._by_name.get((file.type, name))) or file.type is SchemaType.AVRO:
+        if (
+            named := self._files_by_type_name.get((file.type, name))
+        ) or file.type is SchemaType.AVRO:
             return named
         here, relative = file.path.parent, unquote(name).lstrip("/")
         paths = [here / relative, self.root / relative]
@@ -433,7 +451,7 @@ def _is_schema_file(path: Path) -> bool:
     return path.suffix.lower() in ENDINGS and os.path.isfile(path)  # noqa: PTH113 - never raises
 
 
-def _is_of_topic(subject: str) -> bool:
+def _is_topic_subject(subject: str) -> bool:
     return subject.endswith(("-key", "-value"))
 
 
@@ -441,25 +459,25 @@ def _absolute(path: Path) -> Path:
     return Path(os.path.abspath(path))  # noqa: PTH100 - a link to a file has its own subject
 
 
-def _entry(file: _File, *, by_import_path: bool = True) -> Entry | None:
+def _to_request_entry(file: _SchemaFile, *, by_import_path: bool = True) -> SchemaEntry | None:
     """The file as a request has it. None if one of its references is not in the registry."""
     references = []
     for name, target in file.references.items():
-        if isinstance(target, _File):
+        if isinstance(target, _SchemaFile):
             stored = (target.imported.get(name, target) if by_import_path else target).stored
         else:
             stored = target
         if stored is None:
             return None
-        references.append(Reference(name, stored.subject or "", stored.version or 0))
-    return Entry(file.text, file.type, tuple(references) or None)
+        references.append(SchemaReference(name, stored.subject or "", stored.version or 0))
+    return SchemaEntry(file.text, file.type, tuple(references) or None)
 
 
-def _own_names(kind: SchemaType, text: str) -> list[str]:
+def _defined_names(kind: SchemaType, text: str) -> list[str]:
     """The full name of an Avro type, or of each type in a list, or the `$id` of a JSON Schema."""
     with contextlib.suppress(InvalidSchema, ValueError, RecursionError):
         if kind is SchemaType.AVRO:
-            root = Parser(text, {}).root
+            root = AvroParser(text, {}).root
             types = root.inner if root.kind == "union" else [root]
             return [node.name for node in types if node.name and node.kind]
         match json.loads(text, strict=False):
@@ -468,29 +486,29 @@ def _own_names(kind: SchemaType, text: str) -> list[str]:
     return []
 
 
-def _has_data(path: Path, expects_schema: bool) -> bool:
+def _is_data_file(path: Path, expects_schema: bool) -> bool:
     """Return whether a `.json` file has example data and not a schema. Data can be larger than a
     schema, so only its start is read."""
     if path.suffix.lower() != ".json" or not _is_schema_file(path):  # A pipe is read only once.
         return False
-    start = _start(path)
+    start = _read_file_start(path)
     text = start.decode(json.detect_encoding(start), errors="replace")
-    return is_data(text, expects_schema=expects_schema)
+    return is_example_data(text, expects_schema=expects_schema)
 
 
-def _start(path: Path) -> bytes:
+def _read_file_start(path: Path) -> bytes:
     try:
         with path.open("rb") as file:
             return file.read(4 * TEXT_BYTES_MAX + 1)  # UTF-32 has 4 bytes for a letter
     except OSError as error:
-        _unreadable(error)
+        _raise_unreadable(error)
 
 
-def _read(path: Path) -> str:
-    content = _start(path)
+def _read_schema_text(path: Path) -> str:
+    content = _read_file_start(path)
     if (
         len(content) > 4 * TEXT_BYTES_MAX
-        or len(text := decoded(content, str(path))) > TEXT_BYTES_MAX
+        or len(text := decode_file(content, str(path))) > TEXT_BYTES_MAX
     ):
         raise UsageError(f"{path} is too large", f"a schema can have {TEXT_BYTES_MAX:,} bytes")
     if not text.strip():
@@ -498,19 +516,19 @@ def _read(path: Path) -> str:
     return text
 
 
-def _unreadable(error: OSError) -> NoReturn:
+def _raise_unreadable(error: OSError) -> NoReturn:
     raise InvalidInput(f"cannot read {error.filename}", str(error.strerror)) from None
 
 
 @contextlib.contextmanager
-def _about(path: Path, subject: str = "") -> Iterator[None]:
+def _name_file_in_errors(path: Path, subject: str = "") -> Iterator[None]:
     """Convert the schema errors and registry refusals of the block to a UsageError that names the
     file."""
     try:
         yield
     except InvalidSchema as error:
         raise UsageError(f"{path} is not a valid schema", printable(str(error))) from None
-    except Refused as error:
+    except RegistryRefused as error:
         options = [] if subject in ("", path.stem) else ["--subject", subject]
         check = shlex.join(["kcluster", "schema", "check", str(path), *options])
         hint = check if error.status == 409 else error.hint

@@ -13,38 +13,42 @@ from typing import TYPE_CHECKING
 from kcluster.basics.model import printable
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import InvalidInput
-from kcluster.observe.files.record_json import json_line
+from kcluster.observe.files.record_json import format_json_line
 from kcluster.registry import values
-from kcluster.registry.client import Entry, RegistryClient
+from kcluster.registry.client import RegistryClient, SchemaEntry
 from kcluster.registry.find_version import find_version
 from kcluster.registry.formats.schema import InvalidValue, Schema, SchemaType
 
 if TYPE_CHECKING:
-    from kcluster.observe.files.jsonl import Input, Parse
+    from kcluster.observe.files.jsonl import InputRecord, Parse
 
 
-class Decoder:
+class RecordFormatter:
     """Formats records for `consume`, with keys and values decoded by their schemas. It calls `note`
     once, about the first key or value that names a schema and cannot be decoded."""
 
     def __init__(
         self, client: RegistryClient, note: Callable[[str], None], *, is_patient: bool = False
     ) -> None:
-        self._values = values.Values(client, is_patient=is_patient)
+        self._values = values.ValueDecoder(client, is_patient=is_patient)
         self._note = note
         self._has_noted = False
 
-    def for_search(self) -> values.SearchDecoder:
+    def search_decoder(self) -> values.SearchDecoder:
         return values.SearchDecoder(self._values)
 
     def text(self, consumed: ConsumerRecord) -> bytes:
-        return (self._json(consumed, is_key=False) or consumed.record.value or b"") + b"\n"
+        return (
+            self._decode_to_json(consumed, is_key=False) or consumed.record.value or b""
+        ) + b"\n"
 
     def json_line(self, consumed: ConsumerRecord) -> bytes:
-        texts = {part: self._json(consumed, is_key=part == "key") for part in ("key", "value")}
-        return json_line(consumed, {part: text for part, text in texts.items() if text})
+        texts = {
+            part: self._decode_to_json(consumed, is_key=part == "key") for part in ("key", "value")
+        }
+        return format_json_line(consumed, {part: text for part, text in texts.items() if text})
 
-    def _json(self, consumed: ConsumerRecord, *, is_key: bool) -> bytes | None:
+    def _decode_to_json(self, consumed: ConsumerRecord, *, is_key: bool) -> bytes | None:
         record = consumed.record
         content = record.key if is_key else record.value
         try:
@@ -72,13 +76,13 @@ def encoding_parser(
     `key` is that of every record."""
     encode = record_encoder(client, topic, schemas, note)
 
-    def encoded(line: bytes, number: int) -> Input | None:
+    def parse_and_encode(line: bytes, number: int) -> InputRecord | None:
         record = parse(line, number) if line.strip() else None
         if record is None:
             return None
         return encode(record if key is None else record._replace(key=key, key_decoded=b""))
 
-    return encoded
+    return parse_and_encode
 
 
 def record_encoder(
@@ -86,7 +90,7 @@ def record_encoder(
     topic: str,
     schemas: Mapping[str, tuple[str | None, str | None]],
     note: Callable[[str], None],
-) -> Callable[[Input], Input]:
+) -> Callable[[InputRecord], InputRecord]:
     """A function that encodes a record. `schemas` has the schema and the message type for "key" and
     for "value". `note` is called for each file that is registered as a new version."""
     for part, (name, message) in schemas.items():
@@ -94,22 +98,28 @@ def record_encoder(
             option = "--key-schema" if part == "key" else "--schema"
             raise InvalidInput(f"{option} needs a subject or a file")
     encoders = [
-        _encoder(client, _entry(client, name, f"{topic}-{part}", note), part, name, message or "")
+        _make_encoder(
+            client,
+            _resolve_schema_name(client, name, f"{topic}-{part}", note),
+            part,
+            name,
+            message or "",
+        )
         for part, (name, message) in schemas.items()
         if name
     ]
 
-    def encoded(record: Input) -> Input:
+    def encode_record(record: InputRecord) -> InputRecord:
         for encoder in encoders:
-            record = encoder.record(record)
+            record = encoder.encode_record(record)
         return record
 
-    return encoded
+    return encode_record
 
 
 def topic_encoder(
     client: RegistryClient, topic: str, known: Collection[str] | None = None
-) -> Callable[[Input], Input]:
+) -> Callable[[InputRecord], InputRecord]:
     """A function that encodes the key and the value of a record, each if the registry has the
     subject TOPIC-key or TOPIC-value. `known` has its subjects, if the caller has asked for them."""
     subjects = {part: f"{topic}-{part}" for part in ("key", "value")}
@@ -117,17 +127,19 @@ def topic_encoder(
     schemas = {part: (name, None) for part, name in subjects.items() if name in known}
     encode = record_encoder(client, topic, schemas, lambda note: None)
 
-    def checked(record: Input) -> Input:
+    def check_and_encode(record: InputRecord) -> InputRecord:
         for part, decoded in (("key", record.key_decoded), ("value", record.decoded)):
             if decoded and part not in schemas:
                 what = f"line {record.number} needs the subject {subjects[part]}"
                 raise InvalidInput(what, f"its {part} has the id of a schema in another registry")
         return encode(record)
 
-    return checked
+    return check_and_encode
 
 
-def _entry(client: RegistryClient, name: str, subject: str, note: Callable[[str], None]) -> Entry:
+def _resolve_schema_name(
+    client: RegistryClient, name: str, subject: str, note: Callable[[str], None]
+) -> SchemaEntry:
     """The schema that `name` stands for: the latest version of a subject, or a file, which is
     registered under `subject`."""
     from kcluster.registry.schema_files import ENDINGS, SchemaFiles  # noqa: PLC0415 - rare
@@ -142,14 +154,16 @@ def _entry(client: RegistryClient, name: str, subject: str, note: Callable[[str]
     return find_version(client, name, version)
 
 
-def _encoder(client: RegistryClient, entry: Entry, part: str, name: str, message: str) -> Encoder:
+def _make_encoder(
+    client: RegistryClient, entry: SchemaEntry, part: str, name: str, message: str
+) -> SchemaEncoder:
     if message and entry.type is not SchemaType.PROTOBUF:
         why = f"only Protobuf has message types, and the type of {entry.subject} is {entry.type}"
         raise InvalidInput(f"there is no message type {message}", why)
-    return Encoder(client.parsed(entry)[0], entry.id or 0, part, name, message)
+    return SchemaEncoder(client.parse_with_references(entry)[0], entry.id or 0, part, name, message)
 
 
-class Encoder:
+class SchemaEncoder:
     """Encodes the keys or the values of records."""
 
     def __init__(self, schema: Schema, id: int, part: str, name: str, message: str = "") -> None:
@@ -158,19 +172,19 @@ class Encoder:
         self._schema, self._id = schema, id
         self._part, self._name, self._message = part, name, message
 
-    def record(self, record: Input) -> Input:
+    def encode_record(self, record: InputRecord) -> InputRecord:
         """The record with its key or value encoded. Raises UsageError, which names the line."""
         is_key = self._part == "key"
         content = (record.key_decoded or record.key) if is_key else (record.decoded or record.value)
         if content is None:
             return record
-        encoded = self._encoded(content, f"the {self._part} of line {record.number}")
+        encoded = self._encode_content(content, f"the {self._part} of line {record.number}")
         # Deserializers would prefer the schema in this header.
         stale = values.KEY_HEADER if is_key else values.VALUE_HEADER
         record = record._replace(headers=[h for h in record.headers if h[0] != stale])
         return record._replace(key=encoded) if is_key else record._replace(value=encoded)
 
-    def _encoded(self, content: bytes, place: str) -> bytes:
+    def _encode_content(self, content: bytes, place: str) -> bytes:
         """Encode a key or value with the schema. `content` is JSON, or a string without its quotes.
         `place` names it in errors."""
         try:

@@ -22,9 +22,9 @@ import msgspec
 from kcluster.client.runners.runner import Deadline
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.formats.schema import TEXT_BYTES_MAX
-from kcluster.registry.request import Request
-from kcluster.registry.routes import Needs, route_of
-from kcluster.registry.store import Store
+from kcluster.registry.request import RestRequest
+from kcluster.registry.routes import TopicAccess, find_route
+from kcluster.registry.store import SchemaStore
 from kcluster.world.host_header import is_own_host
 
 if TYPE_CHECKING:
@@ -66,12 +66,12 @@ def serve(
     `connect` returns the cluster that has `_schemas`. `tls` returns the settings for each new
     connection. `check(authorization, is_write, connection)` gets that header of each request, and
     raises RegistryError to refuse the request. Browsers may use the host names in `names`."""
-    server = Server(Store(connect), tls, check, names)
+    server = RegistryServer(SchemaStore(connect), tls, check, names)
     free = threading.Semaphore(CONNECTIONS_MAX)
 
-    def talk(connection: socket.socket) -> None:
+    def serve_and_release(connection: socket.socket) -> None:
         try:
-            server.talk(connection)
+            server.serve_connection(connection)
         finally:
             free.release()
 
@@ -86,19 +86,19 @@ def serve(
             try:
                 connection, _ = key.data.accept()
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                threading.Thread(target=talk, args=(connection,), daemon=True).start()
+                threading.Thread(target=serve_and_release, args=(connection,), daemon=True).start()
             except (OSError, RuntimeError):
                 # The client has left, or the process has no descriptor or thread to spare.
                 free.release()
                 time.sleep(0.01)
 
 
-class Server:
+class RegistryServer:
     """The store, the TLS settings and the access check that all HTTP connections of the registry
     share."""
 
     def __init__(
-        self, store: Store, tls: Tls | None, check: Check | None, names: Collection[str] = ()
+        self, store: SchemaStore, tls: Tls | None, check: Check | None, names: Collection[str] = ()
     ) -> None:
         self.store, self.tls, self.check = store, tls, check
         self.names = {name.strip().lower() for name in names}
@@ -106,7 +106,7 @@ class Server:
         self.logged: set[str] = set()
         """The ignored parameters about which a warning has been logged."""
 
-    def talk(self, connection: socket.socket) -> None:
+    def serve_connection(self, connection: socket.socket) -> None:
         """Serve the requests of a connection until it ends, and close it."""
         with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
             stack.enter_context(connection).settimeout(IDLE_MS / 1000)
@@ -117,10 +117,12 @@ class Server:
                     return
                 encrypted = self.tls().wrap_socket(connection, server_side=True)
                 connection = stack.enter_context(encrypted)
-            _Connection(connection, self, lacks_tls=self.tls is not None and not is_tls).handle()
+            _RequestHandler(
+                connection, self, lacks_tls=self.tls is not None and not is_tls
+            ).handle()
 
 
-class _Input(io.RawIOBase):
+class _LimitedSocketReader(io.RawIOBase):
     """Reads from a socket, within limits that hold for a whole request."""
 
     def __init__(self, connection: socket.socket) -> None:
@@ -145,13 +147,15 @@ class _Input(io.RawIOBase):
         return count
 
 
-class _Connection(http.server.BaseHTTPRequestHandler):
+class _RequestHandler(http.server.BaseHTTPRequestHandler):
     protocol_version = default_request_version = "HTTP/1.1"
     raw_requestline: bytes
 
-    def __init__(self, connection: socket.socket, server: Server, *, lacks_tls: bool) -> None:
+    def __init__(
+        self, connection: socket.socket, server: RegistryServer, *, lacks_tls: bool
+    ) -> None:
         self._socket, self._server, self._lacks_tls = connection, server, lacks_tls
-        self._input = _Input(connection)
+        self._input = _LimitedSocketReader(connection)
         self.rfile = io.BufferedReader(self._input)
         self.wfile = connection.makefile("wb")
 
@@ -182,7 +186,7 @@ class _Connection(http.server.BaseHTTPRequestHandler):
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
         """Refuse a request that is not valid HTTP, and close the connection."""
         self.close_connection = True
-        self._refuse(RegistryError(code, message or HTTPStatus(code).phrase))
+        self._send_error_response(RegistryError(code, message or HTTPStatus(code).phrase))
 
     def log_message(self, format: str, *args: Any) -> None:
         """Requests are not logged."""
@@ -190,23 +194,25 @@ class _Connection(http.server.BaseHTTPRequestHandler):
     def _respond(self) -> None:
         self._input.head_bytes_left = None
         with contextlib.ExitStack() as held:
-            body = self._body(held)
+            body = self._read_body(held)
             try:
                 response = self._response_body(body)
             except RegistryError as error:
-                self._refuse(error)
+                self._send_error_response(error)
             except Exception:
                 _log.exception("the registry failed to respond to %r", self.requestline)
-                self._refuse(RegistryError(500, "The registry has a bug. Its log has the details."))
+                self._send_error_response(
+                    RegistryError(500, "The registry has a bug. Its log has the details.")
+                )
             else:
-                self._send(HTTPStatus.OK, response)
+                self._send_http_response(HTTPStatus.OK, response)
 
     do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = do_PATCH = do_OPTIONS = _respond  # noqa: N815
 
     def _response_body(self, body: bytes) -> bytes:
         if self._lacks_tls:
             raise RegistryError(HTTPStatus.BAD_REQUEST, "This registry uses TLS: use https://.")
-        if self._may_be_rebound():
+        if self._may_be_dns_rebinding():
             raise RegistryError(
                 Code.NOT_PERMITTED,
                 "A browser cannot use the registry under this host name. Use localhost, or start"
@@ -215,9 +221,9 @@ class _Connection(http.server.BaseHTTPRequestHandler):
         takes_new = self.headers.get("Confluent-Accept-Unknown-Properties", "").lower() == "true"
         # confluent-kafka-python sends that header only with a body, and its own version always.
         takes_new |= "Confluent-Client-Version" in self.headers
-        request = Request.of(self.path, body, takes_new_fields=takes_new)
-        route = route_of("GET" if self.command == "HEAD" else self.command, request)
-        is_write = route.needs is Needs.WRITE
+        request = RestRequest.parse(self.path, body, takes_new_fields=takes_new)
+        route = find_route("GET" if self.command == "HEAD" else self.command, request)
+        is_write = route.needs is TopicAccess.WRITE
         # Browsers send Origin with each POST, PUT and DELETE. The registry has no pages, so every
         # origin is foreign, also one with the name in Host, which DNS rebinding can arrange.
         if is_write and "Origin" in self.headers:
@@ -225,7 +231,7 @@ class _Connection(http.server.BaseHTTPRequestHandler):
             raise RegistryError(Code.NOT_PERMITTED, message)
         if self._server.check is not None:
             self._server.check(self.headers.get("Authorization"), is_write, self._socket)
-        for name in set(request.not_followed()) - self._server.logged:
+        for name in set(request.ignored_parameters()) - self._server.logged:
             self._server.logged.add(name)
             _log.warning("the registry ignores the parameter %s, which a request has set", name)
         response = self._server.store.respond(
@@ -233,7 +239,7 @@ class _Connection(http.server.BaseHTTPRequestHandler):
         )
         return response if isinstance(response, bytes) else msgspec.json.encode(response)
 
-    def _may_be_rebound(self) -> bool:
+    def _may_be_dns_rebinding(self) -> bool:
         """Whether a browser has sent this request to a loopback address under a foreign name."""
         headers, host = self.headers, self.headers.get("Host")
         if host is None or is_own_host(host, self._server.names):
@@ -249,12 +255,12 @@ class _Connection(http.server.BaseHTTPRequestHandler):
         )
         return is_browser and ipaddress.ip_address(self._socket.getsockname()[0]).is_loopback
 
-    def _body(self, held: contextlib.ExitStack) -> bytes:
+    def _read_body(self, held: contextlib.ExitStack) -> bytes:
         """Read the body of the request. One above the limit is read to its end before it is
         refused, because a client that cannot send all of it reports a broken connection, and not
         the response."""
         body, size = bytearray(), 0
-        for part in self._parts():
+        for part in self._read_body_parts():
             if size <= SMALL_BODY_BYTES < size + len(part):
                 held.enter_context(self._server.large_bodies)
             size += len(part)
@@ -268,14 +274,14 @@ class _Connection(http.server.BaseHTTPRequestHandler):
             )
         return bytes(body)
 
-    def _parts(self) -> Iterator[bytes]:
+    def _read_body_parts(self) -> Iterator[bytes]:
         """The parts of the body (RFC 9112, 6.3 and 7.1)."""
         coding = self.headers.get("Transfer-Encoding", "").strip().lower()
         if not coding:
             length = ",".join(set(self.headers.get_all("Content-Length", ["0"]))).strip()
             if not re.fullmatch("[0-9]{1,18}", length):
                 raise RegistryError(HTTPStatus.BAD_REQUEST, "Content-Length is not a number.")
-            yield from self._exactly(int(length))
+            yield from self._read_exactly(int(length))
             return
         while True:
             match = re.fullmatch(rb"([0-9a-fA-F]{1,15})\s*(;.*)?\r?\n", self.rfile.readline(1024))
@@ -283,12 +289,12 @@ class _Connection(http.server.BaseHTTPRequestHandler):
                 raise RegistryError(HTTPStatus.BAD_REQUEST, "The body is not in valid chunks.")
             if not (size := int(match[1], 16)):
                 break
-            yield from self._exactly(size)
+            yield from self._read_exactly(size)
             self.rfile.readline(2)
         while self.rfile.readline(1024).strip():
             pass
 
-    def _exactly(self, size: int) -> Iterator[bytes]:
+    def _read_exactly(self, size: int) -> Iterator[bytes]:
         while size:
             part = self.rfile.read(min(size, SMALL_BODY_BYTES))
             if not part:
@@ -296,13 +302,13 @@ class _Connection(http.server.BaseHTTPRequestHandler):
             size -= len(part)
             yield part
 
-    def _refuse(self, error: RegistryError) -> None:
+    def _send_error_response(self, error: RegistryError) -> None:
         # The message may quote half of a surrogate pair from a schema, which UTF-8 cannot have.
         message = error.message.encode(errors="backslashreplace").decode()
         fields = {"error_code": int(error.code), "message": message}
-        self._send(error.status, msgspec.json.encode(fields))
+        self._send_http_response(error.status, msgspec.json.encode(fields))
 
-    def _send(self, status: int, body: bytes) -> None:
+    def _send_http_response(self, status: int, body: bytes) -> None:
         self._socket.settimeout(IDLE_MS / 1000)
         self.send_response_only(status)
         self.send_header("Content-Type", CONTENT_TYPE)

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final, TypeVar
 
-from kcluster.client.admin import Admin, admin_for
+from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.runners.runner import Deadline
 from kcluster.client.transport.connect import Target
 from kcluster.client_core.admin import Operation
@@ -25,10 +25,10 @@ from kcluster.client_core.exchange import Timeouts
 from kcluster.errors import ApiError, ErrorCode, KclusterError, UsageError
 from kcluster.registry import topic
 from kcluster.registry.errors import Code, RegistryError
-from kcluster.registry.records import Entry
-from kcluster.registry.routes import Decision, Needs
+from kcluster.registry.records import RawRecord
+from kcluster.registry.routes import RouteResult, TopicAccess
 from kcluster.registry.subjects import Subjects
-from kcluster.registry.topic import TOPIC, Position, SchemasTopic
+from kcluster.registry.topic import TOPIC, SchemasTopic, TopicPosition
 
 STORE_MS: Final = 10_000
 """How long a request waits for the brokers before it fails."""
@@ -41,25 +41,25 @@ have not responded since."""
 RETRY_S: Final = 0.02
 
 T = TypeVar("T")
-Decide = Callable[[Subjects], Decision]
+Decide = Callable[[Subjects], RouteResult]
 
 _log = logging.getLogger("kcluster.registry")
 
 
-class Store:
+class SchemaStore:
     def __init__(self, connect: Callable[[], Target], timeout_ms: int = STORE_MS) -> None:
         """The store connects to the cluster only at the first request."""
         self._connect, self._timeout_ms = connect, timeout_ms
         self._admin: Admin | None = None
         self._topic = SchemasTopic()
-        self._subjects, self._position = Subjects(self._unlocked), Position()
+        self._subjects, self._position = Subjects(self._unlocked), TopicPosition()
         self._is_cut_off = False
         """Whether the last attempt to catch up has failed."""
         self._is_whole = False
         """Whether `_subjects` has reached the end of the topic at some time."""
         self._compacted_id: bytes | None = None
         """The id of the topic whose cleanup policy has been checked."""
-        self._read_back: dict[int, Entry] | None = None
+        self._read_back: dict[int, RawRecord] | None = None
         """During a write, the records that were read since its decision, by offset."""
         # A thread takes these locks in this order.
         self._writing = threading.Lock()
@@ -68,13 +68,13 @@ class Store:
         """Guards `_subjects` and `_position`. No thread waits for a broker, or parses or compares
         schemas, while it holds it."""
 
-    def respond(self, needs: Needs, decide: Decide) -> object:
+    def respond(self, needs: TopicAccess, decide: Decide) -> object:
         """Catch up with the topic as far as `needs` requires, run `decide`, write its records, and
         return its response. Raises RegistryError."""
         deadline = Deadline(self._timeout_ms)
-        if needs is Needs.NOTHING:
+        if needs is TopicAccess.NOTHING:
             return decide(Subjects()).response
-        if needs is Needs.KNOWN:
+        if needs is TopicAccess.KNOWN:
             try:
                 wait_ms = KNOWN_AGAIN_MS if self._is_cut_off else KNOWN_MS
                 self._catch_up(Deadline(min(wait_ms, self._timeout_ms)))
@@ -93,12 +93,12 @@ class Store:
                     return decision.response
             except RegistryError:
                 # A refusal may rest on a version number that another write has taken meanwhile.
-                if needs is not Needs.WRITE or at == self._position:
+                if needs is not TopicAccess.WRITE or at == self._position:
                     raise
         deadline = Deadline(self._timeout_ms)  # the decision has not waited for a broker
-        with _holding(self._writing, deadline):
+        with _acquire_before(self._writing, deadline):
             try:
-                return self._write(decide, deadline)
+                return self._decide_and_write(decide, deadline)
             finally:
                 self._read_back = None
 
@@ -115,7 +115,7 @@ class Store:
         finally:
             self._state.acquire()
 
-    def _write(self, decide: Decide, deadline: Deadline) -> object:
+    def _decide_and_write(self, decide: Decide, deadline: Deadline) -> object:
         while True:
             self._catch_up(deadline)
             with self._state:
@@ -126,17 +126,19 @@ class Store:
             if not decision.entries:
                 return decision.response
             if at.topic_id is None:
-                self._do(topic.create(), deadline)
+                self._run_operation(topic.create_schemas_topic(), deadline)
                 continue
             if at.topic_id != self._compacted_id:
-                self._do(topic.ensure_compacted(), deadline)
+                self._run_operation(topic.ensure_compacted(), deadline)
                 self._compacted_id = at.topic_id
             if self._append(at, decision.entries, deadline):
                 return decision.response
 
-    def _append(self, at: Position, entries: Sequence[Entry], deadline: Deadline) -> bool:
+    def _append(self, at: TopicPosition, entries: Sequence[RawRecord], deadline: Deadline) -> bool:
         """Write the records. Returns False if another batch came first; decide again then."""
-        offset = self._do(self._topic.append(at, entries, time.time_ns() // 1_000_000), deadline)
+        offset = self._run_operation(
+            self._topic.append(at, entries, time.time_ns() // 1_000_000), deadline
+        )
         if offset is None:
             return False
         self._catch_up(deadline)
@@ -144,15 +146,15 @@ class Store:
         return all(stored.get(offset + index) == entry for index, entry in enumerate(entries))
 
     def _catch_up(self, deadline: Deadline) -> None:
-        with _holding(self._reading, deadline):
+        with _acquire_before(self._reading, deadline):
             while True:
-                read = self._do(self._topic.read(self._position), deadline)
+                read = self._run_operation(self._topic.read(self._position), deadline)
                 self._replay(read)
                 if read.is_at_end:
                     self._is_cut_off = False
                     return
 
-    def _replay(self, read: topic.Read) -> None:
+    def _replay(self, read: topic.ReadResult) -> None:
         damage = list(read.damage)
         with self._state:
             read_back = self._read_back
@@ -162,32 +164,32 @@ class Store:
                 if why := self._subjects.replay(record.offset, record.key, record.value):
                     damage.append(f"the record at offset {record.offset}: {why}")
                 if read_back is not None:
-                    read_back[record.offset] = Entry(record.key or b"", record.value)
+                    read_back[record.offset] = RawRecord(record.key or b"", record.value)
             self._position = read.position
             self._is_whole |= read.is_at_end
         for what in damage:
             _log.warning("the registry passes over a part of %s, %s", TOPIC, what)
 
-    def _do(self, operation: Operation[T], deadline: Deadline) -> T:
+    def _run_operation(self, operation: Operation[T], deadline: Deadline) -> T:
         try:
             if deadline.is_over:
-                raise _timed_out()
-            return self._connected(deadline).do(operation, max(1, int(deadline.left_ms)))
+                raise _timeout_error()
+            return self._connect_admin(deadline).do(operation, max(1, int(deadline.left_ms)))
         except RegistryError:
             raise
         except ApiError as error:
             is_late = error.code is ErrorCode.REQUEST_TIMED_OUT
-            raise _failed(str(error), is_late=is_late) from None
+            raise _store_error(str(error), is_late=is_late) from None
         except KclusterError as error:
             self.close()
             why = f"{error}: {error.why}" if isinstance(error, UsageError) else str(error)
-            raise _failed(why) from None
+            raise _store_error(why) from None
 
-    def _connected(self, deadline: Deadline) -> Admin:
+    def _connect_admin(self, deadline: Deadline) -> Admin:
         while (admin := self._admin) is None:
             try:
                 timeouts = Timeouts(request_ms=topic.REQUEST_MS)
-                self._admin = admin_for(self._connect(), timeouts=timeouts)
+                self._admin = connect_admin(self._connect(), timeouts=timeouts)
             except UsageError:
                 if deadline.left_ms < 2000 * RETRY_S:
                     raise
@@ -196,19 +198,19 @@ class Store:
 
 
 @contextlib.contextmanager
-def _holding(lock: threading.Lock, deadline: Deadline) -> Iterator[None]:
+def _acquire_before(lock: threading.Lock, deadline: Deadline) -> Iterator[None]:
     if not lock.acquire(timeout=deadline.left_ms / 1000):
-        raise _timed_out()
+        raise _timeout_error()
     try:
         yield
     finally:
         lock.release()
 
 
-def _timed_out() -> RegistryError:
-    return _failed("no broker responded in time", is_late=True)
+def _timeout_error() -> RegistryError:
+    return _store_error("no broker responded in time", is_late=True)
 
 
-def _failed(why: str, *, is_late: bool = False) -> RegistryError:
+def _store_error(why: str, *, is_late: bool = False) -> RegistryError:
     code = Code.STORE_TIMED_OUT if is_late else Code.STORE_FAILED
     return RegistryError(code, f"The registry cannot use its topic {TOPIC}: {why}")

@@ -16,7 +16,7 @@ from msgspec.json import decode
 from kcluster.registry import records as r
 from kcluster.registry.errors import Code, RegistryError
 from kcluster.registry.parsed import ParsedSchemas, Unlocked
-from kcluster.registry.records import Config, Entry, Place, Version
+from kcluster.registry.records import Place, RawRecord, SchemaVersion, SubjectConfig
 
 LATEST: Final = -1
 """This number stands for the highest version of a subject."""
@@ -39,12 +39,12 @@ class Subjects:
         """The highest id that any record has had, also one that was deleted for good."""
         self.saved_highest_id = 0
         """The value of the record with HIGHEST_ID_KEY."""
-        self.configs: dict[str | None, Config] = {}
+        self.configs: dict[str | None, SubjectConfig] = {}
         self.modes: dict[str | None, str] = {}
         """`configs` and `modes` have subjects as keys. None stands for the whole registry."""
-        self.parsed = ParsedSchemas(self.at, unlocked)
+        self.parsed = ParsedSchemas(self.version_at, unlocked)
         """Other threads can replay records while a method of `parsed` runs."""
-        self._subjects: dict[str, dict[int, Version]] = {}
+        self._subjects: dict[str, dict[int, SchemaVersion]] = {}
         self._by_id: dict[int, dict[Place, None]] = {}
         self._by_guid: dict[str, dict[Place, None]] = {}
         self._referrers: dict[Place, dict[Place, None]] = {}
@@ -64,7 +64,7 @@ class Subjects:
         return ""
 
     def _replay(self, offset: int, spelling: bytes, value: bytes | None) -> None:
-        key = decode(spelling, type=r.Key)
+        key = decode(spelling, type=r.RecordKey)
         subject = key.subject
         if subject is not None and subject.startswith(":."):
             return  # The subject belongs to a context, whose ids would collide with ours.
@@ -72,23 +72,23 @@ class Subjects:
             case "SCHEMA" if subject is None or key.version is None:
                 raise ValueError("its key lacks the subject or the version")
             case "SCHEMA" if value is None:
-                self._remove((subject or "", key.version or 0))
+                self._remove_version((subject or "", key.version or 0))
             case "SCHEMA" if value:
-                version = decode(value, type=Version)
+                version = decode(value, type=SchemaVersion)
                 if version.place != (subject, key.version):
                     raise ValueError("its key and its value name different versions")
                 # Redpanda leaves the record of a writer that lost a race in the topic. A copy of
                 # the topic has other offsets too, so the offset alone does not prove a loss.
-                if key.seq in (None, offset) or not self._contradicts(version):
-                    self._put(version)
+                if key.seq in (None, offset) or not self._conflicts_with_stored(version):
+                    self._put_version(version)
             case "DELETE_SUBJECT" if value:
                 deleted = decode(value, type=r.DeletedSubject)
                 for old in self.versions(deleted.subject):
                     if old.version <= deleted.version:
-                        self._put(msgspec.structs.replace(old, deleted=True))
+                        self._put_version(msgspec.structs.replace(old, deleted=True))
                 return
             case "CONFIG" if value:
-                config = decode(value, type=Config)
+                config = decode(value, type=SubjectConfig)
                 if config.compatibility_level not in (None, *LEVELS):
                     raise ValueError("it has an unknown compatibility level")
                 self.configs[subject] = config
@@ -104,28 +104,28 @@ class Subjects:
                 return
             case _:
                 return
-        ours = r.key_of(key.keytype, subject, key.version)
+        ours = r.encode_key(key.keytype, subject, key.version)
         if spelling != ours and value:
             self._spellings.setdefault(ours, set()).add(spelling)
         elif ours in self._spellings and not value:
             self._spellings[ours].discard(spelling)
 
     def tombstones(self, keytype: str, subject: str | None, version: int | None = None) -> list[
-        Entry
+        RawRecord
     ]:  # fmt: skip
         """The records that remove a key in all its spellings. With fewer, compaction would bring
         the value back."""
-        ours = r.key_of(keytype, subject, version)
-        return [Entry(key, None) for key in (*sorted(self._spellings.get(ours, ())), ours)]
+        ours = r.encode_key(keytype, subject, version)
+        return [RawRecord(key, None) for key in (*sorted(self._spellings.get(ours, ())), ours)]
 
-    def _contradicts(self, new: Version) -> bool:
-        known = self.at(new.place) or self.with_id(new.id)
+    def _conflicts_with_stored(self, new: SchemaVersion) -> bool:
+        known = self.version_at(new.place) or self.version_with_id(new.id)
         return known is not None and (known.id, known.schema) != (new.id, new.schema)
 
-    def _put(self, new: Version) -> None:
-        old = self.at(new.place)
+    def _put_version(self, new: SchemaVersion) -> None:
+        old = self.version_at(new.place)
         if old is None or msgspec.structs.replace(old, deleted=new.deleted) != new:
-            self._remove(new.place)
+            self._remove_version(new.place)
             self._by_id.setdefault(new.id, {})[new.place] = None
             self._by_guid.setdefault(new.global_id(), {})[new.place] = None
             for ref in new.references or ():
@@ -133,15 +133,15 @@ class Subjects:
         self._subjects.setdefault(new.subject, {})[new.version] = new
         self.highest_id = max(self.highest_id, new.id)
 
-    def _remove(self, place: Place) -> None:
-        old = self.at(place)
+    def _remove_version(self, place: Place) -> None:
+        old = self.version_at(place)
         if old is None:
             return
-        _discard(self._subjects, old.subject, old.version)
-        _discard(self._by_id, old.id, place)
-        _discard(self._by_guid, old.global_id(), place)
+        _discard_from_index(self._subjects, old.subject, old.version)
+        _discard_from_index(self._by_id, old.id, place)
+        _discard_from_index(self._by_guid, old.global_id(), place)
         for ref in old.references or ():
-            _discard(self._referrers, (ref.subject, ref.version), place)
+            _discard_from_index(self._referrers, (ref.subject, ref.version), place)
 
     # --- queries
 
@@ -153,55 +153,58 @@ class Subjects:
             if deleted or not all(v.deleted for v in versions.values())
         )
 
-    def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
+    def versions(self, subject: str, *, deleted: bool = False) -> list[SchemaVersion]:
         """The versions of a subject, oldest first. `deleted` includes the soft-deleted ones."""
         stored = self._subjects.get(subject, {})
         return [
             stored[number] for number in sorted(stored) if deleted or not stored[number].deleted
         ]
 
-    def existing(self, subject: str, *, deleted: bool = False) -> list[Version]:
+    def require_versions(self, subject: str, *, deleted: bool = False) -> list[SchemaVersion]:
         """Return the same as `versions`, but raise RegistryError if there is no version."""
         if versions := self.versions(subject, deleted=deleted):
             return versions
         raise RegistryError(Code.NO_SUBJECT, f"Subject '{subject}' not found.")
 
-    def version(self, subject: str, number: int, *, deleted: bool = False) -> Version:
+    def version(self, subject: str, number: int, *, deleted: bool = False) -> SchemaVersion:
         """Return a version of a subject, or the newest for LATEST. Raises RegistryError if the
         subject or this version does not exist."""
-        stored = self.at((subject, number))
+        stored = self.version_at((subject, number))
         if stored is not None and (deleted or not stored.deleted):
             return stored
-        versions = self.existing(subject, deleted=deleted)
+        versions = self.require_versions(subject, deleted=deleted)
         if number == LATEST:
             return versions[-1]
         raise RegistryError(Code.NO_VERSION, f"Version {number} not found.")
 
-    def at(self, place: Place) -> Version | None:
+    def version_at(self, place: Place) -> SchemaVersion | None:
         subject, number = place
         return self._subjects.get(subject, {}).get(number)
 
-    def with_id(self, schema_id: int) -> Version | None:
+    def version_with_id(self, schema_id: int) -> SchemaVersion | None:
         """Any version with this id, also a soft-deleted one."""
-        return next(map(self.at, self._by_id.get(schema_id, ())), None)
+        return next(map(self.version_at, self._by_id.get(schema_id, ())), None)
 
-    def with_guid(self, guid: str) -> list[Version]:
-        return list(filter(None, map(self.at, self._by_guid.get(guid, ()))))
+    def versions_with_guid(self, guid: str) -> list[SchemaVersion]:
+        return list(filter(None, map(self.version_at, self._by_guid.get(guid, ()))))
 
-    def users_of(self, schema_id: int, *, deleted: bool) -> list[Version]:
-        return self._all_at(self._by_id.get(schema_id, ()), deleted)
+    def versions_using_id(self, schema_id: int, *, deleted: bool) -> list[SchemaVersion]:
+        return self._versions_at(self._by_id.get(schema_id, ()), deleted)
 
-    def referrers(self, version: Version, *, deleted: bool = False) -> list[Version]:
-        return self._all_at(self._referrers.get(version.place, ()), deleted)
+    def referrers(self, version: SchemaVersion, *, deleted: bool = False) -> list[SchemaVersion]:
+        return self._versions_at(self._referrers.get(version.place, ()), deleted)
 
-    def _all_at(self, places: Iterable[Place], deleted: bool) -> list[Version]:
+    def _versions_at(self, places: Iterable[Place], deleted: bool) -> list[SchemaVersion]:
         versions = (self._subjects[subject][number] for subject, number in sorted(places))
         return [v for v in versions if deleted or not v.deleted]
 
-    def config(self, subject: str | None) -> Config:
+    def config(self, subject: str | None) -> SubjectConfig:
         """The settings that apply to a subject: its own, else those of the registry."""
-        own, shared = self.configs.get(subject, Config()), self.configs.get(None, Config())
-        return Config(
+        own, shared = (
+            self.configs.get(subject, SubjectConfig()),
+            self.configs.get(None, SubjectConfig()),
+        )
+        return SubjectConfig(
             compatibility_level=own.compatibility_level or shared.compatibility_level or "BACKWARD",
             normalize=shared.normalize if own.normalize is None else own.normalize,
         )
@@ -212,7 +215,7 @@ class Subjects:
         return shared if shared == "READONLY_OVERRIDE" else self.modes.get(subject, shared)
 
 
-def _discard(index: dict[K, dict[M, V]], key: K, member: M) -> None:
+def _discard_from_index(index: dict[K, dict[M, V]], key: K, member: M) -> None:
     members = index.get(key, {})
     members.pop(member, None)
     if not members:

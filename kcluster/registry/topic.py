@@ -19,7 +19,7 @@ from kcluster.client_core.admin import Ask, Operation
 from kcluster.client_core.batch_reader import BatchReader, Fetched, FetchPosition
 from kcluster.client_core.exchange import ASK_AGAIN
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
-from kcluster.registry.records import Entry
+from kcluster.registry.records import RawRecord
 from kcluster.wire.messages import produce as p
 from kcluster.wire.records.batches import Record, build_batch, read_records
 
@@ -39,7 +39,7 @@ NOT_NEXT: Final = (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.DUPLICATE_S
 
 
 @dataclass(frozen=True, slots=True)
-class Position:
+class TopicPosition:
     """The position of a reader in `_schemas`, with the sequence number for its next append."""
 
     topic_id: TopicId | None = None
@@ -53,8 +53,8 @@ class Position:
 
 
 @dataclass(frozen=True, slots=True)
-class Read:
-    position: Position
+class ReadResult:
+    position: TopicPosition
     """The position after these records."""
     records: Sequence[Record] = ()
     damage: Sequence[str] = ()
@@ -68,7 +68,7 @@ class SchemasTopic:
     def __init__(self) -> None:
         self._reader = BatchReader(is_committed=True, request_ms=REQUEST_MS)
 
-    def read(self, at: Position) -> Operation[Read]:
+    def read(self, at: TopicPosition) -> Operation[ReadResult]:
         """Return the next records. While the leader stays the same, this takes one request."""
         reader = self._reader
         fetched = yield from reader.read(
@@ -77,15 +77,19 @@ class SchemasTopic:
             )
         )
         if reader.topic_id is None:
-            return Read(Position(), is_at_end=True, starts_again=at.topic_id is not None)
+            return ReadResult(TopicPosition(), is_at_end=True, starts_again=at.topic_id is not None)
         if reader.topic_id != at.topic_id or fetched.error or fetched.has_diverged:
             starts = yield from ops.offsets([PARTITION], ops.EARLIEST)
-            return Read(Position(reader.topic_id, starts[PARTITION].offset), starts_again=True)
+            return ReadResult(
+                TopicPosition(reader.topic_id, starts[PARTITION].offset), starts_again=True
+            )
         if not fetched.batches:
-            ops.refuse(fetched.unreadable, about=f"the batch at offset {at.offset}")
-        return _decoded(at, fetched, max(fetched.last_stable_offset, reader.end_offset))
+            ops.raise_for_error(fetched.unreadable, about=f"the batch at offset {at.offset}")
+        return _decode_batches(at, fetched, max(fetched.last_stable_offset, reader.end_offset))
 
-    def append(self, at: Position, entries: Sequence[Entry], wall_ms: int) -> Operation[int | None]:
+    def append(
+        self, at: TopicPosition, entries: Sequence[RawRecord], wall_ms: int
+    ) -> Operation[int | None]:
         """Append one batch, and wait for all in-sync replicas. Returns the offset of the batch that
         has the sequence number of `at`, which can be that of another writer. None if the log has
         changed in another way since `at`."""
@@ -103,7 +107,7 @@ class SchemasTopic:
         # From version 13 on, Produce names a topic by its id, which old brokers lack.
         version = 12 if topic_id == ZERO_TOPIC_ID else None
         leader = self._reader.leader
-        with ops.Reason() as reason:
+        with ops.RetryReason() as reason:
             while True:
                 code = ErrorCode.REQUEST_TIMED_OUT
                 if leader != NO_LEADER:
@@ -112,16 +116,16 @@ class SchemasTopic:
                         [part] = response.responses[0].partition_responses
                         code = part.error_code
                         if code not in ASK_AGAIN and code not in NOT_NEXT:
-                            ops.refuse(code, part.error_message)
+                            ops.raise_for_error(code, part.error_message)
                             return int(part.base_offset)
                     yield from reason.wait(code)
-                metadata = yield from ops.described([TOPIC])
+                metadata = yield from ops.fetch_metadata([TOPIC])
                 if code in NOT_NEXT or metadata.topics[0].topic_id != topic_id:
                     return None
-                leader = ops.leaders_in(metadata).get(PARTITION, NO_LEADER)
+                leader = ops.leaders_in_metadata(metadata).get(PARTITION, NO_LEADER)
 
 
-def create() -> Operation[None]:
+def create_schemas_topic() -> Operation[None]:
     """Create the topic, unless it exists."""
     replicas = min(3, len((yield from ops.cluster()).brokers))
     configs = {
@@ -144,7 +148,7 @@ def ensure_compacted() -> Operation[None]:
         yield from ops.alter_configs(TOPIC, {"cleanup.policy": "compact"})
 
 
-def _decoded(at: Position, fetched: Fetched, end_offset: int) -> Read:
+def _decode_batches(at: TopicPosition, fetched: Fetched, end_offset: int) -> ReadResult:
     records, damage = [], []
     offset, leader_epoch, sequence = at.offset, at.leader_epoch, at.sequence
     for batch in fetched.batches:
@@ -160,5 +164,5 @@ def _decoded(at: Position, fetched: Fetched, end_offset: int) -> Read:
         except RemoteProtocolError as error:
             damage.append(f"the batch at offset {header.base_offset}: {error}")
         offset, leader_epoch = header.last_offset + 1, header.leader_epoch
-    position = Position(at.topic_id, offset, leader_epoch, sequence)
-    return Read(position, records, damage, is_at_end=offset >= end_offset)
+    position = TopicPosition(at.topic_id, offset, leader_epoch, sequence)
+    return ReadResult(position, records, damage, is_at_end=offset >= end_offset)

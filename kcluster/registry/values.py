@@ -19,7 +19,12 @@ import msgspec
 
 from kcluster.basics.model import printable
 from kcluster.errors import KclusterError, UsageError
-from kcluster.registry.client import Missing, RegistryClient, RequestFailed, Unreachable
+from kcluster.registry.client import (
+    NotInRegistry,
+    RegistryClient,
+    RegistryUnreachable,
+    RequestFailed,
+)
 from kcluster.registry.formats import json_text
 from kcluster.registry.formats.cache import LruCache
 from kcluster.registry.formats.schema import InvalidValue, Schema
@@ -68,7 +73,7 @@ class SchemaUnavailable(Undecodable):
 
 
 @dataclass(frozen=True, slots=True)
-class Decoded:
+class DecodedValue:
     value: object
     """The value consists only of the types that JSON has."""
     schema: Schema
@@ -102,7 +107,7 @@ def encode(schema: Schema, id: int, value: object, message: str = "") -> bytes:
     return b"\0" + id.to_bytes(4) + schema.encode(value, message=message)
 
 
-class _Known(NamedTuple):
+class _CachedSchema(NamedTuple):
     found: Schema | str
     """The schema, or why there is none."""
     size: int
@@ -111,7 +116,7 @@ class _Known(NamedTuple):
     """What to raise if there is no schema."""
 
 
-class Values:
+class ValueDecoder:
     """Decodes keys and values with the schemas of a registry. Several threads may use it."""
 
     def __init__(
@@ -127,7 +132,7 @@ class Values:
         self._is_patient = is_patient
         self._clock = clock
         self._lock = threading.Lock()
-        self._known = LruCache[_Known](CACHE_BYTES_MAX)
+        self._known = LruCache[_CachedSchema](CACHE_BYTES_MAX)
         self._paused_until = dict.fromkeys((True, False), float("-inf"))
         """When the pause ends, for keys and for values. Keys that only look as if they had a schema
         must not keep values from being decoded."""
@@ -139,7 +144,7 @@ class Values:
 
     def decode(
         self, content: bytes | None, headers: Sequence[Header] = (), *, is_key: bool = False
-    ) -> Decoded | None:
+    ) -> DecodedValue | None:
         """Decode a key or a value. Returns None if it names no schema. Raises Undecodable."""
         if content is None:
             return None
@@ -156,60 +161,60 @@ class Values:
         else:
             return None
         with self._lock:
-            schema = self._schema(id, is_key=is_key)
+            schema = self._schema_for_id(id, is_key=is_key)
         try:
-            return Decoded(schema.decode(data), schema, id, data, prefix, path)
+            return DecodedValue(schema.decode(data), schema, id, data, prefix, path)
         except InvalidValue as error:
             raise SchemaMismatch(id, error) from None
 
-    def _schema(self, id: int | str, *, is_key: bool) -> Schema:
+    def _schema_for_id(self, id: int | str, *, is_key: bool) -> Schema:
         cached, now = self._known.get(id), self._clock()
         if cached is None or cached.until <= now:
             if now < self._paused_until[is_key] and not self._is_patient:
                 # Binary keys often name unknown ids only by chance.
                 error = SchemaUnavailable if self._has_failed or not is_key else Undecodable
                 raise error(self._why_paused)
-            cached = self._fetch(id, now, is_key=is_key)
+            cached = self._fetch_schema(id, now, is_key=is_key)
             self._known.put(id, cached, cached.size)
         if isinstance(cached.found, str):
             raise cached.error(cached.found)
         return cached.found
 
-    def _fetch(self, id: int | str, began: float, *, is_key: bool) -> _Known:
+    def _fetch_schema(self, id: int | str, began: float, *, is_key: bool) -> _CachedSchema:
         try:
-            schema, size = self._client.parsed(self._client.by_id(id))
+            schema, size = self._client.parse_with_references(self._client.schema_by_id(id))
         except KclusterError as error:
             problem = error
         else:
-            return _Known(schema, ENTRY_BYTES + size, float("inf"))
+            return _CachedSchema(schema, ENTRY_BYTES + size, float("inf"))
         now = self._clock()
         pause_s = PAUSE_FACTOR * (now - began)
         why = f"schema {id} cannot be used: {problem}"
         kind: type[Undecodable] = SchemaUnavailable
-        if isinstance(problem, Missing):
+        if isinstance(problem, NotInRegistry):
             why, kind = f"the registry has no schema {id}", Undecodable
         elif isinstance(problem, UsageError):
             why = "; ".join(filter(None, (problem.what, problem.why, problem.hint)))
         why = printable(why[:1000])
         if isinstance(problem, RequestFailed) and (
-            problem.is_temporary or isinstance(problem, Unreachable)
+            problem.is_temporary or isinstance(problem, RegistryUnreachable)
         ):
             # The failure says nothing about this id, so its entry has expired already.
             pause_s = max(pause_s, 1, min(problem.retry_after_s, PAUSE_MAX_S))
             self._paused_until = dict.fromkeys(self._paused_until, now + pause_s)
             self._why_paused, self._has_failed = why, True
-            return _Known(why, ENTRY_BYTES, now, kind)
+            return _CachedSchema(why, ENTRY_BYTES, now, kind)
         earliest = now - PAUSE_FACTOR * WAIT_S
         self._paused_until[is_key] = max(self._paused_until[is_key], earliest) + pause_s
         self._why_paused = "too many records have named schemas that cannot be used"
         self._has_failed = False
-        return _Known(why, ENTRY_BYTES + len(why), now + UNKNOWN_S, kind)
+        return _CachedSchema(why, ENTRY_BYTES + len(why), now + UNKNOWN_S, kind)
 
 
 class SearchDecoder:
     """Decodes keys and values for a search, and keeps why it could not."""
 
-    def __init__(self, values: Values) -> None:
+    def __init__(self, values: ValueDecoder) -> None:
         self._values = values
         self.problem = ""
         """Why a key or value that names a schema was not decoded; empty if all were."""

@@ -21,7 +21,7 @@ from random import Random
 from typing import Final, TypeVarTuple
 
 from kcluster.basics.model import TopicId, TopicPartition
-from kcluster.check.deletions import Deletions
+from kcluster.check.deletions import DeletionChecker
 from kcluster.check.history import OK
 from kcluster.core.metadata.quotas import (
     CONSUMER_BYTE_RATE,
@@ -39,10 +39,10 @@ from kcluster.sim.clients.admin import (
     delete_topic,
     grow_topic,
     reassign,
-    throttle,
+    throttle_replication,
 )
-from kcluster.sim.clients.consumer import Consumer
-from kcluster.sim.clients.raw import Producer, SimClient, Sleep, Step, Task
+from kcluster.sim.clients.consumer import SimConsumer
+from kcluster.sim.clients.raw import SimClient, SimProducer, Sleep, Step, Task
 from kcluster.wire.security import ANONYMOUS
 
 BRIEF: Final = "brief"
@@ -90,17 +90,17 @@ Ts = TypeVarTuple("Ts")
 
 
 @dataclass(eq=False)
-class Changes:
+class AdminChanges:
     """Runs the administrative changes of a simulation."""
 
     new_client: Callable[[str], SimClient]
-    deletions: Deletions
+    deletions: DeletionChecker
     random: Random
     keys: int
     min_isr: int
     clients: list[SimClient] = field(default_factory=list)
     """The clients that have to stop with the load."""
-    readers: list[Consumer] = field(default_factory=list)
+    readers: list[SimConsumer] = field(default_factory=list)
     """The consumers of the current "brief" topic."""
     labels: dict[TopicPartition, TopicId] = field(default_factory=dict)
     """The topic id of each "brief" topic so far, by its name in the history."""
@@ -109,10 +109,10 @@ class Changes:
 
     def start(self, name: str, change: Callable[[SimClient, *Ts], Task], *arguments: *Ts) -> None:
         """Run one of the changes below, with a new client of this name and the arguments."""
-        client = self._client(name)
+        client = self._add_client(name)
         client.run_task(change(client, *arguments))
 
-    def _client(self, name: str) -> SimClient:
+    def _add_client(self, name: str) -> SimClient:
         client = self.new_client(name)
         self.clients.append(client)
         return client
@@ -126,11 +126,11 @@ class Changes:
             yield from create_topic(client, BRIEF, 1, REPLICAS)
             while client.topic_ids.get(BRIEF, b"") in (b"", *client.deleted_topics):
                 # A broker that is cut off still returns the previous topic.
-                yield from client.refresh(BRIEF)
+                yield from client.refresh_metadata(BRIEF)
                 yield Sleep(20)
             self.labels[label] = client.topic_ids[BRIEF]
             self.brief = label
-            if not (yield from self._use_briefly(client, tp, label)):
+            if not (yield from self._write_and_read_topic(client, tp, label)):
                 return
             self.brief = None
             self.readers.clear()
@@ -138,16 +138,16 @@ class Changes:
             client.deleted_topics |= {client.topic_ids.pop(BRIEF)}
             yield Sleep(self.random.randint(0, 500))
 
-    def _use_briefly(
+    def _write_and_read_topic(
         self, client: SimClient, tp: TopicPartition, label: TopicPartition
     ) -> Generator[Step, object, bool]:
         """Write and read the "brief" topic. Returns False when the load ended before it was read to
         its end."""
         writers = []
         for number in range(self.random.choice([1, 2])):
-            writer = self._client(f"p{number}/{label}")
+            writer = self._add_client(f"p{number}/{label}")
             writer.topic_ids, writer.deleted_topics = dict(client.topic_ids), client.deleted_topics
-            producer = Producer(
+            producer = SimProducer(
                 writer, tp, version=13, limit=self.random.randint(3, 40), pause_ms=(0, 100),
                 keys=self.keys, label=label,
             )  # fmt: skip
@@ -155,9 +155,9 @@ class Changes:
             writers.append(writer)
         reader = self.new_client(f"c/{label}")
         reader.topic_ids, reader.deleted_topics = dict(client.topic_ids), client.deleted_topics
-        consumer = Consumer(
+        consumer = SimConsumer(
             reader, tp, version=13, label=label,
-            deleted=lambda tp: self.deletions.start(self.labels[label], tp.partition),
+            deleted=lambda tp: self.deletions.log_start_offset(self.labels[label], tp.partition),
         )  # fmt: skip
         self.readers.append(consumer)
         reader.run_task(consumer.task())
@@ -181,7 +181,7 @@ class Changes:
             yield from create_topic(client, CHURN, 2, REPLICAS)
             for index in range(2):
                 tp = TopicPartition(CHURN, index)
-                producer = Producer(
+                producer = SimProducer(
                     client, tp, acks=1, is_idempotent=False, limit=20, keys=self.keys
                 )
                 client.forget_leader(tp)
@@ -198,7 +198,7 @@ class Changes:
 
     # --- permanent topics -------------------------------------------------------------------
 
-    def grow(
+    def add_partitions(
         self, client: SimClient, topic: str, count: int, after_ms: int, grown: Callable[[], None]
     ) -> Task:
         """Add partitions until the topic has `count`, then call `grown`."""
@@ -208,7 +208,7 @@ class Changes:
         yield from grow_topic(client, topic, count)
         grown()
 
-    def configure(self, client: SimClient, topic: str) -> Task:
+    def change_topic_configs(self, client: SimClient, topic: str) -> Task:
         while not client.is_stopped:
             yield Sleep(self.random.randint(100, 3000))
             name = self.random.choice(["min.insync.replicas", *CONFIGS])
@@ -217,16 +217,16 @@ class Changes:
             else:
                 value = self.random.choice(CONFIGS[name])
             if name == "retention.ms" and value is not None:
-                self.deletions.may_age(topic, int(value))
+                self.deletions.allow_retention_ms(topic, int(value))
             if name == "retention.bytes" and value is not None:
-                self.deletions.may_outgrow(topic, int(value))
-            client.cluster.note(f"{topic}: {name}={value}")
+                self.deletions.allow_retention_bytes(topic, int(value))
+            client.cluster.log_line(f"{topic}: {name}={value}")
             yield from alter_config(client, topic, name, value)
         # Restore the defaults, so that retention deletes nothing while the cluster converges.
         for name in ("retention.ms", "retention.bytes", "min.insync.replicas"):
             yield from alter_config(client, topic, name, None)
 
-    def limit(self, client: SimClient, clients: Callable[[], list[str]]) -> Task:
+    def change_quotas(self, client: SimClient, clients: Callable[[], list[str]]) -> Task:
         """Change quotas again and again, and remove all of them at the end."""
         changed: dict[tuple[Entity, str], None] = {}
         while not client.is_stopped:
@@ -240,19 +240,19 @@ class Changes:
             key = self.random.choice(list(QUOTAS))
             value: float | None = self.random.choice([*QUOTAS[key], None])
             changed[entity, key] = None
-            client.cluster.note(f"{entity}: {key}={value}")
+            client.cluster.log_line(f"{entity}: {key}={value}")
             yield from alter_quota(client, entity, key, value)
         for entity, key in changed:
             yield from alter_quota(client, entity, key, None)
 
-    def advance(self, client: SimClient) -> Task:
+    def advance_clock(self, client: SimClient) -> Task:
         """Move the clock of the cluster forward a few times. It stays less than a day ahead: later,
         brokers forget idempotent producers, and no longer recognise repeated batches."""
         for _ in range(JUMPS):
             yield Sleep(self.random.randint(100, 5000))
             if client.is_stopped:
                 break
-            client.cluster.advance(self.random.choice(JUMP_LENGTHS_MS))
+            client.cluster.advance_clock(self.random.choice(JUMP_LENGTHS_MS))
 
     def delete_records(
         self, client: SimClient, partitions: Callable[[], list[TopicPartition]]
@@ -267,15 +267,15 @@ class Changes:
             leader = yield from client.find_leader(tp)
             if leader < 0:
                 return
-            self.deletions.ask(tp, offset)
-            client.cluster.note(f"{tp}: delete records below {offset}")
+            self.deletions.allow_delete_records(tp, offset)
+            client.cluster.log_line(f"{tp}: delete records below {offset}")
             start = yield from delete_records(client, leader, tp, offset)
             if start >= 0:
-                client.cluster.note(f"{tp}: deleted below {start}")
+                client.cluster.log_line(f"{tp}: deleted below {start}")
             else:
                 client.forget_leader(tp)
 
-    def reassign(
+    def reassign_partitions(
         self, client: SimClient, partitions: Callable[[], list[TopicPartition]], pause_ms: int
     ) -> Task:
         """Reassign partitions with pauses of up to `pause_ms`. A partition never gets fewer
@@ -290,16 +290,16 @@ class Changes:
             replicas = (
                 None if self.random.random() < CANCELS else self.random.sample(brokers, count)
             )
-            client.cluster.note(f"{tp}: reassign to {replicas}")
+            client.cluster.log_line(f"{tp}: reassign to {replicas}")
             error = yield from reassign(client, tp, replicas)
-            client.cluster.note(f"{tp}: {error.name if error is not None else 'no answer'}")
+            client.cluster.log_line(f"{tp}: {error.name if error is not None else 'no answer'}")
             if error not in REFUSALS:
                 client.unexpected_errors.append(f"{tp}: reassignment to {replicas}: {error!r}")
             if self.random.random() < THROTTLES:
                 rate = self.random.choice(RATES)
-                client.cluster.note(f"{tp.topic}: throttle {rate}")
+                client.cluster.log_line(f"{tp.topic}: throttle {rate}")
                 throttled.add(tp.topic)
-                yield from throttle(client, tp.topic, rate)
+                yield from throttle_replication(client, tp.topic, rate)
         for topic in sorted(throttled):
-            while not (yield from throttle(client, topic, None)):
+            while not (yield from throttle_replication(client, topic, None)):
                 pass

@@ -25,18 +25,18 @@ from typing import Any, Protocol
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.turn import Core, Disconnected, Event, Files
-from kcluster.sim.compactors import Compactors
+from kcluster.sim.compactors import SimCompactorPool
 from kcluster.sim.disk import SimDisk
-from kcluster.sim.network import Frames, Network, Weather
+from kcluster.sim.network import EncodedMessage, NetworkConditions, SimNetwork
 from kcluster.sim.process import (
     KILLED,
     RUNNING,
     STARTING,
     STOPPED,
-    FromClient,
-    Process,
+    ClientFrame,
+    SimProcess,
 )
-from kcluster.sim.scheduler import MS, Scheduler, draw
+from kcluster.sim.scheduler import MS, Scheduler, fast_randint
 from kcluster.sim.world import SimWorld
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.clock_moves import MoveClock
@@ -64,17 +64,17 @@ class CoreArguments:
 Make = Callable[[CoreArguments], Core]
 
 
-class ClientEnd(Protocol):
+class ClientEndpoint(Protocol):
     """The client's side of a connection."""
 
-    def replied(self, connection: int, frame: bytes) -> None: ...
+    def on_response(self, connection: int, frame: bytes) -> None: ...
 
-    def sees_leaving(self, connection: int, frame: bytes) -> None:
+    def on_response_sent(self, connection: int, frame: bytes) -> None:
         """Observe a response that the broker has just sent. Called at the end of the broker's
         turn."""
         ...
 
-    def closed(self, connection: int) -> None: ...
+    def on_closed(self, connection: int) -> None: ...
 
 
 class StepLimit(AssertionError):
@@ -100,32 +100,37 @@ class SimCluster:
         self.settings = dict(settings or {})
         self.broker_ids = list(range(1, brokers + 1))
         self.scheduler = Scheduler()
-        self.network = Network(
-            self.scheduler, self.random("network"), self._arrive, self.random("noise")
+        self.network = SimNetwork(
+            self.scheduler, self.random("network"), self._deliver_message, self.random("noise")
         )
         self.make = {COORDINATOR: make_controller, **dict.fromkeys(self.broker_ids, make_broker)}
-        self.watchers: list[Callable[[Process, list[Event]], None]] = []
-        self.listeners: list[Callable[[Process, Any], None]] = []
+        self.watchers: list[Callable[[SimProcess, list[Event]], None]] = []
+        self.listeners: list[Callable[[SimProcess, Any], None]] = []
         """Called with every trace."""
-        self.starting_hooks: list[Callable[[Process], None]] = []
+        self.starting_hooks: list[Callable[[SimProcess], None]] = []
         """Called with each new process before its first turn."""
-        self.ending_hooks: list[Callable[[Process, str], None]] = []
+        self.ending_hooks: list[Callable[[SimProcess, str], None]] = []
         """Called with the next state of a process that ends, while its state machine exists."""
-        self.ended_hooks: list[Callable[[Process, str], None]] = []
+        self.ended_hooks: list[Callable[[SimProcess, str], None]] = []
         """Called after the end of a process, with the reason as the journal has it."""
-        self.processes: dict[int, Process] = {}
+        self.processes: dict[int, SimProcess] = {}
         for id in (COORDINATOR, *self.broker_ids):
-            self.processes[id] = Process(
-                id, self.scheduler, SimDisk(), self._turned, self._ended, self.session_timeout_ms
+            self.processes[id] = SimProcess(
+                id,
+                self.scheduler,
+                SimDisk(),
+                self._on_turn_end,
+                self._on_process_exit,
+                self.session_timeout_ms,
             )
         self.connections = SimConnections(self)
-        self.compactors = Compactors(
-            self.scheduler, self.random, self.note, self.note_fault, self._supervise
+        self.compactors = SimCompactorPool(
+            self.scheduler, self.random, self.log_line, self.log_fault, self._send_from_supervisor
         )
         self.ready: set[tuple[int, int]] = set()
         """(id, incarnation) of each process that has reported to be ready."""
         self.journal: list[str] = []
-        """One line for each trace and each operation. `digest` is a hash of it."""
+        """One line for each trace and each operation. `journal_digest` is a hash of it."""
         self.fault_effects: dict[int, list[str]] = {}
         """The lines of the journal that say what faults did, by their time in ms."""
         self.steps_max = steps_max
@@ -154,10 +159,10 @@ class SimCluster:
         return self.scheduler.now_ms
 
     def random(self, name: str) -> Random:
-        return self.stream(self.seed, name)
+        return self.seeded_random(self.seed, name)
 
     @staticmethod
-    def stream(seed: int | str, name: str) -> Random:
+    def seeded_random(seed: int | str, name: str) -> Random:
         """Random numbers that depend only on the seed and the name."""
         return Random(f"{seed}/{name}")
 
@@ -196,7 +201,7 @@ class SimCluster:
             return
         self._incarnations += 1
         incarnation = self._incarnations
-        self.note(f"start {label(id)} incarnation {incarnation} {process.restart}")
+        self.log_line(f"start {process_label(id)} incarnation {incarnation} {process.restart}")
         world = SimWorld(
             id,
             incarnation,
@@ -206,7 +211,7 @@ class SimCluster:
             connections=self.connections,
             random=self.random(f"world {max(id, 0)} {incarnation}"),
             post=process.post,
-            tell=lambda trace: self._traced(process, trace),
+            tell=lambda trace: self._on_trace(process, trace),
         )
         world.sync_us = process.sync_us or self.sync_us
         world.wall_skew_ms = process.wall_skew_ms
@@ -221,19 +226,19 @@ class SimCluster:
             _endpoint(id, incarnation),
             id in self.silent,
         )
-        process.begin(incarnation, world, self.make[id](arguments))
+        process.begin_incarnation(incarnation, world, self.make[id](arguments))
         for hook in self.starting_hooks:
             hook(process)
-        process.first_turn()
-        self.announce()
-        self.network.opened(id)
+        process.schedule_first_turn()
+        self.announce_processes()
+        self.network.deliver_held_messages(id)
 
     def kill(self, id: int) -> None:
         """Kill a process, as SIGKILL does. All bytes that it has written survive."""
         process = self.processes[id]
         if process.is_alive:
-            self.note_fault(f"kill {label(id)}")
-            self._ended(process, KILLED)
+            self.log_fault(f"kill {process_label(id)}")
+            self._on_process_exit(process, KILLED)
 
     def kill_at(self, id: int, operations: int) -> None:
         """Kill a process in the middle of a turn: before its n-th disk operation, message or
@@ -245,89 +250,89 @@ class SimCluster:
     def lose_power(self, id: int) -> None:
         """Kill a process and lose bytes that it had not synced, as in a power failure."""
         process = self.processes[id]
-        self.note_fault(f"lose power {label(id)}")
+        self.log_fault(f"lose power {process_label(id)}")
         if process.is_alive:
-            self._ended(process, KILLED)
+            self._on_process_exit(process, KILLED)
         process.disk.lose_power(self.random(f"power {max(id, 0)} {self.scheduler.now_us}"))
         process.restart = "lossy"
 
     def pause(self, id: int) -> None:
-        self.note_fault(f"pause {label(id)}")
+        self.log_fault(f"pause {process_label(id)}")
         self.processes[id].pause()
-        self.announce()
+        self.announce_processes()
 
     def resume(self, id: int) -> None:
-        self.note(f"resume {label(id)}")
+        self.log_line(f"resume {process_label(id)}")
         self.processes[id].resume()
-        self.announce()
+        self.announce_processes()
 
     def slow_disk(self, id: int, sync_us: tuple[int, int] | None) -> None:
         """Set how long an fsync of this process takes. None restores the default."""
         process = self.processes[id]
         if sync_us != process.sync_us:
-            self.note_fault(f"disk of {label(id)}: fsync {sync_us or self.sync_us} us")
+            self.log_fault(f"disk of {process_label(id)}: fsync {sync_us or self.sync_us} us")
         process.sync_us = sync_us
         if process.world is not None:
             process.world.sync_us = sync_us or self.sync_us
 
-    def set_clock(self, id: int, skew_ms: int) -> None:
+    def set_clock_skew(self, id: int, skew_ms: int) -> None:
         """Set how far the wall clock of a process is ahead of the true time."""
         process = self.processes[id]
         if skew_ms != process.wall_skew_ms:
-            self.note_fault(f"clock of {label(id)}: {skew_ms} ms")
+            self.log_fault(f"clock of {process_label(id)}: {skew_ms} ms")
         process.wall_skew_ms = skew_ms
         if process.world is not None:
             process.world.wall_skew_ms = skew_ms
 
-    def advance(self, by_ms: int) -> None:
+    def advance_clock(self, by_ms: int) -> None:
         """Move the clock of the cluster forward, as `kcluster clock advance` does. If the
         controller does not run, the next call also makes up for this one."""
         self.ahead_ms += by_ms
-        self.note_fault(f"clock of the cluster: {self.ahead_ms} ms ahead")
+        self.log_fault(f"clock of the cluster: {self.ahead_ms} ms ahead")
         message = MoveClock(self.ahead_ms, self.ahead_ms)
 
-        def tell_brokers() -> None:
+        def notify_brokers() -> None:
             for id in self.broker_ids:
-                self._supervise(id, message)
+                self._send_from_supervisor(id, message)
 
-        self._supervise(COORDINATOR, message)
+        self._send_from_supervisor(COORDINATOR, message)
         for wait_ms in (100, 1000):  # the second message is for brokers that were late
-            self.scheduler.after(wait_ms * MS, tell_brokers)
+            self.scheduler.after(wait_ms * MS, notify_brokers)
 
     def stop(self, id: int, *, controlled: bool = True) -> None:
-        self.note_fault(f"stop {label(id)}")
-        self._supervise(id, bus.Stop(controlled))
+        self.log_fault(f"stop {process_label(id)}")
+        self._send_from_supervisor(id, bus.Stop(controlled))
 
-    def freeze(self) -> None:
+    def freeze_elections(self) -> None:
         """Stop elections, as `kcluster down` does first."""
-        self.note_fault("freeze")
+        self.log_fault("freeze")
         for id in self.processes:
-            self._supervise(id, bus.Freeze())
+            self._send_from_supervisor(id, bus.Freeze())
 
-    def cut(self, source: int, target: int) -> None:
-        self.note_fault(f"cut {label(source)} -> {label(target)}")
+    def cut_link(self, source: int, target: int) -> None:
+        self.log_fault(f"cut {process_label(source)} -> {process_label(target)}")
         self.network.cuts.add((source, target))
 
-    def heal(self) -> None:
+    def heal_network(self) -> None:
         """End all faults of the network."""
-        self.note_fault("heal")
+        self.log_fault("heal")
         self.network.cuts.clear()
-        self.network.weather = Weather()
+        self.network.weather = NetworkConditions()
 
-    def note(self, line: str) -> None:
+    def log_line(self, line: str) -> None:
         self.journal.append(f"{self.now_ms:>7} {line}")
 
-    def note_fault(self, line: str) -> None:
+    def log_fault(self, line: str) -> None:
         """Write a line to the journal that says what a fault does."""
-        self.note(line)
+        self.log_line(line)
         self.fault_effects.setdefault(self.now_ms, []).append(line)
 
-    def digest(self) -> str:
+    def journal_digest(self) -> str:
         return hashlib.sha256("\n".join(self.journal).encode()).hexdigest()
 
     # --- the supervisor -------------------------------------------------------------------
 
-    def announce(self) -> None:
+    def announce_processes(self) -> None:
         states = [
             bus.ProcessState(
                 process.id,
@@ -341,9 +346,9 @@ class SimCluster:
             if process.incarnation
         ]
         for id in self.processes:
-            self._supervise(id, bus.Announce(states))
+            self._send_from_supervisor(id, bus.Announce(states))
 
-    def _supervise(self, target: int, message: bus.Message) -> None:
+    def _send_from_supervisor(self, target: int, message: bus.Message) -> None:
         """Send a message of the supervisor: delayed, but in order, and never lost."""
         process = self.processes[target]
         if not process.is_alive:
@@ -351,83 +356,83 @@ class SimCluster:
         envelope = bus.Envelope(
             SUPERVISOR, SUPERVISOR_INCARNATION, target, process.incarnation, message
         )
-        frames = Frames(bus.encode(envelope), ())
-        arrival = self.scheduler.now_us + draw(self._random_supervisor, self.supervisor_us)
+        frames = EncodedMessage(bus.encode(envelope), ())
+        arrival = self.scheduler.now_us + fast_randint(self._random_supervisor, self.supervisor_us)
         arrival = max(arrival, self._supervisor_last_us.get(target, 0))
         self._supervisor_last_us[target] = arrival
         self.scheduler.at(arrival, lambda: process.post(frames))
 
-    def _ended(self, process: Process, state: str, error: str = "") -> None:
+    def _on_process_exit(self, process: SimProcess, state: str, error: str = "") -> None:
         id, incarnation = process.id, process.incarnation
         reason = f"{state}: {error}" if error else state
-        self.note(f"ended {label(id)} incarnation {incarnation}: {reason}")
+        self.log_line(f"ended {process_label(id)} incarnation {incarnation}: {reason}")
         restart = "clean" if state == STOPPED else "crash"
         if process.restart == "lossy" and (id, incarnation) not in self.ready:
             # The lossy restart is not reported yet, so the next incarnation has to report it.
             restart = "lossy"
         has_crashed = id != COORDINATOR and state != STOPPED
         if has_crashed and self._random_silence.random() < self.silent_share:
-            self.note_fault(f"the end of {label(id)} is silent")
+            self.log_fault(f"the end of {process_label(id)} is silent")
             self.silent.add(id)
         elif state == KILLED:
             self.silent.discard(id)
         for hook in self.ending_hooks:
             hook(process, state)
-        process.end(state, restart)
+        process.end_incarnation(state, restart)
         self.compactors.reap(id)
-        self.connections.ended(id)
+        self.connections.close_all_of_broker(id)
         for hook in self.ended_hooks:
             hook(process, reason)
-        self.announce()
+        self.announce_processes()
         if id not in self.silent:
             for other in self.processes:
-                self._supervise(other, bus.Died(id, incarnation))
+                self._send_from_supervisor(other, bus.Died(id, incarnation))
 
-    def _arrive(self, target: int, frames: Frames) -> bool:
+    def _deliver_message(self, target: int, frames: EncodedMessage) -> bool:
         """Deliver a message. Returns False when the process does not run."""
         if target == SUPERVISOR:
-            self._supervisor_received(bus.decode(frames.envelope))
+            self._handle_supervisor_message(bus.decode(frames.envelope))
             return True
         process = self.processes[target]
         process.post(frames)
         return process.is_alive
 
-    def _supervisor_received(self, envelope: bus.Envelope) -> None:
+    def _handle_supervisor_message(self, envelope: bus.Envelope) -> None:
         if isinstance(envelope.message, bus.Ready):
             process = self.processes[envelope.source]
             self.ready.add((envelope.source, envelope.source_epoch))
             if process.incarnation == envelope.source_epoch and process.state == STARTING:
                 process.state = RUNNING
                 self.silent.discard(process.id)
-                self.announce()
+                self.announce_processes()
         elif isinstance(envelope.message, bus.StartCompaction):
             process = self.processes[envelope.source]
             if process.incarnation == envelope.source_epoch and process.is_alive:
                 self.compactors.start(process, envelope.message.number)
         elif isinstance(envelope.message, bus.Failed):
-            self.note(f"failed {label(envelope.source)}: {envelope.message.reason}")
+            self.log_line(f"failed {process_label(envelope.source)}: {envelope.message.reason}")
 
     # --- watching -------------------------------------------------------------------------
 
-    def _turned(self, process: Process, events: list[Event]) -> None:
+    def _on_turn_end(self, process: SimProcess, events: list[Event]) -> None:
         for watcher in self.watchers:
             watcher(process, events)
-        self.connections.turn_is_over()
+        self.connections.report_sent_responses()
 
-    def _traced(self, process: Process, trace: Any) -> None:
-        self.note(f"{label(process.id)} {trace}")
+    def _on_trace(self, process: SimProcess, trace: Any) -> None:
+        self.log_line(f"{process_label(process.id)} {trace}")
         for listener in self.listeners:
             listener(process, trace)
 
-    def alive(self) -> Iterable[Process]:
+    def live_processes(self) -> Iterable[SimProcess]:
         return (process for process in self.processes.values() if process.is_alive)
 
 
 @dataclass(slots=True)
-class _Connection:
+class _ClientConnection:
     id: int
-    process: Process
-    client: ClientEnd
+    process: SimProcess
+    client: ClientEndpoint
     to_broker_us: int = 0
     """When the last request arrives. Later ones arrive after it."""
     to_client_us: int = 0
@@ -441,32 +446,32 @@ class SimConnections:
 
     def __init__(self, cluster: SimCluster) -> None:
         self._cluster = cluster
-        self._open: dict[int, _Connection] = {}
+        self._open: dict[int, _ClientConnection] = {}
         self._numbers = itertools.count(1)
         self._random = cluster.random("connections")
-        self._left: list[tuple[ClientEnd, int, bytes]] = []
+        self._left: list[tuple[ClientEndpoint, int, bytes]] = []
 
-    def connect(self, id: int, client: ClientEnd) -> int | None:
+    def connect(self, id: int, client: ClientEndpoint) -> int | None:
         """Connect to a broker. Returns None when it does not run."""
         process = self._cluster.processes.get(id)
         if process is None or not process.is_alive:
             return None
         number = next(self._numbers)
-        self._open[number] = _Connection(number, process, client)
+        self._open[number] = _ClientConnection(number, process, client)
         return number
 
-    def request(self, connection: int, frame: bytes) -> None:
+    def send_request(self, connection: int, frame: bytes) -> None:
         link = self._open.get(connection)
         if link is None:
             return
-        arrival = self._cluster.scheduler.now_us + draw(self._random, CLIENT_DELAY_US)
+        arrival = self._cluster.scheduler.now_us + fast_randint(self._random, CLIENT_DELAY_US)
         link.to_broker_us = arrival = max(arrival, link.to_broker_us)
 
-        def arrive() -> None:
+        def deliver_request() -> None:
             if connection in self._open:
-                link.process.post(FromClient(connection, frame))
+                link.process.post(ClientFrame(connection, frame))
 
-        self._cluster.scheduler.at(arrival, arrive)
+        self._cluster.scheduler.at(arrival, deliver_request)
 
     def hang_up(self, connection: int) -> None:
         """Close a connection on the client's side."""
@@ -474,7 +479,7 @@ class SimConnections:
         if link is not None:
             link.process.post(Disconnected(connection))
 
-    def break_some(self, id: int, random: Random) -> None:
+    def break_random_connections(self, id: int, random: Random) -> None:
         """Close some connections of a broker on both sides. Frames that are under way are lost."""
         for link in list(self._open.values()):
             if link.process.id == id and random.random() < 0.5:
@@ -482,10 +487,10 @@ class SimConnections:
                 link.is_broken = True
                 self.close(link.id)
 
-    def turn_is_over(self) -> None:
+    def report_sent_responses(self) -> None:
         left, self._left = self._left, []
         for client, connection, frame in left:
-            client.sees_leaving(connection, frame)
+            client.on_response_sent(connection, frame)
 
     def reply(self, connection: int, frame: bytes) -> None:
         link = self._open.get(connection)
@@ -493,11 +498,11 @@ class SimConnections:
             return
         self._left.append((link.client, connection, frame))
 
-        def arrive() -> None:
+        def deliver_response() -> None:
             if not link.is_broken:
-                link.client.replied(connection, frame)
+                link.client.on_response(connection, frame)
 
-        self._later(link, arrive)
+        self._deliver_in_order(link, deliver_response)
 
     def mute(self, connection: int, ms: int) -> None:
         link = self._open.get(connection)
@@ -508,15 +513,15 @@ class SimConnections:
     def close(self, connection: int) -> None:
         link = self._open.pop(connection, None)
         if link is not None:
-            self._later(link, lambda: link.client.closed(connection))
+            self._deliver_in_order(link, lambda: link.client.on_closed(connection))
 
-    def ended(self, id: int) -> None:
+    def close_all_of_broker(self, id: int) -> None:
         for link in list(self._open.values()):
             if link.process.id == id:
                 self.close(link.id)
 
-    def _later(self, link: _Connection, action: Callable[[], None]) -> None:
-        arrival = self._cluster.scheduler.now_us + draw(self._random, CLIENT_DELAY_US)
+    def _deliver_in_order(self, link: _ClientConnection, action: Callable[[], None]) -> None:
+        arrival = self._cluster.scheduler.now_us + fast_randint(self._random, CLIENT_DELAY_US)
         link.to_client_us = arrival = max(arrival, link.to_client_us)
         self._cluster.scheduler.at(arrival, action)
 
@@ -525,6 +530,6 @@ def _endpoint(id: int, incarnation: int) -> str:
     return f"sim://{id}/{incarnation}"
 
 
-def label(id: int) -> str:
+def process_label(id: int) -> str:
     """The name of a process in the journal."""
     return "coordinator" if id == COORDINATOR else str(id)

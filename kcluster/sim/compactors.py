@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from random import Random
 
-from kcluster.core.log.compaction.cleaning import carry_out
+from kcluster.core.log.compaction.cleaning import run_compactor
 from kcluster.core.turn import DiskOperation
 from kcluster.errors import CorruptLogError
-from kcluster.sim.process import Process
-from kcluster.sim.scheduler import Scheduler, draw
+from kcluster.sim.process import SimProcess
+from kcluster.sim.scheduler import Scheduler, fast_randint
 from kcluster.wire.bus import servers as bus
 
 KILLED_STATUS = -9
@@ -22,18 +22,18 @@ FAILED_STATUS = 78
 
 
 @dataclass(slots=True)
-class Compactor:
+class SimCompactor:
     """A running compactor."""
 
     number: int
-    process: Process
+    process: SimProcess
     """The broker's process."""
     operations: Iterator[DiskOperation]
     random: Random
 
 
 @dataclass(eq=False)
-class Compactors:
+class SimCompactorPool:
     """The compactors of all brokers."""
 
     scheduler: Scheduler
@@ -44,12 +44,12 @@ class Compactors:
     """Sends a message of the supervisor to a broker."""
     operation_us: tuple[int, int] = (20, 400)
     """How long a compactor needs for one disk operation and the work before it."""
-    running: dict[int, Compactor] = field(default_factory=dict)
+    running: dict[int, SimCompactor] = field(default_factory=dict)
     """The running compactor of each broker."""
     _last: dict[int, tuple[int, int, int]] = field(default_factory=dict)
     """For each broker, the last compactor that ended: (incarnation, number, exit status)."""
 
-    def start(self, process: Process, number: int) -> None:
+    def start(self, process: SimProcess, number: int) -> None:
         """Start compaction `number` of a broker. If it has ended already, its result is sent
         again."""
         id, incarnation = process.id, process.incarnation
@@ -58,7 +58,7 @@ class Compactors:
             self.tell(id, bus.CompactionEnded(number, last[2]))
         elif id not in self.running:
             random = self.stream(f"compactor {id} {incarnation} {number}")
-            compactor = Compactor(number, process, carry_out(process.disk), random)
+            compactor = SimCompactor(number, process, run_compactor(process.disk), random)
             self.running[id] = compactor
             self.note(f"compactor {id} starts on {number}")
             self._schedule_operation(compactor)
@@ -72,28 +72,28 @@ class Compactors:
         compactor = self.running.get(id)
         if compactor is not None:
             self.note_fault(f"kill compactor {id}")
-            self._end(compactor, KILLED_STATUS)
+            self._finish_compaction(compactor, KILLED_STATUS)
 
-    def _schedule_operation(self, compactor: Compactor) -> None:
-        delay_us = draw(compactor.random, self.operation_us)
-        self.scheduler.after(delay_us, lambda: self._work(compactor))
+    def _schedule_operation(self, compactor: SimCompactor) -> None:
+        delay_us = fast_randint(compactor.random, self.operation_us)
+        self.scheduler.after(delay_us, lambda: self._run_next_operation(compactor))
 
-    def _work(self, compactor: Compactor) -> None:
+    def _run_next_operation(self, compactor: SimCompactor) -> None:
         if self.running.get(compactor.process.id) is not compactor:
             return
         try:
             operation = next(compactor.operations, None)
         except CorruptLogError:
-            self._end(compactor, FAILED_STATUS)
+            self._finish_compaction(compactor, FAILED_STATUS)
             return
         if operation is None:
-            self._end(compactor, 0)
+            self._finish_compaction(compactor, 0)
         elif compactor.process.disk.perform(operation):
-            self._end(compactor, FAILED_STATUS)
+            self._finish_compaction(compactor, FAILED_STATUS)
         else:
             self._schedule_operation(compactor)
 
-    def _end(self, compactor: Compactor, status: int) -> None:
+    def _finish_compaction(self, compactor: SimCompactor, status: int) -> None:
         process = compactor.process
         del self.running[process.id]
         self._last[process.id] = process.incarnation, compactor.number, status

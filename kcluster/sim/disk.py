@@ -57,7 +57,7 @@ class SimFile:
 
 
 @dataclass(frozen=True, slots=True)
-class Syncing:
+class PendingSync:
     """A running sync, with what will be durable when it ends."""
 
     path: str
@@ -121,27 +121,27 @@ class SimDisk:
             case Append(path, position, _, buffers, _):
                 return self._append(path, position, buffers)
             case Replace(path, data, durable):
-                if code := self._failure(path, "replace"):
+                if code := self._take_injected_errno(path, "replace"):
                     return code
                 # The temporary file is synced before the rename only when asked to.
                 file = SimFile(bytearray(data))
                 self.files[path] = file
                 if durable:
-                    self.end_sync(Syncing(path, file, bytes(data)))
+                    self.end_sync(PendingSync(path, file, bytes(data)))
             case Truncate(path, size):
                 file_ = self.files.get(path)
                 if file_ is None:
                     return errnos.ENOENT
-                if code := self._failure(path, "truncate"):
+                if code := self._take_injected_errno(path, "truncate"):
                     return code
                 del file_.data[size:]
                 file_.stable = min(file_.stable, size)
             case Rename(source, target):
                 return self._rename(source, target)
             case Delete(path):
-                if code := self._failure(path, "delete"):
+                if code := self._take_injected_errno(path, "delete"):
                     return code
-                for name in _below(self.files, path):
+                for name in _paths_under(self.files, path):
                     del self.files[name]
                     if name in self.durable:
                         self.deleted.add(name)
@@ -155,7 +155,7 @@ class SimDisk:
 
     def _append(self, path: str, position: int, buffers: Sequence[Buffer]) -> int:
         is_roll = position == 0 and path.endswith(".log")
-        if code := self._failure(path, "roll" if is_roll else None):
+        if code := self._take_injected_errno(path, "roll" if is_roll else None):
             return code
         data = b"".join(buffers)
         file = self.files.setdefault(path, SimFile())
@@ -171,10 +171,10 @@ class SimDisk:
         return code
 
     def _rename(self, source: str, target: str) -> int:
-        moved = _below(self.files, source)
+        moved = _paths_under(self.files, source)
         if not moved:
             return errnos.ENOENT
-        if code := self._failure(source, "rename"):
+        if code := self._take_injected_errno(source, "rename"):
             return code
         if source not in self.files and self.list(target):
             return errnos.ENOTEMPTY
@@ -183,13 +183,13 @@ class SimDisk:
         self.moves.append((source, target))
         return 0
 
-    def _failure(self, path: str, kind: Operation | None) -> int:
+    def _take_injected_errno(self, path: str, kind: Operation | None) -> int:
         if kind is not None and kind in self.fail_kind:
             self.failures += 1
             return self.fail_kind.pop(kind)
         return self.fail_next.pop(path, 0)
 
-    def begin_sync(self, path: str) -> Syncing | int:
+    def begin_sync(self, path: str) -> PendingSync | int:
         """Start a sync. Returns what it will make durable, or the errno of its failure.
 
         After a failure, the kernel drops the pages, and a later sync does not write them either. So
@@ -197,11 +197,11 @@ class SimDisk:
         file = self.files.get(path)
         if file is None:
             return errnos.ENOENT
-        if code := self._failure(path, "sync"):
+        if code := self._take_injected_errno(path, "sync"):
             return code
-        return Syncing(path, file, bytes(file.data), self._deleted_beside(path))
+        return PendingSync(path, file, bytes(file.data), self._deleted_siblings(path))
 
-    def _deleted_beside(self, path: str) -> tuple[tuple[str, SimFile], ...]:
+    def _deleted_siblings(self, path: str) -> tuple[tuple[str, SimFile], ...]:
         directory = path.rpartition("/")[0]
         return tuple(
             (name, self.durable[name])
@@ -211,7 +211,7 @@ class SimDisk:
             and name.rpartition("/")[0] == directory
         )
 
-    def end_sync(self, syncing: Syncing) -> None:
+    def end_sync(self, syncing: PendingSync) -> None:
         """End a sync. The content is durable now, and the file's name if it has not changed."""
         syncing.file.sync(syncing.content)
         for name, file in syncing.gone:
@@ -222,7 +222,7 @@ class SimDisk:
         if self.files.get(path) is not syncing.file:
             return
         if self.moves:
-            self._end_moves(path)
+            self._persist_renames(path)
         if self.durable.get(path) is syncing.file:
             # The name is durable already.
             return
@@ -230,16 +230,20 @@ class SimDisk:
             del self.durable[name]
         self.durable[path] = syncing.file
 
-    def _end_moves(self, path: str) -> None:
+    def _persist_renames(self, path: str) -> None:
         """Make renames from or to `path` durable, together with all earlier ones."""
-        moved = [at for at, names in enumerate(self.moves) if any(_is_in(path, n) for n in names)]
+        moved = [
+            at
+            for at, names in enumerate(self.moves)
+            if any(_is_within_path(path, n) for n in names)
+        ]
         last = max(moved, default=-1)
         for source, target in self.moves[: last + 1]:
-            self._move_durable(source, target)
+            self._persist_rename(source, target)
         del self.moves[: last + 1]
 
-    def _move_durable(self, source: str, target: str) -> None:
-        for name in _below(self.durable, source):
+    def _persist_rename(self, source: str, target: str) -> None:
+        for name in _paths_under(self.durable, source):
             self.durable[target + name[len(source) :]] = self.durable.pop(name)
 
     # --- faults ---------------------------------------------------------------------------
@@ -253,7 +257,7 @@ class SimDisk:
         else:
             count = random.randint(0, len(self.moves))
             for source, target in self.moves[:count]:
-                self._move_durable(source, target)
+                self._persist_rename(source, target)
             # A new file can have the name of a renamed one, or lie in a new directory with such a
             # name, only if the rename has survived.
             taken = [source for source, _ in self.moves[count:]]
@@ -262,7 +266,9 @@ class SimDisk:
             for path in sorted(self.durable.keys() | self.files.keys()):
                 old, new = self.durable.get(path), self.files.get(path)
                 # The order of renames is kept, so a durable file always has exactly one name.
-                if homes.get(id(new), path) != path or any(_is_in(path, name) for name in taken):
+                if homes.get(id(new), path) != path or any(
+                    _is_within_path(path, name) for name in taken
+                ):
                     new = old
                 kept = new if old is None or (new is not old and random.random() < 0.5) else old
                 if old is None and random.random() < 0.5:
@@ -270,7 +276,7 @@ class SimDisk:
                 if kept is not None:
                     names[path] = kept
         for path, file in names.items():
-            content = (file.synced or b"") if random is None else _torn(file, random)
+            content = (file.synced or b"") if random is None else _torn_content(file, random)
             after[path] = SimFile(bytearray(content), content, len(content))
         self.files = after
         self.durable = dict(after)
@@ -278,7 +284,7 @@ class SimDisk:
         self.moves.clear()
         self._cancel_next_failures()
 
-    def mend(self) -> None:
+    def clear_faults(self) -> None:
         """Remove all faults."""
         self.capacity_bytes = -1
         self._cancel_next_failures()
@@ -294,19 +300,19 @@ class SimDisk:
         self.durable.pop(path, None)
 
 
-def _is_in(path: str, name: str) -> bool:
+def _is_within_path(path: str, name: str) -> bool:
     """Whether `path` is the file or directory `name`, or lies in that directory."""
     return path == name or path.startswith(name + "/")
 
 
-def _below(files: dict[str, SimFile], path: str) -> list[str]:
+def _paths_under(files: dict[str, SimFile], path: str) -> list[str]:
     """`path` itself, or the files in it if it is a directory. There are no nested directories."""
     if path in files or "/" in path:
         return [path] if path in files else []
     return [name for name in files if name == path or name.startswith(path + "/")]
 
 
-def _torn(file: SimFile, random: Random) -> bytes:
+def _torn_content(file: SimFile, random: Random) -> bytes:
     """The content of a file after a power failure: the synced content, with any part of the newer
     bytes. Each page is old, new, partly written, or was never written (zeros)."""
     old, new = file.synced or b"", bytes(file.data)

@@ -34,25 +34,25 @@ SLOW_SYNC_US: Final = (100_000, 1_500_000)
 GARBLED_BYTES_MAX: Final = SECTOR_BYTES
 
 
-def fill(cluster: SimCluster, id: int, random: Random) -> None:
+def fill_disk(cluster: SimCluster, id: int, random: Random) -> None:
     disk = cluster.processes[id].disk
-    cluster.note_fault(f"full disk {id}")
+    cluster.log_fault(f"full disk {id}")
     disk.capacity_bytes = disk.used_bytes() + random.randint(0, 400)
 
 
-def tear(cluster: SimCluster, id: int, random: Random) -> bool:
+def tear_next_write(cluster: SimCluster, id: int, random: Random) -> bool:
     """Make the next write to some log fail. Returns False when the disk has no log."""
     disk = cluster.processes[id].disk
     logs = sorted(path for path in disk.files if path.endswith(".log"))
     if not logs:
         return False
     path = random.choice(logs)
-    cluster.note_fault(f"torn write {id} {path}")
+    cluster.log_fault(f"torn write {id} {path}")
     disk.short_next[path] = random.choice([0, 10, 70]), errno.EIO
     return True
 
 
-def corrupt(cluster: SimCluster, id: int, random: Random) -> None:
+def corrupt_random_file(cluster: SimCluster, id: int, random: Random) -> None:
     """Damage one file in the directory of a partition. The process must not run."""
     disk = cluster.processes[id].disk
     paths = sorted(path for path in disk.files if "/" in path and disk.size(path) > 0)
@@ -76,18 +76,18 @@ def corrupt(cluster: SimCluster, id: int, random: Random) -> None:
             at = 0
             data.clear()
     was, file.data = file.data, data
-    if _passes_unnoticed(disk, path, is_missing=how == "remove"):
-        cluster.note_fault(f"corrupt {id} {path}: {how} at {at} is what nobody can tell")
+    if _is_undetectable(disk, path, is_missing=how == "remove"):
+        cluster.log_fault(f"corrupt {id} {path}: {how} at {at} is what nobody can tell")
         file.data = was
         return
     cluster.processes[id].was_damaged = True
-    cluster.note_fault(f"corrupt {id} {path}: {how} at {at}")
+    cluster.log_fault(f"corrupt {id} {path}: {how} at {at}")
     if how == "remove":
         disk.remove(path)
     file.stable = min(file.stable, at)
 
 
-def _passes_unnoticed(disk: SimDisk, path: str, *, is_missing: bool) -> bool:
+def _is_undetectable(disk: SimDisk, path: str, *, is_missing: bool) -> bool:
     """Whether a broker cannot detect the damage (see "What is not promised" in
     docs/reference/guarantees.md).
 

@@ -22,7 +22,7 @@ from kcluster.sim import disk_faults
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.disk import Operation
 from kcluster.sim.disk_faults import ON_DISKS
-from kcluster.sim.network import Weather
+from kcluster.sim.network import NetworkConditions
 from kcluster.sim.role_faults import ON_ROLES, RoleFaults
 from kcluster.sim.scheduler import MS
 
@@ -53,7 +53,7 @@ is the limit for timestamps in the future (`message.timestamp.after.max.ms`)."""
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class ScheduledFault:
     """One fault of a simulation. Each has its own random numbers, so that the others stay the same
     when it is skipped."""
 
@@ -63,11 +63,11 @@ class Fault:
     kind: str
 
 
-def method_name(kind: str) -> str:
+def fault_method_name(kind: str) -> str:
     return "do_" + kind.replace(" ", "_")
 
 
-class Faults:
+class SimFaultInjector:
     """Chooses faults at random and injects them, until `heal`.
 
     `RoleFaults` causes the kinds of `ON_ROLES`. Each other kind has a method here, such as
@@ -94,7 +94,7 @@ class Faults:
         self.pause_ms = pause_ms or self.random.choice([(100, 1500), (100, 1500), (10, 300)])
         self.victims = sorted(self.random.sample(cluster.broker_ids, victims))
         self.skipped = skipped
-        self.done: list[Fault] = []
+        self.done: list[ScheduledFault] = []
         """The faults that were carried out so far."""
         self._drawn = 0
         self._weather = cluster.network.weather
@@ -102,44 +102,44 @@ class Faults:
         self._failed_disks: set[int] = set()
         """The processes whose disk has to be repaired."""
         self.is_over = False
-        self._roles = RoleFaults(cluster, self._later)
+        self._roles = RoleFaults(cluster, self._schedule)
 
     def begin(self) -> None:
-        self._later(self.random.randint(*self.pause_ms), self._next)
+        self._schedule(self.random.randint(*self.pause_ms), self._inject_next)
 
-    def _later(self, delay_ms: int, action: Callable[[], None]) -> None:
-        def act() -> None:
+    def _schedule(self, delay_ms: int, action: Callable[[], None]) -> None:
+        def run_unless_healed() -> None:
             if not self.is_over:
                 action()
 
-        self.cluster.scheduler.after(delay_ms * MS, act)
+        self.cluster.scheduler.after(delay_ms * MS, run_unless_healed)
 
-    def _next(self) -> None:
-        fault = Fault(self._drawn, self.cluster.now_ms, self.random.choice(self.kinds))
+    def _inject_next(self) -> None:
+        fault = ScheduledFault(self._drawn, self.cluster.now_ms, self.random.choice(self.kinds))
         self._drawn += 1
         if fault.number not in self.skipped:
             self.done.append(fault)
-            self.cluster.note(f"strike {fault.number}: {fault.kind}")
-            self._inject(fault)
-        self._later(self.random.randint(*self.pause_ms), self._next)
+            self.cluster.log_line(f"strike {fault.number}: {fault.kind}")
+            self._inject_fault(fault)
+        self._schedule(self.random.randint(*self.pause_ms), self._inject_next)
 
-    def _inject(self, fault: Fault) -> None:
+    def _inject_fault(self, fault: ScheduledFault) -> None:
         random = self.cluster.random(f"strike {fault.number}")
         id = random.choice(self.cluster.broker_ids)
         back_ms = random.choice([random.randint(10, 500), random.randint(100, 5000)])
         if fault.kind in ON_ROLES:
             self._roles.inject(fault.kind, random, id, back_ms)
         else:
-            getattr(self, method_name(fault.kind))(random, id, back_ms)
+            getattr(self, fault_method_name(fault.kind))(random, id, back_ms)
 
-    def _any(self, random: Random, id: int) -> int:
+    def _broker_or_controller(self, random: Random, id: int) -> int:
         """The broker `id` or, in one of three cases, the coordinator."""
         return random.choice([id, id, COORDINATOR])
 
     # --- processes ------------------------------------------------------------------------
 
     def _start_later(self, back_ms: int, id: int) -> None:
-        self._later(back_ms, lambda: self.cluster.start(id))
+        self._schedule(back_ms, lambda: self.cluster.start(id))
 
     def do_kill(self, random: Random, id: int, back_ms: int) -> None:
         self.cluster.kill(id)
@@ -166,16 +166,16 @@ class Faults:
             self.cluster.compactors.kill(broker)
 
     def do_pause(self, random: Random, id: int, back_ms: int) -> None:
-        id = self._any(random, id)
+        id = self._broker_or_controller(random, id)
         self.cluster.pause(id)
-        self._later(back_ms, lambda: self.cluster.resume(id))
+        self._schedule(back_ms, lambda: self.cluster.resume(id))
 
     def do_stop(self, random: Random, id: int, back_ms: int) -> None:
         self.cluster.stop(id)
         self._stopping.add(id)
-        self._later(back_ms + 2000, lambda: self._stopped(id))
+        self._schedule(back_ms + 2000, lambda: self._force_restart(id))
 
-    def _stopped(self, id: int) -> None:
+    def _force_restart(self, id: int) -> None:
         """Kill a broker that has not stopped in time, as the supervisor does, and start it
         again."""
         self._stopping.discard(id)
@@ -184,19 +184,19 @@ class Faults:
 
     # --- the network ----------------------------------------------------------------------
 
-    def _cut_for(self, links: Sequence[tuple[int, int]], back_ms: int) -> None:
+    def _cut_links(self, links: Sequence[tuple[int, int]], back_ms: int) -> None:
         for source, target in links:
-            self.cluster.cut(source, target)
+            self.cluster.cut_link(source, target)
 
-        def mend() -> None:
-            self.cluster.note_fault(f"mend {len(links)} links")
+        def restore_links() -> None:
+            self.cluster.log_fault(f"mend {len(links)} links")
             self.cluster.network.cuts.difference_update(links)
 
-        self._later(back_ms, mend)
+        self._schedule(back_ms, restore_links)
 
     def do_cut(self, random: Random, id: int, back_ms: int) -> None:
         source, target = random.sample([COORDINATOR, *self.cluster.broker_ids], 2)
-        self._cut_for([(source, target)], back_ms)
+        self._cut_links([(source, target)], back_ms)
 
     def do_isolate(self, random: Random, id: int, back_ms: int) -> None:
         others = [other for other in self.cluster.processes if other != id]
@@ -209,12 +209,12 @@ class Faults:
 
     def _cut_between(self, one: Sequence[int], other: Sequence[int], back_ms: int) -> None:
         pairs = [(source, target) for source in one for target in other]
-        self._cut_for([*pairs, *((target, source) for source, target in pairs)], back_ms)
+        self._cut_links([*pairs, *((target, source) for source, target in pairs)], back_ms)
 
     def do_weather(self, random: Random, id: int, back_ms: int) -> None:
         """Make the network delay, drop, duplicate or reorder messages."""
         network = self.cluster.network
-        network.weather = Weather(
+        network.weather = NetworkConditions(
             delay_us=random.choice([(100, 300), (500, 20_000)]),
             drop=random.choice([0.0, 0.02, 0.2]),
             duplicate=random.choice([0.0, 0.1]),
@@ -222,60 +222,64 @@ class Faults:
             slow=random.choice([0.0, 0.02]),
         )
         if random.random() < 0.5:
-            self._later(back_ms, lambda: setattr(network, "weather", self._weather))
+            self._schedule(back_ms, lambda: setattr(network, "weather", self._weather))
 
     def do_hang_up(self, random: Random, id: int, back_ms: int) -> None:
-        self.cluster.connections.break_some(id, random)
+        self.cluster.connections.break_random_connections(id, random)
 
     def do_clock_jump(self, random: Random, id: int, back_ms: int) -> None:
         far = random.randint(-CLOCK_JUMP_MAX_MS, CLOCK_JUMP_MAX_MS)
-        self.cluster.set_clock(self._any(random, id), random.choice([0, far, far // 1000]))
+        self.cluster.set_clock_skew(
+            self._broker_or_controller(random, id), random.choice([0, far, far // 1000])
+        )
 
     # --- disks ----------------------------------------------------------------------------
 
     def do_corrupt(self, random: Random, id: int, back_ms: int) -> None:
         id = random.choice(self.victims)
         self.cluster.kill(id)
-        disk_faults.corrupt(self.cluster, id, random)
+        disk_faults.corrupt_random_file(self.cluster, id, random)
         self._start_later(back_ms, id)
 
     def do_full_disk(self, random: Random, id: int, back_ms: int) -> None:
-        disk_faults.fill(self.cluster, id, random)
+        disk_faults.fill_disk(self.cluster, id, random)
         self._repair_later(back_ms, id)
 
     def do_torn_write(self, random: Random, id: int, back_ms: int) -> None:
-        if disk_faults.tear(self.cluster, id, random):
+        if disk_faults.tear_next_write(self.cluster, id, random):
             self._repair_later(back_ms, id)
 
     def do_failed_fsync(self, random: Random, id: int, back_ms: int) -> None:
-        self._fail(self._any(random, id), "sync", back_ms)
+        self._fail_next_operation(self._broker_or_controller(random, id), "sync", back_ms)
 
     def do_failed_roll(self, random: Random, id: int, back_ms: int) -> None:
-        self._fail(id, "roll", back_ms)
+        self._fail_next_operation(id, "roll", back_ms)
 
     def do_failed_operation(self, random: Random, id: int, back_ms: int) -> None:
-        self._fail(self._any(random, id), random.choice(disk_faults.OPERATIONS), back_ms)
+        self._fail_next_operation(
+            self._broker_or_controller(random, id), random.choice(disk_faults.OPERATIONS), back_ms
+        )
 
     def do_slow_disk(self, random: Random, id: int, back_ms: int) -> None:
-        id = self._any(random, id)
+        id = self._broker_or_controller(random, id)
         self.cluster.slow_disk(id, disk_faults.SLOW_SYNC_US)
-        self._later(back_ms, lambda: self.cluster.slow_disk(id, None))
+        self._schedule(back_ms, lambda: self.cluster.slow_disk(id, None))
 
-    def _fail(self, id: int, operation: Operation, back_ms: int) -> None:
+    def _fail_next_operation(self, id: int, operation: Operation, back_ms: int) -> None:
         """Make the next operation of a kind fail, whatever its file is."""
-        self.cluster.note_fault(f"failed {operation} {id}")
+        self.cluster.log_fault(f"failed {operation} {id}")
         self.cluster.processes[id].disk.fail_kind[operation] = errno.EIO
         self._repair_later(back_ms, id)
 
     def _repair_later(self, back_ms: int, id: int) -> None:
         self._failed_disks.add(id)
-        self._later(back_ms + 500, lambda: self._repair(id))
+        self._schedule(back_ms + 500, lambda: self._repair_disk(id))
 
-    def _repair(self, id: int) -> None:
+    def _repair_disk(self, id: int) -> None:
         """Repair a failed disk, and restart its process, whose logs are offline until then."""
         if id in self._failed_disks:
             self._failed_disks.remove(id)
-            self.cluster.processes[id].disk.mend()
+            self.cluster.processes[id].disk.clear_faults()
             self.cluster.kill(id)
             self.cluster.start(id)
 
@@ -295,17 +299,17 @@ class Faults:
     def heal(self) -> None:
         cluster = self.cluster
         self.is_over = True
-        cluster.heal()
+        cluster.heal_network()
         cluster.network.losses.clear()
         for id in sorted(self._stopping):
             cluster.kill(id)
         for id in sorted(self._failed_disks):
-            self._repair(id)
+            self._repair_disk(id)
         for id, process in cluster.processes.items():
             if process.world is not None:
                 process.world.kill_at = -1
-            process.disk.mend()
+            process.disk.clear_faults()
             cluster.slow_disk(id, None)
-            cluster.set_clock(id, 0)
+            cluster.set_clock_skew(id, 0)
             cluster.resume(id)
             cluster.start(id)

@@ -18,14 +18,14 @@ from random import Random
 import msgspec
 
 from kcluster.core.turn import Buffer
-from kcluster.sim.scheduler import Scheduler, draw
+from kcluster.sim.scheduler import Scheduler, fast_randint
 from kcluster.wire.bus import servers as bus
 
 HELD_MESSAGES_MAX = 1000
 """How many messages wait for a process that does not run. The oldest ones are dropped first."""
 
 
-class Frames(msgspec.Struct, frozen=True):
+class EncodedMessage(msgspec.Struct, frozen=True):
     """A message between two simulated processes, as bytes."""
 
     envelope: bytes
@@ -33,7 +33,7 @@ class Frames(msgspec.Struct, frozen=True):
 
 
 @dataclass(slots=True)
-class Weather:
+class NetworkConditions:
     """How the network treats messages. Rates are from 0 to 1, and times in microseconds."""
 
     delay_us: tuple[int, int] = (100, 300)
@@ -51,7 +51,7 @@ class Weather:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Loss:
+class MessageLoss:
     """A fault that drops or delays certain message types from one process to another."""
 
     kinds: tuple[str, ...]
@@ -63,7 +63,7 @@ class Loss:
     late_us: tuple[int, int] | None = None
     """The range of the delay, in which later messages arrive first. None when they are lost."""
 
-    def hits(self, source: int, target: int, message: bus.Message) -> bool:
+    def applies_to(self, source: int, target: int, message: bus.Message) -> bool:
         return (
             self.source in (None, source)
             and self.target in (None, target)
@@ -76,13 +76,13 @@ class Loss:
         return f"{fate}: {', '.join(self.kinds)} {source} -> {target}"
 
 
-Deliver = Callable[[int, Frames], bool]
+Deliver = Callable[[int, EncodedMessage], bool]
 """Called as `deliver(id, message)` for the process with this id. Returns False when that process
 does not run."""
 
 
 @dataclass(slots=True)
-class Network:
+class SimNetwork:
     """All links between the processes of a cluster."""
 
     scheduler: Scheduler
@@ -90,17 +90,17 @@ class Network:
     deliver: Deliver
     noise: Random = field(default_factory=lambda: Random(0))
     """The random numbers that are used only to flip bits in messages."""
-    weather: Weather = field(default_factory=Weather)
+    weather: NetworkConditions = field(default_factory=NetworkConditions)
     cuts: set[tuple[int, int]] = field(default_factory=set)
     """Links (source, target) on which all messages are lost. Each direction has its own entry."""
-    losses: list[Loss] = field(default_factory=list)
+    losses: list[MessageLoss] = field(default_factory=list)
     """Faults that concern only some kinds of messages."""
     counts: Counter[str] = field(default_factory=Counter)
     """The number of messages that were sent, dropped, delivered and so on."""
     sent_hooks: list[Callable[[int, int, bus.Message], None]] = field(default_factory=list)
     """Called with (source, target, message) for every message that is sent."""
     _last_us: dict[tuple[int, int], int] = field(default_factory=dict)
-    _held: dict[int, list[tuple[int, Frames]]] = field(default_factory=dict)
+    _held: dict[int, list[tuple[int, EncodedMessage]]] = field(default_factory=dict)
 
     def send(
         self,
@@ -121,28 +121,28 @@ class Network:
             return
         extra_us = 0
         for loss in self.losses:
-            if loss.hits(link[0], link[1], message):
+            if loss.applies_to(link[0], link[1], message):
                 if loss.late_us is None:
                     self.counts["dropped"] += 1
                     return
                 extra_us = random.randint(*loss.late_us)
         envelope = bus.encode(bus.Envelope(*source, *target, message))
-        frames = Frames(envelope, tuple(bytes(frame) for frame in payload))
+        frames = EncodedMessage(envelope, tuple(bytes(frame) for frame in payload))
         if payload and weather.garble and type(message) is bus.Push:
-            frames = self._garbled(frames)
+            frames = self._maybe_flip_bit(frames)
         is_duplicated = random.random() < weather.duplicate
-        self._fly(link, frames, is_copy=False, extra_us=extra_us)
+        self._schedule_arrival(link, frames, is_copy=False, extra_us=extra_us)
         if is_duplicated:
             self.counts["duplicated"] += 1
-            self._fly(link, frames, is_copy=True, extra_us=extra_us)
+            self._schedule_arrival(link, frames, is_copy=True, extra_us=extra_us)
 
-    def _fly(
-        self, link: tuple[int, int], frames: Frames, *, is_copy: bool, extra_us: int = 0
+    def _schedule_arrival(
+        self, link: tuple[int, int], frames: EncodedMessage, *, is_copy: bool, extra_us: int = 0
     ) -> None:
         """Schedule the arrival of a message. With `extra_us`, it is delayed by this time, and
         later messages may arrive first."""
         weather, random = self.weather, self.random
-        arrival = self.scheduler.now_us + extra_us + draw(random, weather.delay_us)
+        arrival = self.scheduler.now_us + extra_us + fast_randint(random, weather.delay_us)
         if extra_us:
             self.counts["late"] += 1
         elif is_copy or random.random() < weather.reorder:
@@ -153,9 +153,9 @@ class Network:
                 arrival += random.randint(0, weather.slow_us)
             arrival = max(arrival, self._last_us.get(link, 0))
             self._last_us[link] = arrival
-        self.scheduler.at(arrival, lambda: self._arrive(link, frames))
+        self.scheduler.at(arrival, lambda: self._deliver_or_hold(link, frames))
 
-    def _garbled(self, frames: Frames) -> Frames:
+    def _maybe_flip_bit(self, frames: EncodedMessage) -> EncodedMessage:
         """Change a bit of a `Push`, at the rate of `garble`. The last byte of a frame belongs to
         the records of a batch, so the batch's CRC covers it."""
         if self.noise.random() >= self.weather.garble:
@@ -164,9 +164,9 @@ class Network:
         payload = list(frames.payload)
         index = self.noise.randrange(len(payload))
         payload[index] = payload[index][:-1] + bytes([payload[index][-1] ^ 1])
-        return Frames(frames.envelope, tuple(payload))
+        return EncodedMessage(frames.envelope, tuple(payload))
 
-    def _arrive(self, link: tuple[int, int], frames: Frames) -> None:
+    def _deliver_or_hold(self, link: tuple[int, int], frames: EncodedMessage) -> None:
         if link in self.cuts:
             self.counts["dropped"] += 1
             return
@@ -177,8 +177,8 @@ class Network:
         held.append((link[0], frames))
         del held[:-HELD_MESSAGES_MAX]
 
-    def opened(self, id: int) -> None:
+    def deliver_held_messages(self, id: int) -> None:
         """Deliver the messages that have waited for a process which has just started."""
         for source, frames in self._held.pop(id, []):
             self.counts["inherited"] += 1
-            self._fly((source, id), frames, is_copy=False)
+            self._schedule_arrival((source, id), frames, is_copy=False)

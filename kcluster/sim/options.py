@@ -19,7 +19,7 @@ from kcluster.sim.cluster import SimCluster
 from kcluster.sim.cores import SELECTOR
 from kcluster.sim.disk_faults import CORRUPT, POWER
 from kcluster.sim.faults import KILL_COMPACTOR, KINDS
-from kcluster.sim.network import Weather
+from kcluster.sim.network import NetworkConditions
 from kcluster.sim.role_faults import ON_ROLES
 
 SETTINGS: Final = {
@@ -73,7 +73,7 @@ SHORT_PAUSES_MS: Final = (10, 300)
 
 
 @dataclass(frozen=True, slots=True)
-class Options:
+class SimOptions:
     """The cluster, load and faults of a simulation, as chosen at random from its seed."""
 
     brokers: int
@@ -88,7 +88,7 @@ class Options:
     """The range of the pause between two faults."""
     victims: int
     """The number of brokers that may lose synced or unsynced bytes."""
-    weather: Weather
+    weather: NetworkConditions
     """How the network behaves between faults."""
     sync_us: tuple[int, int]
     supervisor_us: tuple[int, int]
@@ -117,7 +117,7 @@ class Options:
     settings: dict[str, str] = field(default_factory=dict)
 
     @property
-    def kinds(self) -> tuple[str, ...]:
+    def weighted_fault_kinds(self) -> tuple[str, ...]:
         """All kinds of faults, each as often as its weight."""
         return tuple(kind for kind, weight in self.faults.items() for _ in range(weight))
 
@@ -128,12 +128,12 @@ class Options:
             if SETTINGS.get(name) != value and name != "min.insync.replicas"
         ]
         faults = [f"{kind} x{weight}" for kind, weight in self.faults.items()]
-        weather, calm = self.weather, Weather()
+        weather, calm = self.weather, NetworkConditions()
         parts = [
             f"{self.brokers} brokers, {self.partitions} partitions, min ISR {self.min_isr}",
             f"a fault every {self.pause_ms[0]}-{self.pause_ms[1]} ms: {', '.join(faults)}",
             f"{self.victims} victims" if {POWER, CORRUPT} & set(self.faults) else "",
-            f"weather {_weather_line(weather)}" if weather != calm else "",
+            f"weather {_format_network_conditions(weather)}" if weather != calm else "",
             f"fsync {self.sync_us[0]}-{self.sync_us[1]} us",
             f"supervisor {self.supervisor_us[0]}-{self.supervisor_us[1]} us",
             f"{self.silent_share:.0%} of kills silent" if self.silent_share else "",
@@ -151,15 +151,15 @@ class Options:
         return "; ".join(part for part in parts if part)
 
 
-def _weather_line(weather: Weather) -> str:
+def _format_network_conditions(weather: NetworkConditions) -> str:
     rates = ("drop", "duplicate", "reorder", "slow", "garble")
     others = [f"{name} {rate}" for name in rates if (rate := getattr(weather, name))]
     return " ".join([f"{weather.delay_us[0]}-{weather.delay_us[1]} us", *others])
 
 
-def draw(seed: int) -> Options:
+def draw_options(seed: int) -> SimOptions:
     """Choose all options of a simulation at random from its seed."""
-    choice = SimCluster.stream(seed, "options")
+    choice = SimCluster.seeded_random(seed, "options")
     settings = dict(SETTINGS)
     flushes = choice.random() < 0.3
     if flushes:
@@ -170,14 +170,14 @@ def draw(seed: int) -> Options:
         settings["log.index.interval.bytes"] = "100"
     min_isr = choice.choice([2, 2, 2, 1, 3])
     settings["min.insync.replicas"] = str(min_isr)
-    compaction = SimCluster.stream(seed, "compaction")
+    compaction = SimCluster.seeded_random(seed, "compaction")
     is_compacted = compaction.random() < COMPACTED_SEEDS
     keeps_tombstones = compaction.random() < 0.5
     keys = compaction.choice([3, 20, 200])
     compactor_us = compaction.choice([(20, 400), (1_000, 80_000)])
     if is_compacted:
-        settings.update(_compaction(compaction, keeps_tombstones))
-    retention = SimCluster.stream(seed, "retention")
+        settings.update(_draw_compaction_settings(compaction, keeps_tombstones))
+    retention = SimCluster.seeded_random(seed, "retention")
     retention_ms, retention_bytes = -1, -1
     if not is_compacted and retention.random() < RETENTION_SEEDS:
         retention_ms = retention.choice([-1, 500, 3_000])
@@ -186,29 +186,31 @@ def draw(seed: int) -> Options:
         settings["log.retention.bytes"] = str(retention_bytes)
         settings["log.segment.bytes"] = retention.choice(["1000", "5000"])
         settings["log.segment.delete.delay.ms"] = retention.choice(["0", "1000"])
-    changes = _changes(SimCluster.stream(seed, "changes"))
+    changes = _draw_admin_changes(SimCluster.seeded_random(seed, "changes"))
     for change, (stream, fraction) in SEPARATE_CHANGES.items():
-        if SimCluster.stream(seed, stream).random() < fraction:
+        if SimCluster.seeded_random(seed, stream).random() < fraction:
             changes = (*changes, change)
     if "config" in changes:
         settings["log.segment.delete.delay.ms"] = "1000"
         # A change may lower min.insync.replicas, and the lowest value decides how many brokers may
         # lose bytes.
         min_isr = min(min_isr, 2)
-    if SimCluster.stream(seed, "replica selector").random() < RACK_SEEDS:
+    if SimCluster.seeded_random(seed, "replica selector").random() < RACK_SEEDS:
         settings[SELECTOR] = RACK_AWARE_SELECTOR
-    sessions = SimCluster.stream(seed, "fetch sessions")
+    sessions = SimCluster.seeded_random(seed, "fetch sessions")
     session_consumers = sessions.choice([0, 0, 0, 2, 3])
     if session_consumers and sessions.random() < 0.5:
         settings["max.incremental.fetch.session.cache.slots"] = sessions.choice(["1", "2"])
-    garble = 0.02 if SimCluster.stream(seed, "noise").random() < GARBLED_SEEDS else 0.0
-    faults = _faults(SimCluster.stream(seed, "kinds"), min_isr, flushes, is_compacted)
-    faults = _with_roles(SimCluster.stream(seed, "kinds of roles"), faults)
+    garble = 0.02 if SimCluster.seeded_random(seed, "noise").random() < GARBLED_SEEDS else 0.0
+    faults = _draw_fault_kinds(
+        SimCluster.seeded_random(seed, "kinds"), min_isr, flushes, is_compacted
+    )
+    faults = _add_role_faults(SimCluster.seeded_random(seed, "kinds of roles"), faults)
     brokers = choice.choice([3, 3, 3, 4, 5])
     if "reassign" in changes:
         # Reassignments need brokers without a replica.
-        brokers = max(brokers, SimCluster.stream(seed, "reassignment").choice([4, 5]))
-    return Options(
+        brokers = max(brokers, SimCluster.seeded_random(seed, "reassignment").choice([4, 5]))
+    return SimOptions(
         brokers=brokers,
         partitions=choice.choice([1, 2]),
         min_isr=min_isr,
@@ -216,16 +218,16 @@ def draw(seed: int) -> Options:
         faults=faults,
         pause_ms=choice.choice([(100, 1500), (100, 1500), SHORT_PAUSES_MS, (500, 4000)]),
         victims=max(min_isr - 1, 1),
-        weather=_weather(choice, garble),
+        weather=_draw_network_conditions(choice, garble),
         sync_us=choice.choice([(200, 3000), (200, 3000), (5_000, 80_000)]),
         supervisor_us=choice.choice([(200, 2000), (200, 2000), (1_000, 3_000_000)]),
-        silent_share=SimCluster.stream(seed, "silent kills").choice([0, 0, 0, 0.5, 1]),
+        silent_share=SimCluster.seeded_random(seed, "silent kills").choice([0, 0, 0, 0.5, 1]),
         compactor_us=compactor_us,
-        groups=SimCluster.stream(seed, "groups").choice([0, 1, 1, 2]),
-        consumer_groups=SimCluster.stream(seed, "consumer groups").choice([0, 0, 0, 1]),
-        transactions=SimCluster.stream(seed, "transactions").choice([0, 0, 0, 0, 1, 1, 2]),
-        share_groups=_share_groups(SimCluster.stream(seed, "share groups")),
-        streams_groups=SimCluster.stream(seed, "streams groups").choice([0, 0, 0, 0, 0, 1]),
+        groups=SimCluster.seeded_random(seed, "groups").choice([0, 1, 1, 2]),
+        consumer_groups=SimCluster.seeded_random(seed, "consumer groups").choice([0, 0, 0, 1]),
+        transactions=SimCluster.seeded_random(seed, "transactions").choice([0, 0, 0, 0, 1, 1, 2]),
+        share_groups=_draw_share_group_count(SimCluster.seeded_random(seed, "share groups")),
+        streams_groups=SimCluster.seeded_random(seed, "streams groups").choice([0, 0, 0, 0, 0, 1]),
         session_consumers=session_consumers,
         keys=keys if is_compacted or "config" in changes else 0,
         is_compacted=is_compacted,
@@ -238,13 +240,13 @@ def draw(seed: int) -> Options:
     )
 
 
-def _share_groups(random: Random) -> int:
+def _draw_share_group_count(random: Random) -> int:
     """The number of share groups. A third one has a dead-letter topic."""
     count = random.choice([0, 0, 0, 0, 1, 1, 2])
     return count + (count == 2 and random.random() < 0.5)
 
 
-def _compaction(random: Random, keeps_tombstones: bool) -> dict[str, str]:
+def _draw_compaction_settings(random: Random, keeps_tombstones: bool) -> dict[str, str]:
     """Settings with which logs roll and are compacted all the time."""
     return {
         "log.cleanup.policy": "compact",
@@ -259,13 +261,15 @@ def _compaction(random: Random, keeps_tombstones: bool) -> dict[str, str]:
     }
 
 
-def _changes(random: Random) -> tuple[str, ...]:
+def _draw_admin_changes(random: Random) -> tuple[str, ...]:
     """Choose the administrative changes of a simulation. A third of all seeds has none."""
     rate = random.choice([0.0, 0.25, 0.6])
     return tuple(change for change in CHANGES if random.random() < rate)
 
 
-def _faults(random: Random, min_isr: int, flushes: bool, is_compacted: bool) -> dict[str, int]:
+def _draw_fault_kinds(
+    random: Random, min_isr: int, flushes: bool, is_compacted: bool
+) -> dict[str, int]:
     allowed = [
         kind
         for kind in KINDS
@@ -275,16 +279,16 @@ def _faults(random: Random, min_isr: int, flushes: bool, is_compacted: bool) -> 
         and not (kind == KILL_COMPACTOR and not is_compacted)
     ]
     rate = random.choice([0.0, 0.2, 0.4, 0.4, 0.9])
-    return _weighted(random, allowed, rate)
+    return _draw_weighted_kinds(random, allowed, rate)
 
 
-def _weighted(random: Random, allowed: list[str], rate: float) -> dict[str, int]:
+def _draw_weighted_kinds(random: Random, allowed: list[str], rate: float) -> dict[str, int]:
     """Draw each kind of fault at this rate, but at least one, and give each a weight."""
     kinds = [kind for kind in allowed if random.random() < rate] or [random.choice(allowed)]
     return {kind: random.choice([1, 1, 2, 4]) for kind in kinds}
 
 
-def _with_roles(random: Random, faults: dict[str, int]) -> dict[str, int]:
+def _add_role_faults(random: Random, faults: dict[str, int]) -> dict[str, int]:
     """Add the faults of `role_faults` to the others, replace the others by them, or use none. The
     draw of the other faults does not depend on this."""
     way = random.choice(["none", "none", "beside", "beside", "instead"])
@@ -294,16 +298,16 @@ def _with_roles(random: Random, faults: dict[str, int]) -> dict[str, int]:
     if len(faults) > (len(KINDS) - len(ON_ROLES)) / 2:
         # This seed has nearly all other faults, so let it have nearly all of these.
         way, rate = "beside", 0.9
-    drawn = _weighted(random, list(ON_ROLES), rate)
+    drawn = _draw_weighted_kinds(random, list(ON_ROLES), rate)
     return drawn if way == "instead" else {**faults, **drawn}
 
 
-def _weather(random: Random, garble: float) -> Weather:
+def _draw_network_conditions(random: Random, garble: float) -> NetworkConditions:
     """Choose how the network behaves between faults. In most seeds it loses and reorders
     nothing."""
     if random.random() < 0.7:
-        return Weather(garble=garble)
-    return Weather(
+        return NetworkConditions(garble=garble)
+    return NetworkConditions(
         delay_us=random.choice([(100, 300), (500, 20_000)]),
         drop=random.choice([0.0, 0.01]),
         duplicate=random.choice([0.0, 0.05]),

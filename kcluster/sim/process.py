@@ -4,7 +4,7 @@
 
 Everything that arrives waits in the inbox. The next turn handles all of it, as in the real loop. A
 paused process keeps its inbox. After a pause longer than a session timeout, it first gets the event
-`StoodStill`.
+`ProcessStalled`.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ import msgspec
 
 from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.broker import BrokerCore
-from kcluster.core.turn import Core, DiskOperation, Event, StoodStill, Timer, Turn, run_turn
+from kcluster.core.turn import Core, DiskOperation, Event, ProcessStalled, Timer, Turn, run_turn
 from kcluster.errors import DiskError
 from kcluster.sim.disk import SimDisk
-from kcluster.sim.network import Frames
-from kcluster.sim.scheduler import MS, Scheduler, draw
-from kcluster.sim.world import WALL_START_MS, Killed, SimWorld
+from kcluster.sim.network import EncodedMessage
+from kcluster.sim.scheduler import MS, Scheduler, fast_randint
+from kcluster.sim.world import WALL_START_MS, KilledInTurn, SimWorld
 
 WAKE_UP_US = (10, 200)
 """The time from the first arrival to the turn that handles it."""
@@ -36,25 +36,25 @@ KILLED = "killed"
 FAILED = "failed"
 
 
-class FromClient(msgspec.Struct, frozen=True, gc=False):
+class ClientFrame(msgspec.Struct, frozen=True, gc=False):
     """A request frame in the inbox. It becomes a `Request` when its turn begins."""
 
     connection: int
     frame: bytes
 
 
-Arrival = Event | Frames | FromClient
+Arrival = Event | EncodedMessage | ClientFrame
 
 Asked = tuple[int, int]
 """Identifies a request: (connection, correlation id)."""
 
 
-def asked(connection: int, request: bytes) -> Asked:
+def identify_request(connection: int, request: bytes) -> Asked:
     """Identify the request in a frame without its length prefix."""
     return connection, int.from_bytes(request[4:8], "big")
 
 
-class _First:
+class _FirstTurnAdapter:
     """Wraps a state machine for its first turn, which calls `begin` if there is one."""
 
     def __init__(self, core: Core) -> None:
@@ -73,15 +73,15 @@ class _First:
 
 
 @dataclass(slots=True)
-class Process:
+class SimProcess:
     """A simulated server process: the controller or a broker."""
 
     id: int
     scheduler: Scheduler
     disk: SimDisk
-    watch: Callable[[Process, list[Event]], None]
+    watch: Callable[[SimProcess, list[Event]], None]
     """Called after every turn, with the events of the turn."""
-    ended: Callable[[Process, str, str], None]
+    ended: Callable[[SimProcess, str, str], None]
     """Called when the process exits by itself, or is killed in a turn. It gets the new state, and
     the error that has caused the exit or an empty string."""
     session_timeout_ms: int
@@ -117,7 +117,7 @@ class Process:
     def is_alive(self) -> bool:
         return self.state in (STARTING, RUNNING, PAUSED)
 
-    def begin(self, incarnation: int, world: SimWorld, core: Core) -> None:
+    def begin_incarnation(self, incarnation: int, world: SimWorld, core: Core) -> None:
         assert not self.is_alive, f"process {self.id} runs already"
         self.incarnation = incarnation
         self.world = world
@@ -130,34 +130,34 @@ class Process:
         self._is_first = True
         self.died_in_turn = False
 
-    def first_turn(self) -> None:
+    def schedule_first_turn(self) -> None:
         """Schedule the first turn, in which the state machine loads its data from the disk."""
         self._is_armed = True
-        self.scheduler.after(1, partial(self._wake_up, self.incarnation))
+        self.scheduler.after(1, partial(self._process_inbox, self.incarnation))
 
     def post(self, arrival: Arrival) -> None:
         """Add an arrival to the inbox, for the next turn."""
         if not self.is_alive:
             return
         self.inbox.append(arrival)
-        self._arm()
+        self._schedule_turn()
 
-    def _arm(self) -> None:
+    def _schedule_turn(self) -> None:
         if self._is_armed or self.state == PAUSED or not self.inbox:
             return
         assert self.world is not None
         self._is_armed = True
-        delay_us = draw(self.world.random, WAKE_UP_US)
-        self.scheduler.after(delay_us, partial(self._wake_up, self.incarnation))
+        delay_us = fast_randint(self.world.random, WAKE_UP_US)
+        self.scheduler.after(delay_us, partial(self._process_inbox, self.incarnation))
 
-    def _wake_up(self, incarnation: int) -> None:
+    def _process_inbox(self, incarnation: int) -> None:
         if incarnation != self.incarnation or not self.is_alive:
             return
         self._is_armed = False
         if self.state == PAUSED:
             return
         arrivals, self.inbox = self.inbox, []
-        events = [event for event in map(self._event, arrivals) if event is not None]
+        events = [event for event in map(self._to_event, arrivals) if event is not None]
         if self._is_first:
             # The first turn has no events: the state machine opens its logs and sends messages.
             self._is_first = False
@@ -165,12 +165,12 @@ class Process:
         if events and self.is_alive:
             self.run(events)
 
-    def _event(self, arrival: Arrival) -> Event | None:
+    def _to_event(self, arrival: Arrival) -> Event | None:
         assert self.world is not None
-        if isinstance(arrival, Frames):
+        if isinstance(arrival, EncodedMessage):
             return self.world.receive(arrival)
-        if isinstance(arrival, FromClient):
-            self.asked_since_gap.add(asked(arrival.connection, arrival.frame))
+        if isinstance(arrival, ClientFrame):
+            self.asked_since_gap.add(identify_request(arrival.connection, arrival.frame))
             return self.world.request(arrival.connection, arrival.frame)
         return arrival
 
@@ -184,8 +184,8 @@ class Process:
             if events:
                 run_turn(self.core, events, self._turn, self.world)
             else:
-                run_turn(_First(self.core), [Timer()], self._turn, self.world)
-        except Killed:
+                run_turn(_FirstTurnAdapter(self.core), [Timer()], self._turn, self.world)
+        except KilledInTurn:
             self.died_in_turn = True
             self.watch(self, events)
             self.ended(self, KILLED, "")
@@ -209,11 +209,11 @@ class Process:
         self.state = RUNNING
         gap_ms = (self.scheduler.now_us - self.paused_us) // MS
         if gap_ms > self.session_timeout_ms:
-            self.inbox.insert(0, StoodStill(gap_ms))
+            self.inbox.insert(0, ProcessStalled(gap_ms))
             self.asked_since_gap.clear()
-        self._arm()
+        self._schedule_turn()
 
-    def end(self, state: str, restart: str) -> None:
+    def end_incarnation(self, state: str, restart: str) -> None:
         """End the incarnation. `restart` says to the next one how this one ended."""
         if self.world is not None:
             self.world.is_alive = False
@@ -227,7 +227,7 @@ class Process:
         """The owners of failed appends of this incarnation."""
         return self.world.failed_appends if self.world is not None else []
 
-    def see(self, name: str) -> Any:
+    def core_attribute(self, name: str) -> Any:
         """An attribute of the state machine, for checks. None when the process does not run, or
         runs another state machine than a broker's and lacks the attribute."""
         if isinstance(self.core, BrokerCore):
@@ -236,4 +236,4 @@ class Process:
 
     def replica(self, tp: TopicPartition) -> Any:
         """A broker's replica of a partition. None when it has none, or does not run."""
-        return (self.see("replicas") or {}).get(tp)
+        return (self.core_attribute("replicas") or {}).get(tp)

@@ -21,13 +21,13 @@ import kcluster
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.sim.checks.rare import RARE_STATES
 from kcluster.sim.faults import KINDS
-from kcluster.sim.trial import Failure, Trial, TrialOutcome
+from kcluster.sim.trial import SimFailure, SimTrial, TrialOutcome
 
 SCHEMA = 1
 """The version of the file's format, and of what `kcluster sim -o json` prints."""
 
 
-class Header(msgspec.Struct, frozen=True):
+class ResultsHeader(msgspec.Struct, frozen=True):
     """The first line of the results file: the options of the run and a hash of the code."""
 
     code: str
@@ -38,10 +38,10 @@ class Header(msgspec.Struct, frozen=True):
     streams_groups: int | None = None
 
 
-def header(trial: Trial) -> Header:
+def make_results_header(trial: SimTrial) -> ResultsHeader:
     """The header for a run with the options of `trial`. Its seed does not matter."""
     groups = trial.share_groups, trial.streams_groups
-    return Header(code_digest(), trial.fault_ms, trial.mutant, SCHEMA, *groups)
+    return ResultsHeader(code_digest(), trial.fault_ms, trial.mutant, SCHEMA, *groups)
 
 
 SIMULATED: Final = (
@@ -74,7 +74,7 @@ class ResultsFile:
         self._file = file
 
     @classmethod
-    def open(cls, path: Path, wanted: Header) -> Self:
+    def open(cls, path: Path, wanted: ResultsHeader) -> Self:
         """Create the file, or open it to resume a run. Raises UsageError when the file belongs to
         another run, or is in use."""
         try:
@@ -83,7 +83,7 @@ class ResultsFile:
             raise InvalidInput(f"cannot open {path}", str(error.strerror)) from error
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            outcomes = _read(path, file, wanted)
+            outcomes = _load_outcomes(path, file, wanted)
         except BlockingIOError:
             file.close()
             raise UsageError(f"{path} is in use", "another run appends to it") from None
@@ -107,7 +107,7 @@ class ResultsFile:
         self.close()
 
 
-def _read(path: Path, file: IO[bytes], wanted: Header) -> dict[int, TrialOutcome]:
+def _load_outcomes(path: Path, file: IO[bytes], wanted: ResultsHeader) -> dict[int, TrialOutcome]:
     file.seek(0)
     data = file.read()
     whole = data.rfind(b"\n") + 1
@@ -115,7 +115,7 @@ def _read(path: Path, file: IO[bytes], wanted: Header) -> dict[int, TrialOutcome
     outcomes = {}
     if lines:
         try:
-            stored = msgspec.json.decode(lines[0], type=Header)
+            stored = msgspec.json.decode(lines[0], type=ResultsHeader)
             for line in lines[1:]:
                 outcome = msgspec.json.decode(line, type=TrialOutcome)
                 outcomes[outcome.seed] = outcome
@@ -123,7 +123,7 @@ def _read(path: Path, file: IO[bytes], wanted: Header) -> dict[int, TrialOutcome
             raise InvalidInput(f"{path} holds no results", str(error), "another file") from error
         if stored != wanted:
             raise InvalidInput(
-                f"{path} holds results of another run", _difference(stored, wanted),
+                f"{path} holds results of another run", _describe_mismatch(stored, wanted),
                 f"another file, or rm {shlex.quote(str(path))}",
             )  # fmt: skip
     elif data and not data.startswith(b'{"code"'):
@@ -136,23 +136,25 @@ def _read(path: Path, file: IO[bytes], wanted: Header) -> dict[int, TrialOutcome
     return outcomes
 
 
-def _difference(stored: Header, wanted: Header) -> str:
+def _describe_mismatch(stored: ResultsHeader, wanted: ResultsHeader) -> str:
     if stored.code != wanted.code:
         return "the code has changed since"
     pairs = [
         (name.replace("_", "-"), getattr(stored, name), getattr(wanted, name))
-        for name in Header.__struct_fields__
+        for name in ResultsHeader.__struct_fields__
     ]
     return ", ".join(
-        f"--{name} {_shown(was)} then, {_shown(now)} now" for name, was, now in pairs if was != now
+        f"--{name} {_format_option(was)} then, {_format_option(now)} now"
+        for name, was, now in pairs
+        if was != now
     )
 
 
-def _shown(value: object) -> str:
+def _format_option(value: object) -> str:
     return repr("none" if value in ("", None) else value)
 
 
-class Failed(msgspec.Struct, frozen=True):
+class FailedSeed(msgspec.Struct, frozen=True):
     seed: int
     kinds: list[str]
     message: str
@@ -160,7 +162,7 @@ class Failed(msgspec.Struct, frozen=True):
     """The command that runs the seed again."""
 
 
-class Summary(msgspec.Struct, frozen=True):
+class SimRunSummary(msgspec.Struct, frozen=True):
     first_seed: int
     seeds_wanted: int
     seeds: int
@@ -177,19 +179,19 @@ class Summary(msgspec.Struct, frozen=True):
     """The number of faults of each kind, with those that never happened."""
     reached: dict[str, int]
     """How often each rare state was reached, with those that never were."""
-    failures: list[Failed]
+    failures: list[FailedSeed]
     fault_ms: int
     mutant: str
     schema: int = SCHEMA
 
 
 def summarize(
-    trial: Trial,
+    trial: SimTrial,
     seeds: range,
     outcomes: Iterable[TrialOutcome],
     seeds_now: int,
     took_s: float,
-) -> Summary:
+) -> SimRunSummary:
     """Sum up the outcomes of `seeds`. Other outcomes do not count, and the seed of `trial` does not
     matter."""
     faults = Counter(dict.fromkeys(KINDS, 0))
@@ -205,8 +207,8 @@ def summarize(
         faults.update(outcome.faults)
         reached.update(outcome.reached)
         if outcome.failure is not None:
-            failures.append(failed(trial, outcome.seed, outcome.failure))
-    return Summary(
+            failures.append(describe_failed_seed(trial, outcome.seed, outcome.failure))
+    return SimRunSummary(
         seeds.start, len(seeds), done, seeds_now, round(took_s, 3),
         round(seeds_now * 60 / took_s, 1) if took_s else 0.0, steps, simulated_ms,
         dict(sorted(faults.items())), dict(sorted(reached.items())), failures,
@@ -214,6 +216,6 @@ def summarize(
     )  # fmt: skip
 
 
-def failed(trial: Trial, seed: int, failure: Failure) -> Failed:
+def describe_failed_seed(trial: SimTrial, seed: int, failure: SimFailure) -> FailedSeed:
     again = msgspec.structs.replace(trial, seed=seed)
-    return Failed(seed, failure.kinds, failure.message, again.command())
+    return FailedSeed(seed, failure.kinds, failure.message, again.command())

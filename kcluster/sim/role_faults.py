@@ -25,10 +25,10 @@ from kcluster.basics.model import (
     TRANSACTIONS_TOPIC,
     TopicPartition,
 )
-from kcluster.check.history import History
-from kcluster.sim.clients.raw import Call, SimClient
+from kcluster.check.history import ClientHistory
+from kcluster.sim.clients.raw import SimClient, SimRequest
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.network import Loss
+from kcluster.sim.network import MessageLoss
 from kcluster.wire.messages.elect_leaders import ElectLeadersRequest
 
 LOST: Final = "lost kind"
@@ -75,7 +75,7 @@ Wait = Generator[int, None, None]
 """A sequence of faults. It yields how many ms to wait before the next step."""
 
 
-def _until(condition: Callable[[], bool], within_ms: int) -> Wait:
+def _wait_until(condition: Callable[[], bool], within_ms: int) -> Wait:
     """Wait until the condition holds, or until `within_ms` have passed."""
     for _ in range(within_ms // POLL_MS):
         if condition():
@@ -97,65 +97,66 @@ class RoleFaults(msgspec.Struct, eq=False):
     def inject(self, kind: str, random: Random, id: int, back_ms: int) -> None:
         match kind:
             case "lost kind" | "late kind":
-                self._message_kind(random, id, back_ms, is_lost=kind == LOST)
+                self._disturb_message_type(random, id, back_ms, is_lost=kind == LOST)
             case "preferred election":
-                self._elect()
+                self._elect_preferred_leaders()
             case _:
-                self._run_sequence(self._sequence(kind, random))
+                self._run_sequence(self._fault_sequence(kind, random))
 
     def _run_sequence(self, wait: Wait) -> None:
         delay_ms = next(wait, None)
         if delay_ms is not None:
             self._later(delay_ms, lambda: self._run_sequence(wait))
 
-    def _sequence(self, kind: str, random: Random) -> Wait:
-        tp = self._some_partition(random)
+    def _fault_sequence(self, kind: str, random: Random) -> Wait:
+        tp = self._random_partition(random)
         if tp is None:
             return
         match kind:
             case "lost acks":
                 yield from self._lose_acks(random, tp)
             case "come back twice":
-                yield from self._come_back_twice(random, tp)
+                yield from self._restart_follower_twice(random, tp)
             case "depose" | "alone" if not self._is_under_way:
                 self._is_under_way = True
-                yield from self._rounds(random, tp, is_replicated=kind == DEPOSE)
+                yield from self._replace_leaders(random, tp, is_replicated=kind == DEPOSE)
                 self._is_under_way = False
             case "depose" | "alone":
-                self.cluster.note_fault("one is under way")
+                self.cluster.log_fault("one is under way")
             case _:
                 raise AssertionError(f"no method causes the fault {kind!r}")
 
     # --- leaders and followers ------------------------------------------------------------
 
-    def _leaders(self) -> dict[TopicPartition, tuple[int, int]]:
+    def _current_leaders(self) -> dict[TopicPartition, tuple[int, int]]:
         """The newest running leader of each partition: (leader epoch, broker)."""
         leaders: dict[TopicPartition, tuple[int, int]] = {}
-        for process in self.cluster.alive():
+        for process in self.cluster.live_processes():
             if process.id != COORDINATOR:
-                for tp, replica in (process.see("replicas") or {}).items():
+                for tp, replica in (process.core_attribute("replicas") or {}).items():
                     if replica.leader is not None:
                         claim = replica.leader.leader_epoch, process.id
                         leaders[tp] = max(claim, leaders.get(tp, claim))
         return leaders
 
-    def _some_partition(self, random: Random) -> TopicPartition | None:
+    def _random_partition(self, random: Random) -> TopicPartition | None:
         """A partition with a leader. Group coordinators are chosen only where there are share
         groups, whose states they create and reset."""
-        leaders, has_shares = self._leaders(), self._has(SHARE_STATE_TOPIC)
+        leaders, has_shares = self._current_leaders(), self._has_leader_for_topic(SHARE_STATE_TOPIC)
         led = sorted(leaders)
         eligible = [
             tp
             for tp in led
-            if tp.topic != OFFSETS_TOPIC or (has_shares and self._end(tp, leaders[tp][1]))
+            if tp.topic != OFFSETS_TOPIC
+            or (has_shares and self._log_end_offset(tp, leaders[tp][1]))
         ]
         return random.choice(eligible or led) if led else None
 
-    def _has(self, topic: str) -> bool:
-        return any(tp.topic == topic for tp in self._leaders())
+    def _has_leader_for_topic(self, topic: str) -> bool:
+        return any(tp.topic == topic for tp in self._current_leaders())
 
-    def _leader(self, tp: TopicPartition) -> tuple[int, int]:
-        return self._leaders().get(tp, (-1, COORDINATOR))
+    def _epoch_and_leader(self, tp: TopicPartition) -> tuple[int, int]:
+        return self._current_leaders().get(tp, (-1, COORDINATOR))
 
     def _followers(self, tp: TopicPartition, leader: int) -> list[int]:
         """The followers of a partition, in the order in which the controller elects them."""
@@ -164,94 +165,96 @@ class RoleFaults(msgspec.Struct, eq=False):
             return []
         return [broker for broker in replica.leader.replicas if broker != leader]
 
-    def _end(self, tp: TopicPartition, broker: int) -> int:
+    def _log_end_offset(self, tp: TopicPartition, broker: int) -> int:
         """The end of a broker's log; 0 when the broker does not run."""
         replica = self.cluster.processes[broker].replica(tp)
         return replica.log.written_end if replica is not None and replica.log is not None else 0
 
-    def _grown(self, tp: TopicPartition, broker: int, end: int) -> Wait:
+    def _await_log_growth(self, tp: TopicPartition, broker: int, end: int) -> Wait:
         """Wait until a broker's log is longer than `end`, or until WRITES_WITHIN_MS have passed."""
-        return _until(lambda: self._end(tp, broker) > end, WRITES_WITHIN_MS)
+        return _wait_until(lambda: self._log_end_offset(tp, broker) > end, WRITES_WITHIN_MS)
 
-    def _is_full(self, tp: TopicPartition) -> bool:
-        _, leader = self._leader(tp)
+    def _has_full_isr(self, tp: TopicPartition) -> bool:
+        _, leader = self._epoch_and_leader(tp)
         replica = self.cluster.processes[leader].replica(tp)
         state = replica.leader if replica is not None else None
         return state is not None and len(state.isr) == len(state.replicas)
 
     # --- messages -------------------------------------------------------------------------
 
-    def _lose(
+    def _start_message_loss(
         self, kinds: tuple[str, ...], source: int | None, target: int | None,
         late_us: tuple[int, int] | None = None,
-    ) -> Loss:  # fmt: skip
-        loss = Loss(kinds, source, target, late_us)
-        self.cluster.note_fault(f"{loss}")
+    ) -> MessageLoss:  # fmt: skip
+        loss = MessageLoss(kinds, source, target, late_us)
+        self.cluster.log_fault(f"{loss}")
         self.cluster.network.losses.append(loss)
         return loss
 
-    def _mend(self, losses: list[Loss]) -> None:
+    def _end_message_losses(self, losses: list[MessageLoss]) -> None:
         network = self.cluster.network
         for loss in losses:
             if loss in network.losses:
                 network.losses.remove(loss)
         losses.clear()
 
-    def _message_kind(self, random: Random, id: int, back_ms: int, *, is_lost: bool) -> None:
-        kinds = KINDS_OF_MESSAGES + BETWEEN_BROKERS * self._has(TRANSACTIONS_TOPIC)
-        kind = random.choice(kinds + OF_SHARES * self._has(SHARE_STATE_TOPIC))
+    def _disturb_message_type(
+        self, random: Random, id: int, back_ms: int, *, is_lost: bool
+    ) -> None:
+        kinds = KINDS_OF_MESSAGES + BETWEEN_BROKERS * self._has_leader_for_topic(TRANSACTIONS_TOPIC)
+        kind = random.choice(kinds + OF_SHARES * self._has_leader_for_topic(SHARE_STATE_TOPIC))
         other = random.choice([peer for peer in self.cluster.processes if peer != id])
         source, target = random.choice([(id, other), (other, id), (id, None), (None, id)])
         late_us = None if is_lost else (1000, random.choice([50_000, 500_000, 2_000_000]))
-        loss = self._lose((kind,), source, target, late_us)
-        self._later(back_ms, lambda: self._mend([loss]))
+        loss = self._start_message_loss((kind,), source, target, late_us)
+        self._later(back_ms, lambda: self._end_message_losses([loss]))
 
     def _lose_acks(self, random: Random, tp: TopicPartition) -> Wait:
-        _, leader = self._leader(tp)
-        losses = [self._lose(("Ack",), None, leader)]
+        _, leader = self._epoch_and_leader(tp)
+        losses = [self._start_message_loss(("Ack",), None, leader)]
         if random.random() < 0.5:
             # The ISR cannot change in the meantime.
-            losses.append(self._lose(("AlterPartition",), leader, COORDINATOR))
+            losses.append(self._start_message_loss(("AlterPartition",), leader, COORDINATOR))
         for _ in range(random.randint(0, 3)):
             yield random.randint(20, 300)
-            self.cluster.connections.break_some(leader, random)
+            self.cluster.connections.break_random_connections(leader, random)
         yield random.choice([random.randint(10, 500), random.randint(500, 2500)])
-        self._mend(losses)
+        self._end_message_losses(losses)
 
     # --- elections ------------------------------------------------------------------------
 
-    def _elect(self) -> None:
+    def _elect_preferred_leaders(self) -> None:
         if self._elector is None:
-            self._elector = SimClient(self.cluster, "elector", History())
+            self._elector = SimClient(self.cluster, "elector", ClientHistory())
         elector = self._elector
-        self.cluster.note_fault("preferred election")
+        self.cluster.log_fault("preferred election")
 
         request = ElectLeadersRequest(election_type=0, topic_partitions=None, timeout_ms=1000)
-        elector.call(Call(elector.some_broker(), request, 2, 2000), lambda response: None)
+        elector.call(SimRequest(elector.random_broker(), request, 2, 2000), lambda response: None)
 
-    def _rounds(self, random: Random, tp: TopicPartition, *, is_replicated: bool) -> Wait:
+    def _replace_leaders(self, random: Random, tp: TopicPartition, *, is_replicated: bool) -> Wait:
         """Replace the leader of a partition several times. Unless `is_replicated`, some followers
         do not get the records of each leader."""
-        losses: list[Loss] = []
+        losses: list[MessageLoss] = []
         if random.random() < 0.3:
             # One broker gets no new metadata during the sequence.
             uninformed = random.choice(self.cluster.broker_ids)
-            losses.append(self._lose(("MetadataDelta",), COORDINATOR, uninformed))
-        plot = random.choice([self._succession, self._return])
-        may_kill = plot == self._succession and not is_replicated
+            losses.append(self._start_message_loss(("MetadataDelta",), COORDINATOR, uninformed))
+        plot = random.choice([self._rotate_leaders, self._restore_first_leader])
+        may_kill = plot == self._rotate_leaders and not is_replicated
         ways = random.choice([KILLED, LIVING]) if may_kill else LIVING
         yield from plot(random, tp, ways, is_replicated=is_replicated)
         yield random.choice([0, random.randint(0, 3000)])
-        self._mend(losses)
+        self._end_message_losses(losses)
 
-    def _succession(
+    def _rotate_leaders(
         self, random: Random, tp: TopicPartition, ways: Sequence[str], *, is_replicated: bool
     ) -> Wait:
         """Replace leaders quickly. Followers that got the records of one leader do not get those of
         the next (KIP-279)."""
-        losses: list[Loss] = []
+        losses: list[MessageLoss] = []
         for number in range(random.choice([2, 2, 3])):
-            epoch, leader = self._leader(tp)
+            epoch, leader = self._epoch_and_leader(tp)
             followers = self._followers(tp, leader)
             if not followers:
                 break
@@ -259,49 +262,54 @@ class RoleFaults(msgspec.Struct, eq=False):
                 who = followers[:1]
                 if random.random() < 0.3:
                     who = random.sample(followers, random.randint(1, len(followers)))
-                losses += [self._lose(DATA, leader, follower) for follower in who]
+                losses += [self._start_message_loss(DATA, leader, follower) for follower in who]
             if not is_replicated:
-                yield from self._grown(tp, leader, self._end(tp, leader))
+                yield from self._await_log_growth(tp, leader, self._log_end_offset(tp, leader))
             yield random.choice([0, random.randint(0, 300)])
             up_to_date = set(followers) - {loss.target for loss in losses}
-            undo = self._depose(random.choice(ways), leader)
+            undo = self._depose_leader(random.choice(ways), leader)
             if not is_replicated:
-                self._mend(losses)
-                losses += [self._lose(DATA, None, follower) for follower in sorted(up_to_date)]
-            yield from self._deposed(tp, epoch)
+                self._end_message_losses(losses)
+                losses += [
+                    self._start_message_loss(DATA, None, follower)
+                    for follower in sorted(up_to_date)
+                ]
+            yield from self._await_new_leader(tp, epoch)
             self._later(random.choice([0, random.randint(0, 1500)]), undo)
-        self._mend(losses)
+        self._end_message_losses(losses)
 
-    def _return(
+    def _restore_first_leader(
         self, random: Random, tp: TopicPartition, ways: Sequence[str], *, is_replicated: bool
     ) -> Wait:
         """Let the first leader lead again after a second one, whose records reached no other broker
         (KAFKA-7164)."""
         for number in range(random.choice([2, 2, 3])):
-            epoch, leader = self._leader(tp)
+            epoch, leader = self._epoch_and_leader(tp)
             followers = self._followers(tp, leader)
             if not followers:
                 break
-            losses: list[Loss] = []
+            losses: list[MessageLoss] = []
             if not is_replicated and number > 0:
-                losses += [self._lose(DATA, leader, follower) for follower in followers]
-                yield from self._grown(tp, leader, self._end(tp, leader))
+                losses += [
+                    self._start_message_loss(DATA, leader, follower) for follower in followers
+                ]
+                yield from self._await_log_growth(tp, leader, self._log_end_offset(tp, leader))
             yield random.choice([0, random.randint(0, 300)])
-            undo = self._depose(random.choice(ways), leader)
-            yield from self._deposed(tp, epoch)
-            self._mend(losses)
-            successor = self._leader(tp)[1]
+            undo = self._depose_leader(random.choice(ways), leader)
+            yield from self._await_new_leader(tp, epoch)
+            self._end_message_losses(losses)
+            successor = self._epoch_and_leader(tp)[1]
             if successor:
-                yield from self._grown(tp, successor, self._end(tp, leader))
+                yield from self._await_log_growth(tp, successor, self._log_end_offset(tp, leader))
             yield random.choice([0, random.randint(0, 500)])
             undo()
-            yield from _until(lambda: self._is_full(tp), FULL_WITHIN_MS)
+            yield from _wait_until(lambda: self._has_full_isr(tp), FULL_WITHIN_MS)
 
-    def _deposed(self, tp: TopicPartition, epoch: int) -> Wait:
+    def _await_new_leader(self, tp: TopicPartition, epoch: int) -> Wait:
         """Wait until a broker leads in a newer epoch than `epoch`."""
-        return _until(lambda: self._leader(tp)[0] > epoch, DEPOSED_WITHIN_MS)
+        return _wait_until(lambda: self._epoch_and_leader(tp)[0] > epoch, DEPOSED_WITHIN_MS)
 
-    def _depose(self, way: str, leader: int) -> Callable[[], None]:
+    def _depose_leader(self, way: str, leader: int) -> Callable[[], None]:
         """Make another broker the leader. Returns a function that ends the fault."""
         cluster = self.cluster
         match way:
@@ -314,21 +322,21 @@ class RoleFaults(msgspec.Struct, eq=False):
             case "cut":
                 links = {(leader, COORDINATOR), (COORDINATOR, leader)}
                 for link in sorted(links):
-                    cluster.cut(*link)
+                    cluster.cut_link(*link)
                 return lambda: cluster.network.cuts.difference_update(links)
             case _:
                 # The old leader does not learn of the election.
-                loss = self._lose(("MetadataDelta",), COORDINATOR, leader)
-                self._elect()
-                return lambda: self._mend([loss])
+                loss = self._start_message_loss(("MetadataDelta",), COORDINATOR, leader)
+                self._elect_preferred_leaders()
+                return lambda: self._end_message_losses([loss])
 
     # --- restarts -------------------------------------------------------------------------
 
-    def _come_back_twice(self, random: Random, tp: TopicPartition) -> Wait:
+    def _restart_follower_twice(self, random: Random, tp: TopicPartition) -> Wait:
         """Restart a follower twice, so that its leader's request to add it to the ISR arrives when
         another incarnation runs (KIP-903)."""
         cluster = self.cluster
-        _, leader = self._leader(tp)
+        _, leader = self._epoch_and_leader(tp)
         followers = self._followers(tp, leader)
         if not followers:
             return
@@ -336,16 +344,16 @@ class RoleFaults(msgspec.Struct, eq=False):
         cluster.kill(id)
         yield random.randint(100, 600)
         late_us = random.choice([None, None, (100_000, 1_500_000)])
-        losses = [self._lose(("AlterPartition",), leader, COORDINATOR, late_us)]
+        losses = [self._start_message_loss(("AlterPartition",), leader, COORDINATOR, late_us)]
         cluster.start(id)
         yield random.randint(50, 700)
         cluster.kill(id)
         if random.random() < 0.5:
             # The leader does not learn of the new incarnation either.
-            losses.append(self._lose(("Open",), id, leader))
+            losses.append(self._start_message_loss(("Open",), id, leader))
         yield random.randint(1, 100)
         cluster.start(id)
         yield random.randint(20, 300)
-        self._mend(losses[:1])
+        self._end_message_losses(losses[:1])
         yield random.randint(200, 2000)
-        self._mend(losses)
+        self._end_message_losses(losses)

@@ -24,7 +24,7 @@ import msgspec
 
 from kcluster.basics import interpreter
 from kcluster.errors import KclusterError
-from kcluster.sim.trial import DIED, HUNG, MESSAGE_MAX, Failure, Trial, TrialOutcome
+from kcluster.sim.trial import DIED, HUNG, MESSAGE_MAX, SimFailure, SimTrial, TrialOutcome
 from kcluster.sim.worker import READY
 
 SELF_LIMIT = 2
@@ -35,21 +35,21 @@ TRACEBACK_S = 2.0
 READ_BYTES = 1 << 16
 
 
-class WorkerFailed(KclusterError):
+class WorkerStartFailed(KclusterError):
     """A worker did not start. This is no failure of a trial."""
 
 
-class Workers:
+class WorkerPool:
     """A pool of worker processes that run simulations."""
 
     def __init__(self, jobs: int, limit_s: float, *, command: Sequence[str] = ()) -> None:
         """`command` starts a worker, in place of the default one."""
         self.jobs = jobs
         self.limit_s = limit_s
-        self._command = command or interpreter.command(
+        self._command = command or interpreter.python_command(
             "kcluster.sim.worker", str(SELF_LIMIT * limit_s)
         )
-        self._workers: list[_Worker] = []
+        self._workers: list[_WorkerProcess] = []
 
     def __enter__(self) -> Self:
         return self
@@ -59,7 +59,7 @@ class Workers:
             worker.kill()
         self._workers.clear()
 
-    def run(self, trials: Iterable[Trial]) -> Iterator[tuple[Trial, TrialOutcome]]:
+    def run(self, trials: Iterable[SimTrial]) -> Iterator[tuple[SimTrial, TrialOutcome]]:
         """Yield each trial with its outcome, in the order in which they end. `jobs` trials run at a
         time. A new call kills the workers that are still busy with an earlier one."""
         for worker in [worker for worker in self._workers if worker.trial is not None]:
@@ -69,17 +69,17 @@ class Workers:
         with selectors.DefaultSelector() as selector:
             for worker in self._workers:
                 selector.register(worker.fd, selectors.EVENT_READ, worker)
-                worker.next(waiting)
+                worker.start_next_trial(waiting)
             while True:
                 busy = [worker for worker in self._workers if worker.trial is not None]
                 if len(busy) < self.jobs and (trial := next(waiting, None)) is not None:
-                    worker = _Worker(self._command, trial)
+                    worker = _WorkerProcess(self._command, trial)
                     self._workers.append(worker)
                     selector.register(worker.fd, selectors.EVENT_READ, worker)
                     continue
                 if not busy:
                     return
-                until_s = min(worker.since_s + self._limit_s(worker) for worker in busy)
+                until_s = min(worker.since_s + self._timeout_s(worker) for worker in busy)
                 for key, _ in selector.select(max(0.0, until_s - time.monotonic())):
                     worker = key.data
                     trial, outcome = worker.trial, worker.read()
@@ -88,26 +88,26 @@ class Workers:
                         self._workers.remove(worker)
                         outcome = worker.outcome_of_exit()
                     elif outcome is not None:
-                        worker.next(waiting)
+                        worker.start_next_trial(waiting)
                     if trial is not None and outcome is not None:
                         yield trial, outcome
                 for worker in busy:
                     if worker.trial is None or worker not in self._workers:
                         continue
-                    if time.monotonic() - worker.since_s >= self._limit_s(worker):
+                    if time.monotonic() - worker.since_s >= self._timeout_s(worker):
                         selector.unregister(worker.fd)
                         self._workers.remove(worker)
-                        yield worker.trial, worker.interrupted(self.limit_s)
+                        yield worker.trial, worker.kill_hung_trial(self.limit_s)
 
-    def _limit_s(self, worker: _Worker) -> float:
+    def _timeout_s(self, worker: _WorkerProcess) -> float:
         return self.limit_s if worker.is_ready else START_S
 
 
-class _Worker:
+class _WorkerProcess:
     """A worker process, which runs one trial at a time."""
 
-    def __init__(self, command: Sequence[str], trial: Trial) -> None:
-        self.trial: Trial | None = trial
+    def __init__(self, command: Sequence[str], trial: SimTrial) -> None:
+        self.trial: SimTrial | None = trial
         """The current trial, or the first one while the worker starts."""
         self.is_ready = False
         self.is_over = False
@@ -124,12 +124,12 @@ class _Worker:
         self.fd = self._process.stdout.fileno()
         self._read = bytearray()
 
-    def next(self, waiting: Iterator[Trial]) -> None:
+    def start_next_trial(self, waiting: Iterator[SimTrial]) -> None:
         self.trial = next(waiting, None)
         if self.trial is not None:
-            self._send(self.trial)
+            self._send_trial(self.trial)
 
-    def _send(self, trial: Trial) -> None:
+    def _send_trial(self, trial: SimTrial) -> None:
         self.since_s = time.monotonic()
         assert self._process.stdin is not None
         with contextlib.suppress(BrokenPipeError):  # `read` notices that the worker has ended.
@@ -146,10 +146,10 @@ class _Worker:
         self._read.clear()
         if not self.is_ready:
             if line != READY:
-                raise WorkerFailed(f"a worker printed {line[:200]!r} instead of {READY!r}")
+                raise WorkerStartFailed(f"a worker printed {line[:200]!r} instead of {READY!r}")
             self.is_ready = True
             if self.trial is not None:
-                self._send(self.trial)
+                self._send_trial(self.trial)
             return None
         return msgspec.json.decode(line, type=TrialOutcome)
 
@@ -161,26 +161,26 @@ class _Worker:
         stderr = self._error_output()
         self.kill()
         if not self.is_ready:
-            raise WorkerFailed(f"a worker {how} while it started\n{stderr}".rstrip())
+            raise WorkerStartFailed(f"a worker {how} while it started\n{stderr}".rstrip())
         if trial is None:
             return None
         return TrialOutcome(
-            trial.seed, failure=Failure([DIED], f"its worker {how}\n{stderr}".rstrip())
+            trial.seed, failure=SimFailure([DIED], f"its worker {how}\n{stderr}".rstrip())
         )
 
-    def interrupted(self, limit_s: float) -> TrialOutcome:
+    def kill_hung_trial(self, limit_s: float) -> TrialOutcome:
         """Kill a worker whose trial takes too long, and return the failed outcome."""
         assert self.trial is not None
         if not self.is_ready:
             self.kill()
-            raise WorkerFailed(f"a worker did not start within {START_S:.0f} s")
+            raise WorkerStartFailed(f"a worker did not start within {START_S:.0f} s")
         with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
             self._process.send_signal(signal.SIGUSR1)
             self._process.wait(TRACEBACK_S)
         stderr = self._error_output()
         self.kill()
         message = f"not done within {limit_s:g} s; traceback of the worker:\n{stderr}".rstrip()
-        return TrialOutcome(self.trial.seed, failure=Failure([HUNG], message))
+        return TrialOutcome(self.trial.seed, failure=SimFailure([HUNG], message))
 
     def kill(self) -> None:
         self._process.kill()

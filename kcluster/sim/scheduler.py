@@ -14,7 +14,7 @@ MS = 1000
 """Microseconds in a millisecond."""
 
 
-def draw(random: Random, between: tuple[int, int]) -> int:
+def fast_randint(random: Random, between: tuple[int, int]) -> int:
     """Return the same number as `random.randint(*between)`, in half of the time. Most random
     numbers of a simulation are delays, which use this."""
     low, high = between

@@ -21,19 +21,19 @@ from dataclasses import dataclass, field
 import msgspec
 
 from kcluster.errors import UsageError
-from kcluster.sim.trial import Failure, Numbers, Trial, TrialOutcome
+from kcluster.sim.trial import NumberRanges, SimFailure, SimTrial, TrialOutcome
 
 FAULT_GRAIN_MS = 50
 """The precision of the length of the fault phase."""
 
 
 @dataclass(frozen=True, slots=True)
-class Attempt:
+class ShrinkAttempt:
     """One run of the search for a shorter failing simulation."""
 
     number: int
     """The number of the run, from 1."""
-    trial: Trial
+    trial: SimTrial
     faults: int
     """How many faults were not left out."""
     fails: bool
@@ -41,12 +41,12 @@ class Attempt:
 
 
 @dataclass(frozen=True, slots=True)
-class Shrunk:
+class ShrinkResult:
     """The shortest failing simulation that the search has found."""
 
     first: TrialOutcome
     """The outcome of the original trial."""
-    trial: Trial
+    trial: SimTrial
     """The shortest trial that fails in the same way."""
     outcome: TrialOutcome
     """The outcome of `trial`."""
@@ -58,12 +58,12 @@ class Shrunk:
 
 
 def shrink(
-    trial: Trial,
-    run: Callable[[Trial], TrialOutcome],
+    trial: SimTrial,
+    run: Callable[[SimTrial], TrialOutcome],
     *,
     runs_max: int,
-    tell: Callable[[Attempt], None] = lambda attempt: None,
-) -> Shrunk:
+    tell: Callable[[ShrinkAttempt], None] = lambda attempt: None,
+) -> ShrinkResult:
     """Search for the shortest trial that still fails. `tell` is called after each run.
 
     Raises UsageError when the trial does not fail. One run in addition to `runs_max` confirms the
@@ -76,17 +76,19 @@ def shrink(
         why = f"its simulation {first.failure.kinds[0]}, so its faults are not known"
         raise UsageError(f"seed {trial.seed} cannot be shrunk", why, trial.command("--trace"))
     kept = [fault.number for fault in first.fault_reports]
-    tell(Attempt(1, trial, len(kept), True))
-    return _Shrinking(trial, run, runs_max, tell, first.failure, trial.fault_ms, kept).result(first)
+    tell(ShrinkAttempt(1, trial, len(kept), True))
+    return _ShrinkSearch(trial, run, runs_max, tell, first.failure, trial.fault_ms, kept).result(
+        first
+    )
 
 
 @dataclass
-class _Shrinking:
-    trial: Trial
-    run: Callable[[Trial], TrialOutcome]
+class _ShrinkSearch:
+    trial: SimTrial
+    run: Callable[[SimTrial], TrialOutcome]
     runs_max: int
-    tell: Callable[[Attempt], None]
-    target: Failure
+    tell: Callable[[ShrinkAttempt], None]
+    target: SimFailure
     fault_ms: int
     kept: list[int]
     """`fault_ms` and the numbers of these faults make the shortest failing trial so far."""
@@ -95,64 +97,66 @@ class _Shrinking:
     """For each run, by (fault phase, kept faults): the faults until the failure. None when the run
     did not fail in the same way."""
 
-    def result(self, first: TrialOutcome) -> Shrunk:
+    def result(self, first: TrialOutcome) -> ShrinkResult:
         is_done = False
-        while self.fault_ms > FAULT_GRAIN_MS and self._fails(self.fault_ms // 2, self.kept):
+        while self.fault_ms > FAULT_GRAIN_MS and self._still_fails(self.fault_ms // 2, self.kept):
             pass
-        while not is_done and self._runs_left:
+        while not is_done and self._has_runs_left:
             before = self.fault_ms, self.kept
-            self._drop()
-            self._shorten()
-            is_done = before == (self.fault_ms, self.kept) and self._runs_left
-        trial = self._candidate(self.fault_ms, self.kept)
+            self._drop_faults()
+            self._shorten_fault_phase()
+            is_done = before == (self.fault_ms, self.kept) and self._has_runs_left
+        trial = self._candidate_trial(self.fault_ms, self.kept)
         outcome = self.run(trial)
-        is_repeatable = outcome.failure is not None and outcome.failure.is_like(self.target)
-        return Shrunk(first, trial, outcome, self.runs + 1, is_done, is_repeatable)
+        is_repeatable = outcome.failure is not None and outcome.failure.has_same_kind(self.target)
+        return ShrinkResult(first, trial, outcome, self.runs + 1, is_done, is_repeatable)
 
     @property
-    def _runs_left(self) -> bool:
+    def _has_runs_left(self) -> bool:
         return self.runs < self.runs_max
 
-    def _candidate(self, fault_ms: int, kept: Iterable[int]) -> Trial:
-        without = str(Numbers.all_but(kept))
+    def _candidate_trial(self, fault_ms: int, kept: Iterable[int]) -> SimTrial:
+        without = str(NumberRanges.all_but(kept))
         return msgspec.structs.replace(self.trial, fault_ms=fault_ms, without=without)
 
-    def _fails(self, fault_ms: int, kept: list[int]) -> bool:
+    def _still_fails(self, fault_ms: int, kept: list[int]) -> bool:
         """Whether a trial still fails in the same way. If so, it becomes the shortest one so
         far."""
         key = fault_ms, tuple(kept)
         if key not in self._failed:
-            if not self._runs_left:
+            if not self._has_runs_left:
                 return False
-            trial = self._candidate(*key)
+            trial = self._candidate_trial(*key)
             self.runs += 1
             outcome = self.run(trial)
-            is_same = outcome.failure is not None and outcome.failure.is_like(self.target)
+            is_same = outcome.failure is not None and outcome.failure.has_same_kind(self.target)
             done = [fault.number for fault in outcome.fault_reports]
             self._failed[key] = done if is_same else None
-            self.tell(Attempt(self.runs, trial, len(kept), is_same))
+            self.tell(ShrinkAttempt(self.runs, trial, len(kept), is_same))
         numbers = self._failed[key]
         if numbers is None:
             return False
         self.fault_ms, self.kept = fault_ms, numbers
         return True
 
-    def _shorten(self) -> None:
+    def _shorten_fault_phase(self) -> None:
         too_short, long_enough = 0, self.fault_ms
         while long_enough - too_short > FAULT_GRAIN_MS:
             middle = (too_short + long_enough) // 2
-            if self._fails(middle, self.kept):
+            if self._still_fails(middle, self.kept):
                 long_enough = middle
-            elif self._runs_left:
+            elif self._has_runs_left:
                 too_short = middle
             else:
                 return
 
-    def _drop(self) -> None:
+    def _drop_faults(self) -> None:
         size = len(self.kept)
         while size:
             index = 0
             while index < len(self.kept):
-                if not self._fails(self.fault_ms, self.kept[:index] + self.kept[index + size :]):
+                if not self._still_fails(
+                    self.fault_ms, self.kept[:index] + self.kept[index + size :]
+                ):
                     index += size
             size //= 2

@@ -8,7 +8,7 @@ import signal
 POLL_S = 1.0
 
 
-def end_with_starter() -> None:
+def exit_with_parent() -> None:
     """Check every second whether the parent process still runs, and exit when it does not."""
     starter = os.getppid()
 

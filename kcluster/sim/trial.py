@@ -28,7 +28,7 @@ from kcluster.errors import InvalidInput
 from kcluster.sim.cluster import NotReached, StepLimit
 from kcluster.sim.mutants.catalog import ALL_MUTANTS
 from kcluster.sim.mutants.mutant import Mutant
-from kcluster.sim.simulation import Result, Simulation
+from kcluster.sim.simulation import Simulation, SimulationResult
 
 FAULT_MS = 12_000
 """The default length of the fault phase, in simulated milliseconds."""
@@ -41,13 +41,13 @@ DIED = "died"
 """Failures of a simulation that its starter reports: it took too long, or its process died."""
 
 
-class Trial(msgspec.Struct, frozen=True, omit_defaults=True):
+class SimTrial(msgspec.Struct, frozen=True, omit_defaults=True):
     """The seed and the options of one simulation."""
 
     seed: int
     fault_ms: int = FAULT_MS
     without: str = ""
-    """The numbers of skipped faults, in the format of `Numbers`."""
+    """The numbers of skipped faults, in the format of `NumberRanges`."""
     mutant: str = ""
     """A name of `ALL_MUTANTS`."""
     share_groups: int | None = None
@@ -89,7 +89,7 @@ class FaultReport(msgspec.Struct, frozen=True):
         return f"{self.at_ms:>7,} ms  fault {self.number}, {self.kind}: {', '.join(self.did)}"
 
 
-class Failure(msgspec.Struct, frozen=True):
+class SimFailure(msgspec.Struct, frozen=True):
     """Why a trial has failed."""
 
     kinds: list[str]
@@ -97,7 +97,7 @@ class Failure(msgspec.Struct, frozen=True):
     the type of an exception, HUNG or DIED."""
     message: str
 
-    def is_like(self, other: Failure) -> bool:
+    def has_same_kind(self, other: SimFailure) -> bool:
         return not set(self.kinds).isdisjoint(other.kinds)
 
 
@@ -115,16 +115,16 @@ class TrialOutcome(msgspec.Struct, frozen=True):
     """The number of faults of each kind."""
     reached: dict[str, int] = {}
     """How often each rare state was reached."""
-    failure: Failure | None = None
+    failure: SimFailure | None = None
     fault_reports: list[FaultReport] = msgspec.field(default_factory=list, name="strikes")
     """After a failure, the faults that were carried out before it."""
 
 
-def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) -> TrialOutcome:
+def run(trial: SimTrial, tell: Callable[[list[str]], None] = lambda journal: None) -> TrialOutcome:
     """Run a trial in this process. `tell` gets the journal at the end, also after a failure. Raises
     UsageError when the trial has invalid values."""
     mutant = find_mutant(trial.mutant) if trial.mutant else None
-    skipped = Numbers.parse(trial.without)
+    skipped = NumberRanges.parse(trial.without)
     share_groups, streams_groups = trial.share_groups, trial.streams_groups
     if share_groups is None and mutant is not None:
         share_groups = mutant.share_groups
@@ -147,13 +147,13 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
             )
             result = simulation.run()
     except Exception as error:
-        failure = _raised(error)
+        failure = _failure_from_error(error)
     finally:
         tell(simulation.cluster.journal if simulation is not None else [])
     if simulation is None:
         return TrialOutcome(trial.seed, failure=failure)
-    if result is not None and not result.is_good:
-        failure = _failed_checks(result)
+    if result is not None and not result.has_passed:
+        failure = _failure_from_result(result)
     cluster, done = simulation.cluster, simulation.faults.done
     reports = [
         FaultReport(
@@ -163,7 +163,7 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
     ]
     return TrialOutcome(
         trial.seed,
-        digest=cluster.digest(),
+        digest=cluster.journal_digest(),
         steps=cluster.scheduler.steps,
         simulated_ms=cluster.now_ms,
         converged_ms=result.converged_ms if result is not None else 0,
@@ -174,29 +174,31 @@ def run(trial: Trial, tell: Callable[[list[str]], None] = lambda journal: None) 
     )
 
 
-def _failed_checks(result: Result) -> Failure:
+def _failure_from_result(result: SimulationResult) -> SimFailure:
     anomalies = [str(result.anomalies)] if result.anomalies else []
     surprise = ["surprise"] if result.unexpected_errors else []
-    return Failure(
+    return SimFailure(
         [*sorted(result.anomalies.counts), *surprise],
-        _cut("\n".join([*anomalies, *result.unexpected_errors])),
+        _truncate_message("\n".join([*anomalies, *result.unexpected_errors])),
     )
 
 
-def _raised(error: Exception) -> Failure:
+def _failure_from_error(error: Exception) -> SimFailure:
     match error:
         case InvariantViolated():
-            return Failure([error.rule], _cut(str(error)))
+            return SimFailure([error.rule], _truncate_message(str(error)))
         case NotReached() | StepLimit():
-            return Failure([type(error).__name__], _cut(str(error)))
+            return SimFailure([type(error).__name__], _truncate_message(str(error)))
     # A failed assertion, or another bug. Its place in the code identifies it.
     frame = traceback.extract_tb(error.__traceback__)[-1]
     where = f"{PurePath(frame.filename).name} {frame.name}"
     trace = "".join(traceback.format_exception(error)).rstrip()[-MESSAGE_MAX:]
-    return Failure([f"{type(error).__name__} in {where}"], f"{_cut(str(error))}\n{trace}".lstrip())
+    return SimFailure(
+        [f"{type(error).__name__} in {where}"], f"{_truncate_message(str(error))}\n{trace}".lstrip()
+    )
 
 
-def _cut(message: str) -> str:
+def _truncate_message(message: str) -> str:
     return message if len(message) <= MESSAGE_MAX else message[: MESSAGE_MAX - 3] + "..."
 
 
@@ -204,7 +206,7 @@ def _cut(message: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Numbers:
+class NumberRanges:
     """A set of numbers, written as "3,7-9,12-". The last part contains all numbers from 12 on."""
 
     ranges: tuple[tuple[int, float], ...]

@@ -22,8 +22,8 @@ import sys
 
 import msgspec
 
-from kcluster.sim.starter import end_with_starter
-from kcluster.sim.trial import Trial, run
+from kcluster.sim.starter import exit_with_parent
+from kcluster.sim.trial import SimTrial, run
 
 READY = b"ready\n"
 NICE = 10
@@ -34,7 +34,7 @@ COLLECT_OBJECTS = 20_000
 
 def main() -> int:
     limit_s = float(sys.argv[1])
-    end_with_starter()
+    exit_with_parent()
     faulthandler.enable()
     faulthandler.register(signal.SIGUSR1)
     with contextlib.suppress(OSError):
@@ -42,19 +42,19 @@ def main() -> int:
     # Send all other output to standard error, because standard output is for outcomes.
     out = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
-    tune_collector()
+    tune_garbage_collector()
     out.write(READY)
     out.flush()
     for line in sys.stdin.buffer:
         signal.setitimer(signal.ITIMER_VIRTUAL, limit_s)
-        outcome = run(msgspec.json.decode(line, type=Trial))
+        outcome = run(msgspec.json.decode(line, type=SimTrial))
         signal.setitimer(signal.ITIMER_VIRTUAL, 0)
         out.write(msgspec.json.encode(outcome) + b"\n")
         out.flush()
     return 0
 
 
-def tune_collector() -> None:
+def tune_garbage_collector() -> None:
     """Make garbage collections rare. A simulation makes many objects and few cycles, and
     collections took a tenth of its time."""
     gc.freeze()

@@ -20,31 +20,31 @@ from kcluster.core.turn import (
     Buffer,
     DiskOperation,
     Event,
+    FileSpan,
     Received,
     Rename,
     Reply,
     Request,
     Send,
-    Span,
     Sync,
     Synced,
     Timer,
 )
-from kcluster.sim.disk import SimDisk, Syncing
-from kcluster.sim.network import Frames, Network
-from kcluster.sim.scheduler import MS, Scheduler, draw
+from kcluster.sim.disk import PendingSync, SimDisk
+from kcluster.sim.network import EncodedMessage, SimNetwork
+from kcluster.sim.scheduler import MS, Scheduler, fast_randint
 from kcluster.wire.bus import servers as bus
 
 WALL_START_MS = 1_750_000_000_000
 """The wall time at the start of every simulation, in ms since the epoch."""
 
 
-class Killed(BaseException):
+class KilledInTurn(BaseException):
     """Raised where the process is killed during a turn. It is a BaseException, so that no state
     machine catches it."""
 
 
-class ReplySink(Protocol):
+class ResponseSink(Protocol):
     """The client connections of a simulated broker, to which it sends its responses."""
 
     def reply(self, connection: int, frame: bytes) -> None:
@@ -66,8 +66,8 @@ class SimWorld:
     incarnation: int
     scheduler: Scheduler
     disk: SimDisk
-    network: Network
-    connections: ReplySink
+    network: SimNetwork
+    connections: ResponseSink
     random: Random
     post: Callable[[Event], None]
     tell: Callable[[Any], None]
@@ -118,10 +118,10 @@ class SimWorld:
     def _start_sync(self, sync: Sync) -> None:
         paths = [sync.beside, sync.path] if sync.beside else [sync.path]
         begun = [self.disk.begin_sync(path) for path in paths]
-        delay_us = draw(self.random, self.sync_us)
+        delay_us = fast_randint(self.random, self.sync_us)
         self.scheduler.after(delay_us, lambda: self._end_sync(sync, begun))
 
-    def _end_sync(self, sync: Sync, begun: Sequence[Syncing | int]) -> None:
+    def _end_sync(self, sync: Sync, begun: Sequence[PendingSync | int]) -> None:
         if not self.is_alive:
             return
         code = 0
@@ -151,19 +151,21 @@ class SimWorld:
             if not reply.parts:
                 # A request with acks=0 gets no reply.
                 continue
-            if any(type(part) is Span and self.disk.size(part.path) < 0 for part in reply.parts):
+            if any(
+                type(part) is FileSpan and self.disk.size(part.path) < 0 for part in reply.parts
+            ):
                 # The same turn has deleted or moved the file. The real server closes the connection
                 # as well.
                 self.connections.close(reply.connection)
                 continue
-            frame = b"".join(self._part(part) for part in reply.parts)
+            frame = b"".join(self._read_response_part(part) for part in reply.parts)
             assert int.from_bytes(frame[:4], "big") == len(frame) - 4, "a wrong length prefix"
             self.connections.reply(reply.connection, frame[4:])
         for connection in closes:
             self.connections.close(connection)
 
-    def _part(self, part: Buffer | Span) -> bytes:
-        if isinstance(part, Span):
+    def _read_response_part(self, part: Buffer | FileSpan) -> bytes:
+        if isinstance(part, FileSpan):
             data = self.disk.read(part.path, part.position, part.size)
             assert len(data) == part.size, f"{part.path} ends within a span that was promised"
             return data
@@ -171,9 +173,9 @@ class SimWorld:
 
     def schedule(self, timers: Sequence[tuple[int, Timer]]) -> None:
         for due_ms, timer in timers:
-            self.scheduler.at(due_ms * MS, lambda timer=timer: self._ring(timer))  # type: ignore[misc]
+            self.scheduler.at(due_ms * MS, lambda timer=timer: self._fire_timer(timer))  # type: ignore[misc]
 
-    def _ring(self, timer: Timer) -> None:
+    def _fire_timer(self, timer: Timer) -> None:
         if self.is_alive:
             self.post(timer)
 
@@ -188,10 +190,10 @@ class SimWorld:
 
     # --- messages and requests for this process -------------------------------------------
 
-    def receive(self, frames: Frames) -> Received | None:
+    def receive(self, frames: EncodedMessage) -> Received | None:
         """Decode a message. Returns None when it is for another incarnation, or from an old one."""
         envelope = bus.decode(frames.envelope)
-        if not bus.accepts(envelope, self.id, self.incarnation, self.known):
+        if not bus.accepts_envelope(envelope, self.id, self.incarnation, self.known):
             self.network.counts["stale"] += 1
             return None
         if envelope.source == SUPERVISOR and isinstance(envelope.message, bus.Announce):
@@ -209,4 +211,4 @@ class SimWorld:
     def _maybe_die(self) -> None:
         self.operations += 1
         if self.operations == self.kill_at:
-            raise Killed
+            raise KilledInTurn

@@ -11,9 +11,9 @@ from typing import Final
 import msgspec
 
 from kcluster.basics import clock
-from kcluster.basics.model import TopicPartition, counted, time_text
+from kcluster.basics.model import TopicPartition, format_duration, pluralize
 from kcluster.supervisor_client.control import BusClient, ControlClient, running_brokers
-from kcluster.wire.bus.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
+from kcluster.wire.bus.cleanup import CleanedLog, CleanedUp, CleanUp, KeepReason
 
 PAUSE_S: Final = 0.05
 """How long to wait before the brokers are asked again."""
@@ -35,28 +35,28 @@ class CleanedPartition(msgspec.Struct):
     """Why its leader keeps the oldest records."""
 
     @property
-    def text(self) -> str:
+    def summary(self) -> str:
         """A message that says what was deleted, or why nothing was."""
         done = []
         if self.segments:
-            what = f"{counted(self.segments, 'segment')} deleted, {self.size_bytes:,} bytes"
+            what = f"{pluralize(self.segments, 'segment')} deleted, {self.size_bytes:,} bytes"
             done.append(f"{what}; its first offset is now {self.log_start_offset}")
         if self.compacted is not None:
             before, after = self.compacted
-            done.append(f"compacted: {after:,} of {counted(before, 'record')} left")
+            done.append(f"compacted: {after:,} of {pluralize(before, 'record')} left")
         return "; ".join(done) or f"nothing deleted: {self.why}"
 
 
-class Cleanup(msgspec.Struct, frozen=True):
+class CleanupResult(msgspec.Struct, frozen=True):
     partitions: list[CleanedPartition]
     """The partitions that were examined, sorted by name."""
     unfinished: list[int]
     """The ids of brokers that were not done in time."""
 
 
-def clean_up(
+def clean_up_logs(
     control: ControlClient, servers: BusClient, topics: Sequence[str] = (), timeout_ms: int = 30_000
-) -> Cleanup:
+) -> CleanupResult:
     """Delete old segments of these topics, and compact their logs, if they are due. Without
     `topics`, do so for all topics except the internal ones. Returns when all running brokers have
     done it. Raises UsageError when the supervisor does not respond."""
@@ -75,23 +75,25 @@ def clean_up(
                 first = compactions.setdefault((id, tp), log.compactions)
                 cleaned = partitions.setdefault(tp, CleanedPartition(tp))
                 if log.isr:
-                    _add(cleaned, log, has_compacted=log.compactions > first)
-        unfinished = _unfinished(logs, [state.id for state in running])
+                    _add_leader_result(cleaned, log, has_compacted=log.compactions > first)
+        unfinished = _unfinished_brokers(logs, [state.id for state in running])
         if not unfinished or clock.monotonic() >= deadline:
-            return Cleanup([partitions[tp] for tp in sorted(partitions)], unfinished)
+            return CleanupResult([partitions[tp] for tp in sorted(partitions)], unfinished)
         clock.sleep(PAUSE_S)
 
 
-def _add(cleaned: CleanedPartition, log: CleanedLog, *, has_compacted: bool) -> None:
+def _add_leader_result(cleaned: CleanedPartition, log: CleanedLog, *, has_compacted: bool) -> None:
     cleaned.log_start_offset = log.log_start_offset
     cleaned.segments += log.segments
     cleaned.size_bytes += log.size_bytes
     if has_compacted:
         cleaned.compacted = log.compacted
-    cleaned.why = _why(log)
+    cleaned.why = _why_records_are_kept(log)
 
 
-def _unfinished(logs: dict[int, dict[TopicPartition, CleanedLog]], ids: Sequence[int]) -> list[int]:
+def _unfinished_brokers(
+    logs: dict[int, dict[TopicPartition, CleanedLog]], ids: Sequence[int]
+) -> list[int]:
     """Return the brokers that have not responded, or that have more to delete or to compact.
     Followers delete what their leader has deleted."""
     starts = {
@@ -111,33 +113,33 @@ def _unfinished(logs: dict[int, dict[TopicPartition, CleanedLog]], ids: Sequence
     ]
 
 
-def _why(log: CleanedLog) -> str:
+def _why_records_are_kept(log: CleanedLog) -> str:
     age_ms = log.value if log.value < 1000 else log.value // 1000 * 1000
-    value, limit = time_text(age_ms), time_text(log.limit)
+    value, limit = format_duration(age_ms), format_duration(log.limit)
     match log.kept:
-        case Kept.NO_RECORDS:
+        case KeepReason.NO_RECORDS:
             return "it has no records"
-        case Kept.NO_LIMIT:
+        case KeepReason.NO_LIMIT:
             return "retention.ms and retention.bytes are -1, so it keeps all records"
-        case Kept.ACTIVE:
+        case KeepReason.ACTIVE:
             return (
                 "Kafka deletes whole segments, and its oldest one is still being written: the"
                 f" newest record there is {value} old, and retention.ms is {limit}"
             )
-        case Kept.YOUNG:
+        case KeepReason.YOUNG:
             return (
                 f"the newest record in its oldest segment is {value} old, and retention.ms is"
                 f" {limit}"
             )
-        case Kept.SMALL:
+        case KeepReason.SMALL:
             return f"it has {log.value:,} bytes, and retention.bytes is {log.limit:,}"
-        case Kept.NOT_REPLICATED:
+        case KeepReason.NOT_REPLICATED:
             return "not all in-sync replicas have the records of its oldest segment yet"
-        case Kept.CLEAN:
+        case KeepReason.CLEAN:
             return (
                 "too little of it is new since the last compaction, see min.cleanable.dirty.ratio"
                 " and min.compaction.lag.ms"
             )
-        case Kept.NOT_FULL:
+        case KeepReason.NOT_FULL:
             return "only full segments are compacted, and its newest one is still being written"
     return "its leader is not done yet"

@@ -85,11 +85,11 @@ class ClientSettings:
         if self.registry_url:
             settings["SCHEMA_REGISTRY_URL"] = self.registry_url
             if self.user:
-                settings["SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO"] = self._user_info
+                settings["SCHEMA_REGISTRY_BASIC_AUTH_USER_INFO"] = self._basic_auth_user_info
         return settings
 
     @property
-    def _user_info(self) -> str:
+    def _basic_auth_user_info(self) -> str:
         return f"{self.user}:{self.password}"
 
     @property
@@ -104,7 +104,7 @@ class ClientSettings:
         if self.certificate:
             settings["ssl.certificate.location"] = self.certificate
         if self.user:
-            settings["basic.auth.user.info"] = self._user_info
+            settings["basic.auth.user.info"] = self._basic_auth_user_info
         return settings
 
     @property
@@ -118,7 +118,7 @@ class ClientSettings:
                 settings[f"schema.registry.{name}"] = value
         if self.user:
             settings["basic.auth.credentials.source"] = "USER_INFO"
-            settings["basic.auth.user.info"] = self._user_info
+            settings["basic.auth.user.info"] = self._basic_auth_user_info
         return settings
 
     @property
@@ -168,7 +168,8 @@ class ClientSettings:
             settings |= {
                 "sasl.mechanism": self.mechanism,
                 "sasl.jaas.config": f"{package}.{kind}LoginModule required"
-                f" username={_quoted(self.user)} password={_quoted(self.password)};",
+                f" username={_quote_for_jaas(self.user)}"
+                f" password={_quote_for_jaas(self.password)};",
             }
         return settings
 
@@ -194,7 +195,7 @@ class ClientSettings:
         return settings
 
 
-def _quoted(text: str) -> str:
+def _quote_for_jaas(text: str) -> str:
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
@@ -230,7 +231,7 @@ def client_settings(
         user = user or ADMIN
         if not user.isascii() and "PLAIN" in with_password:
             with_password = ["PLAIN"]  # SCRAM refuses such a name
-        password = password or _known_password(secrets, user, cluster.name)
+        password = password or _require_password(secrets, user, cluster.name)
         return replace(settings, mechanism=with_password[0], user=user, password=password)
     if user is not None and not settings.certificate:
         raise NotFound(
@@ -245,7 +246,7 @@ def client_settings(
     return replace(settings, mechanism=TOKENS) if security.mechanisms else settings
 
 
-def _known_password(security_dir: Path, user: str, cluster: str) -> str:
+def _require_password(security_dir: Path, user: str, cluster: str) -> str:
     try:
         password = read_password(security_dir, user)
     except (OSError, UnicodeDecodeError) as error:

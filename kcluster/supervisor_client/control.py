@@ -20,7 +20,7 @@ import msgspec
 import zmq
 
 from kcluster.basics import clock
-from kcluster.basics.forks import see_fork, watch
+from kcluster.basics.forks import check_for_fork, watch_for_fork
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import NotRunning, TimedOut
@@ -130,7 +130,7 @@ class ControlClient(ZmqClient):
         self._encoder = msgspec.msgpack.Encoder()
         self.on_working: Callable[[c.Working], None] = lambda working: None
         """Called twice a second while a command waits for brokers that are slow to start."""
-        watch(self)
+        watch_for_fork(self)
 
     @cached_property
     def _socket(self) -> zmq.Socket[bytes]:
@@ -159,7 +159,7 @@ class ControlClient(ZmqClient):
         """Return the states of all server processes, the coordinator first."""
         return [info.state for info in self.describe().processes]
 
-    def command(self, command: c.Command, timeout_ms: int = RESPONSE_MS) -> c.Done:
+    def run_command(self, command: c.Command, timeout_ms: int = RESPONSE_MS) -> c.Done:
         """Have the supervisor carry out the command. Raises UsageError if it refuses, and
         ControlTimeout when it does not respond."""
         own_ms: int = getattr(command, "timeout_ms", 0)
@@ -175,7 +175,7 @@ class ControlClient(ZmqClient):
         assert isinstance(response, c.ClockAdvanced)
         return response
 
-    def follow(self, after: int, patience_ms: int) -> Iterator[list[ClusterEvent]]:
+    def follow_events(self, after: int, patience_ms: int) -> Iterator[list[ClusterEvent]]:
         """Yield events as they occur, beginning after the sequence number `after`, or with the next
         event when it is -1.
 
@@ -193,7 +193,7 @@ class ControlClient(ZmqClient):
                 sent_at = now
             silent_s = now - received_at
             if silent_s > 3 * FOLLOW_AGAIN_S or (silent_s > 1 and _is_stopped(self._pid)):
-                raise lost(self.name, self._pid)
+                raise supervisor_lost_error(self.name, self._pid)
             if not self._socket.poll(min(patience_ms, int(FOLLOW_AGAIN_S * 1000))):
                 yield []
                 continue
@@ -202,7 +202,7 @@ class ControlClient(ZmqClient):
                 continue
             response = envelope.answer
             if isinstance(response, c.Refused):
-                raise response.error()
+                raise response.to_error()
             assert isinstance(response, c.NewEvents)
             received_at = clock.monotonic()
             new = [event for event in response.events if event.seq > after]
@@ -213,7 +213,7 @@ class ControlClient(ZmqClient):
                 yield new
 
     def _request(self, command: c.Command, timeout_ms: int) -> c.Response:
-        see_fork()
+        check_for_fork()
         with self._lock:
             return self._send_and_receive(command, timeout_ms)
 
@@ -229,9 +229,13 @@ class ControlClient(ZmqClient):
                 self._check_running()
                 silent_s = clock.monotonic() - received_at
                 if silent_s > SILENT_S or _is_stopped(self._pid):
-                    raise silent(self.name, self._pid)
+                    raise no_response_error(self.name, self._pid)
                 if left_ms <= 0:
-                    raise self._late(timeout_ms) if silent_s < 1 else silent(self.name, self._pid)
+                    raise (
+                        self._command_timeout_error(timeout_ms)
+                        if silent_s < 1
+                        else no_response_error(self.name, self._pid)
+                    )
                 # While the supervisor carries out a long command, it still responds to this one.
                 self._socket.send(
                     self._encoder.encode(c.NumberedRequest(next(self._numbers), c.Describe()))
@@ -247,7 +251,7 @@ class ControlClient(ZmqClient):
             self.on_working(envelope.answer)
         response = envelope.answer
         if isinstance(response, c.Refused):
-            raise response.error()
+            raise response.to_error()
         return response
 
     def _check_running(self) -> None:
@@ -255,7 +259,7 @@ class ControlClient(ZmqClient):
             what = f"cluster {self.name} is not running"
             raise SupervisorEnded(what, "its supervisor has ended", f"kcluster up -c {self.name}")
 
-    def _late(self, timeout_ms: int) -> ControlTimeout:
+    def _command_timeout_error(self, timeout_ms: int) -> ControlTimeout:
         return ControlTimeout(
             f"the supervisor of cluster {self.name} has not finished in {timeout_ms} ms",
             "it responds, but the command takes longer",
@@ -263,7 +267,7 @@ class ControlClient(ZmqClient):
         )
 
 
-def silent(name: str, supervisor_pid: int) -> ControlTimeout:
+def no_response_error(name: str, supervisor_pid: int) -> ControlTimeout:
     """Build the error for a supervisor that does not respond, because it hangs or has exited."""
     process = f"pid {supervisor_pid}" if supervisor_pid else "its process"
     error = ControlTimeout
@@ -275,10 +279,10 @@ def silent(name: str, supervisor_pid: int) -> ControlTimeout:
     return error(what, why, f"kcluster down --force -c {name}")
 
 
-def lost(name: str, supervisor_pid: int) -> NotRunning:
+def supervisor_lost_error(name: str, supervisor_pid: int) -> NotRunning:
     """Build the error for a supervisor that has stopped responding while a client follows its
     events. No request has timed out then, so the cluster counts as not running."""
-    error = silent(name, supervisor_pid)
+    error = no_response_error(name, supervisor_pid)
     return NotRunning(error.what, error.why, error.hint)
 
 
@@ -292,7 +296,7 @@ WARN_AFTER_MS = 2_000
 """After this time without a response, a warning is logged."""
 
 
-def _warn(processes: Iterable[bus.ProcessState]) -> None:
+def _warn_no_response(processes: Iterable[bus.ProcessState]) -> None:
     """Log which processes have not responded."""
     import logging  # noqa: PLC0415 - takes 5 ms, and is rarely needed
 
@@ -309,7 +313,7 @@ class BusClient(ZmqClient):
         """The socket for each (process id, incarnation), because each incarnation has its own
         address."""
         self._numbers = itertools.count(1)
-        watch(self)
+        watch_for_fork(self)
 
     def forked(self) -> None:
         self._context = ClientContext()
@@ -332,14 +336,14 @@ class BusClient(ZmqClient):
         """Send the message `make_request(number)` to each process, and return the responses by
         process id. Processes that do not respond in time are left out. A response with another
         `request` number belongs to an earlier request and is dropped."""
-        see_fork()
+        check_for_fork()
         number = next(self._numbers)
         poller = zmq.Poller()
         waiting: dict[zmq.Socket[bytes], bus.ProcessState] = {}
         for process in processes:
             if not process.endpoint:
                 continue
-            socket = self._socket(process)
+            socket = self._socket_for(process)
             envelope = bus.Envelope(0, 0, process.id, process.incarnation, make_request(number))
             socket.send_multipart([bus.encode(envelope), *payload])
             poller.register(socket, zmq.POLLIN)
@@ -353,7 +357,7 @@ class BusClient(ZmqClient):
                 break
             if waited_ms >= WARN_AFTER_MS and not has_warned:
                 has_warned = True
-                _warn(waiting.values())
+                _warn_no_response(waiting.values())
             until_ms = timeout_ms if has_warned else min(timeout_ms, WARN_AFTER_MS)
             for socket, _ in poller.poll(int(until_ms - waited_ms) + 1):
                 head, *rest = socket.recv_multipart()
@@ -364,7 +368,7 @@ class BusClient(ZmqClient):
                 poller.unregister(socket)
         return responses
 
-    def _socket(self, process: bus.ProcessState) -> zmq.Socket[bytes]:
+    def _socket_for(self, process: bus.ProcessState) -> zmq.Socket[bytes]:
         key = (process.id, process.incarnation)
         socket = self._sockets.get(key)
         if socket is None:

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from kcluster.basics.model import address_text
+from kcluster.basics.model import format_address
 from kcluster.config.releases import LIKE_KAFKA
 from kcluster.errors import InvalidInput, NotRunning, UsageError
 from kcluster.supervisor_client.listeners import OtherListener, local_host
@@ -109,7 +109,7 @@ class ClusterFile(msgspec.Struct):
 
     @property
     def bootstrap(self) -> str:
-        return ",".join(address_text(self.local_host, broker.port) for broker in self.brokers)
+        return ",".join(format_address(self.local_host, broker.port) for broker in self.brokers)
 
     @property
     def registry_url(self) -> str:
@@ -117,7 +117,7 @@ class ClusterFile(msgspec.Struct):
         if not self.registry_port:
             return ""
         scheme = "https" if self.security.has_tls else "http"
-        return f"{scheme}://{address_text(self.local_host, self.registry_port)}"
+        return f"{scheme}://{format_address(self.local_host, self.registry_port)}"
 
 
 _DECODER: Final = msgspec.json.Decoder(ClusterFile)
@@ -139,24 +139,24 @@ def security_dir(directory: Path) -> Path:
     return directory / "security"
 
 
-def is_name(text: str) -> bool:
+def is_valid_cluster_name(text: str) -> bool:
     return _NAME.fullmatch(text) is not None
 
 
-def check_name(name: str) -> str:
-    if not is_name(name):
-        from kcluster.supervisor_client.wording import command  # noqa: PLC0415 - rarely needed
+def check_cluster_name(name: str) -> str:
+    if not is_valid_cluster_name(name):
+        from kcluster.supervisor_client.wording import start_command  # noqa: PLC0415 - rarely needed
 
         raise InvalidInput(
             f"invalid cluster name {name!r}",
             "a name has letters, digits, '.', '_' and '-', at most 64, and starts with one of"
             " the first two",
-            command(name="dev"),
+            start_command(name="dev"),
         )
     return name
 
 
-def spare_home() -> Path | None:
+def fallback_home() -> Path | None:
     """Return the directory with links to clusters, used when the data home cannot be written. None
     when the data home can be written, and when the directory does not exist or other users can
     write it."""
@@ -176,8 +176,8 @@ def spare_home() -> Path | None:
 def locate(name: str) -> Path:
     """Return the directory of the cluster with this name, whether it exists or not. Follows the
     links that `--dir` creates."""
-    default = data_home() / check_name(name)
-    spare = spare_home()
+    default = data_home() / check_cluster_name(name)
+    spare = fallback_home()
     for link in (default, spare / name if spare is not None else None):
         # An OSError means that there is no link. The link of an ephemeral cluster may disappear at
         # any time.
@@ -187,23 +187,23 @@ def locate(name: str) -> Path:
     return default
 
 
-def saved_file(name: str) -> Path:
+def saved_cluster_file(name: str) -> Path:
     """Return the file for the saved name of a cluster that kcluster does not run; see
     `saved_clusters.py`. No local cluster has its directory, because no name begins with a dot."""
-    return data_home() / ".saved" / f"{check_name(name)}.json"
+    return data_home() / ".saved" / f"{check_cluster_name(name)}.json"
 
 
-def is_saved(name: str) -> bool:
+def is_saved_name(name: str) -> bool:
     try:
-        return is_name(name) and saved_file(name).is_file()
+        return is_valid_cluster_name(name) and saved_cluster_file(name).is_file()
     except OSError:
         return False
 
 
-def refuse_saved(name: str) -> None:
+def require_local_name(name: str) -> None:
     """Raise UsageError if this is the saved name of a cluster that kcluster does not run. Call this
     before work that needs a local cluster."""
-    if is_saved(name):
+    if is_saved_name(name):
         raise InvalidInput(
             f"{name} is the saved name of a cluster that kcluster does not run",
             "this needs the processes or files of a cluster on this machine",
@@ -239,7 +239,7 @@ def has_cluster(directory: Path) -> bool:
         return False
 
 
-def is_same_place(one: Path, other: Path) -> bool:
+def is_same_directory(one: Path, other: Path) -> bool:
     """Whether both paths lead to the same directory, for example through a link."""
     try:
         return one.samefile(other)
@@ -277,7 +277,7 @@ def ephemeral_bases() -> list[str]:
     return list(dict.fromkeys((tempfile.gettempdir(), "/tmp", MEMORY)))
 
 
-def data_missing(name: str, hint: str = "") -> UsageError:
+def data_missing_error(name: str, hint: str = "") -> UsageError:
     """Build the error for a cluster whose data directory is missing (see `is_data_missing`)."""
     return NotRunning(
         f"cluster {name}: its data in {locate(name)} is not there",
@@ -288,16 +288,18 @@ def data_missing(name: str, hint: str = "") -> UsageError:
 
 def list_clusters() -> list[tuple[str, Path]]:
     """Names and directories of all clusters whose data exists."""
-    return [(name, directory) for name, directory in list_recorded() if has_cluster(directory)]
+    return [
+        (name, directory) for name, directory in list_recorded_clusters() if has_cluster(directory)
+    ]
 
 
-def list_recorded() -> list[tuple[str, Path]]:
+def list_recorded_clusters() -> list[tuple[str, Path]]:
     """Names and directories of all clusters, including those whose data is missing. Links to
     deleted ephemeral clusters are removed."""
     directories = {}
-    for home in (data_home(), spare_home()):
-        for entry in _entries(home):
-            if not is_name(entry.name):
+    for home in (data_home(), fallback_home()):
+        for entry in _list_directory(home):
+            if not is_valid_cluster_name(entry.name):
                 continue
             with contextlib.suppress(OSError):
                 directory = locate(entry.name)
@@ -310,7 +312,7 @@ def list_recorded() -> list[tuple[str, Path]]:
     return sorted(directories.items())
 
 
-def _entries(home: Path | None) -> list[Path]:
+def _list_directory(home: Path | None) -> list[Path]:
     """The entries of the directory. Empty when it cannot be read."""
     try:
         return list(home.iterdir()) if home is not None else []
@@ -318,7 +320,7 @@ def _entries(home: Path | None) -> list[Path]:
         return []
 
 
-def holder(directory: Path) -> int | None:
+def lock_holder_pid(directory: Path) -> int | None:
     """Return the pid of the process that has locked the file `lock` in this directory, or None if
     it is not locked. The supervisor locks the directory of a cluster, and a server that of its
     data."""
@@ -342,10 +344,10 @@ def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
     directory = locate(name)
     cluster = read_cluster(directory)
     if cluster is None and is_data_missing(name):
-        raise data_missing(name)
+        raise data_missing_error(name)
     if cluster is None:
-        refuse_saved(name)
-        if (renamed := _renamed(name)) is not None:
+        require_local_name(name)
+        if (renamed := _find_new_name(name)) is not None:
             raise NotRunning(
                 f"the directory of cluster {name} is called {renamed} now",
                 "the name of a cluster is that of its directory",
@@ -362,7 +364,7 @@ def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
     return directory, cluster
 
 
-def _renamed(name: str) -> str | None:
+def _find_new_name(name: str) -> str | None:
     """Return the new name of a cluster whose directory was renamed since its last start."""
     for other, directory in list_clusters():
         with contextlib.suppress(UsageError):
@@ -376,7 +378,7 @@ def running_cluster(name: str) -> ClusterFile:
     """Return the content of cluster.json of a running cluster. Raises NotRunning when the cluster
     does not run."""
     directory, cluster = recorded_cluster(name)
-    if holder(directory) is None or not cluster.control_endpoint:
+    if lock_holder_pid(directory) is None or not cluster.control_endpoint:
         raise NotRunning(
             f"cluster {name} is not running",
             f"its data is in {directory}",

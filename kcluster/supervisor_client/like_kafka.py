@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from kcluster.config.releases import RELEASES, release_of, release_text
+from kcluster.config.releases import RELEASES, format_release, parse_release
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.find import ClusterFile
-from kcluster.supervisor_client.wording import command, option
+from kcluster.supervisor_client.wording import option_name, start_command
 
 
 def checked_release(version: str | None) -> str | None:
@@ -13,18 +13,18 @@ def checked_release(version: str | None) -> str | None:
     InvalidInput for an unsupported one."""
     if version is None:
         return None
-    if (release := release_of(version)) is None:
-        known = [*map(release_text, RELEASES)]
+    if (release := parse_release(version)) is None:
+        known = [*map(format_release, RELEASES)]
         # The hint has 3.9 for kafka_2.13-3.9.1, and the oldest release for an older one.
         near = next(
             (name for name in known if name in version), known[0 if version < known[0] else -1]
         )
         raise InvalidInput(
-            f"{option('like_kafka')} cannot be {version!r}",
+            f"{option_name('like_kafka')} cannot be {version!r}",
             f"kcluster can be like Apache Kafka {', '.join(known)}",
-            command(like_kafka=near),
+            start_command(like_kafka=near),
         )
-    return release_text(release)
+    return format_release(release)
 
 
 def check_release(cluster: ClusterFile, wanted: str | None) -> None:
@@ -32,9 +32,9 @@ def check_release(cluster: ClusterFile, wanted: str | None) -> None:
     release."""
     if cluster.brokers and wanted not in (None, cluster.like_kafka):
         like = cluster.like_kafka
-        created = f"like Kafka {like}" if like else f"without {option('like_kafka')}"
+        created = f"like Kafka {like}" if like else f"without {option_name('like_kafka')}"
         raise UsageError(
             f"cluster {cluster.name} is not like Kafka {wanted}",
             f"it was created {created}; only a new or emptied (--fresh) one can choose a release",
-            command(name="OTHER", like_kafka=wanted),
+            start_command(name="OTHER", like_kafka=wanted),
         )

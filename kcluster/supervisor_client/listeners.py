@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import address_text
+from kcluster.basics.model import format_address
 from kcluster.errors import InvalidInput
 
 WILDCARDS: Final = ("0.0.0.0", "::")
@@ -48,8 +48,8 @@ class OtherListener(msgspec.Struct):
         """The listener in the format of the option."""
         advertised = self.advertise
         if self.advertised_port:
-            advertised = address_text(advertised, self.advertised_port)
-        return address_text(self.host, self.port) + (f"={advertised}" if advertised else "")
+            advertised = format_address(advertised, self.advertised_port)
+        return format_address(self.host, self.port) + (f"={advertised}" if advertised else "")
 
 
 def local_host(host: str) -> str:
@@ -59,27 +59,27 @@ def local_host(host: str) -> str:
 
 def split_hosts(text: str) -> list[str]:
     """Parse `--host`: addresses or names, returned without brackets. Raises UsageError."""
-    from kcluster.supervisor_client.wording import command, option  # noqa: PLC0415 - see above
+    from kcluster.supervisor_client.wording import option_name, start_command  # noqa: PLC0415 - see above
 
     hosts = [_without_brackets(item.strip()) for item in text.split(",")]
     for host in hosts:
         if not _is_host(host):
             raise InvalidInput(
-                f"{option('host')} {text}: {host!r} is not an address",
+                f"{option_name('host')} {text}: {host!r} is not an address",
                 "it takes addresses of this machine without ports, separated by commas",
-                command(host="127.0.0.1,192.168.1.5", port=19092),
+                start_command(host="127.0.0.1,192.168.1.5", port=19092),
             )
     return list(dict.fromkeys(hosts))
 
 
-def check_advertise(text: str) -> str:
+def parse_advertise(text: str) -> str:
     """Parse `--advertise`: one name or address, or nothing. Raises UsageError."""
-    from kcluster.supervisor_client.wording import command, option  # noqa: PLC0415 - see above
+    from kcluster.supervisor_client.wording import option_name, start_command  # noqa: PLC0415 - see above
 
     name = _without_brackets(text.strip())
     if not name:
         return ""
-    advertise = option("advertise")
+    advertise = option_name("advertise")
     if "," in name:
         first, *others = (item.strip() for item in name.split(","))
         ports = range(29092, 65536, 10000)
@@ -96,13 +96,13 @@ def check_advertise(text: str) -> str:
         raise InvalidInput(
             f"{advertise} {name}: clients cannot connect to that address",
             f"without {advertise}, each client receives the address to which it has connected",
-            command(host=name),
+            start_command(host=name),
         )
     if not _is_host(name):
         raise InvalidInput(
             f"{advertise} {text} is not a host",
             "it takes a name or an address without a port, because each broker has its own port",
-            f"{command(advertise='myhost')}; for other ports kcluster up --listen "
+            f"{start_command(advertise='myhost')}; for other ports kcluster up --listen "
             "0.0.0.0:29092=myhost:9092",
         )
     return name
@@ -111,8 +111,8 @@ def check_advertise(text: str) -> str:
 def parse_listen(text: str) -> OtherListener:
     """Parse "ADDRESS:PORT=NAME" or "ADDRESS:PORT=NAME:PORT". Raises UsageError."""
     address, _, advertised = text.strip().partition("=")
-    host, port = _split(address)
-    name, advertised_port = _split(advertised)
+    host, port = _split_host_port(address)
+    name, advertised_port = _split_host_port(advertised)
     is_wrong_name = (advertised and not _is_host(name)) or name in WILDCARDS
     if not port or not _is_host(host) or is_wrong_name:
         raise InvalidInput(
@@ -123,7 +123,7 @@ def parse_listen(text: str) -> OtherListener:
     return OtherListener(host, port, name, advertised_port)
 
 
-def _split(text: str) -> tuple[str, int]:
+def _split_host_port(text: str) -> tuple[str, int]:
     """Split an address into (host, port). The port is 0 if there is none."""
     host, colon, port = text.rpartition(":")
     if not colon or (":" in host and not host.startswith("[")):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.errors import InvalidInput
-from kcluster.supervisor_client.wording import command, option
+from kcluster.supervisor_client.wording import option_name, start_command
 
 SCRAM: Final = ("SCRAM-SHA-256", "SCRAM-SHA-512")
 
@@ -23,10 +23,10 @@ def parse_mechanisms(text: str) -> tuple[str, ...]:
         mechanisms = SHORT_NAMES.get(name, (name,))
         if not set(mechanisms) <= set(MECHANISMS) or (name == "NONE" and len(names) > 1):
             raise InvalidInput(
-                f"{option('auth')} {text} is not a list of mechanisms",
+                f"{option_name('auth')} {text} is not a list of mechanisms",
                 "it takes scram, scram-sha-256, scram-sha-512, plain and oauthbearer, separated by"
                 " commas, or none alone",
-                command(auth="scram"),
+                start_command(auth="scram"),
             )
         chosen.update(mechanisms)
     return tuple(name for name in MECHANISMS if name in chosen)

@@ -57,16 +57,16 @@ def make_password() -> str:
 def read_password(security_dir: Path, user: str) -> str | None:
     """The password of this user; None when there is no file with it."""
     try:
-        return _first_line(password_file(security_dir, user))
+        return _read_first_line(password_file(security_dir, user))
     except FileNotFoundError:
         return None
 
 
-def given_password(path: Path) -> str:
+def read_password_file(path: Path) -> str:
     """Return the first line of a password file that the user has named. Raises UsageError if it
     cannot be a password."""
     try:
-        password = _first_line(path.expanduser())
+        password = _read_first_line(path.expanduser())
     except OSError as error:
         raise InvalidInput(f"cannot read {path}", str(error.strerror)) from None
     except UnicodeDecodeError:
@@ -83,7 +83,7 @@ def given_password(path: Path) -> str:
     raise InvalidInput(f"there is no password in {path}", why, hint)
 
 
-def _first_line(path: Path) -> str:
+def _read_first_line(path: Path) -> str:
     """Return the first line of a file. Raises OSError, and UnicodeDecodeError when the file is not
     text in UTF-8, or in UTF-16 with a byte order mark, as PowerShell writes it."""
     with path.open("rb") as file:

@@ -16,7 +16,7 @@ TOKEN_FILE: Final = "/path/to/token.jwt"
 def java(settings: ClientSettings) -> str:
     """Format the settings as a properties file for Java clients and Kafka's own tools."""
     both = settings.java | settings.java_registry
-    lines = [f"{name}={_property(value)}" for name, value in both.items()]
+    lines = [f"{name}={_escape_property(value)}" for name, value in both.items()]
     if settings.mechanism == TOKENS:
         url = f"file://{TOKEN_FILE}"
         lines += [
@@ -27,7 +27,7 @@ def java(settings: ClientSettings) -> str:
     return "\n".join(lines)
 
 
-def _property(value: str) -> str:
+def _escape_property(value: str) -> str:
     """Escape a value for `java.util.Properties`, which reads a backslash as an escape, and files as
     ISO 8859-1."""
     value = re.sub(r"^ ", r"\\ ", value.replace("\\", "\\\\"))
@@ -73,14 +73,14 @@ def python(settings: ClientSettings) -> str:
 
 def node(settings: ClientSettings) -> str:
     """Format the settings as arguments for `new Kafka` of KafkaJS."""
-    lines = [f"  brokers: {_text(settings.bootstrap.split(','))},"]
+    lines = [f"  brokers: {_to_literal(settings.bootstrap.split(','))},"]
     if settings.ca_file:
         files = {"ca": settings.ca_file}
         if settings.certificate:
             files |= {"cert": settings.certificate, "key": settings.certificate}
         lines.append("  ssl: {")
         for name, file in files.items():
-            lines.append(f'    {name}: require("fs").readFileSync({_text(file)}, "utf-8"),')
+            lines.append(f'    {name}: require("fs").readFileSync({_to_literal(file)}, "utf-8"),')
         lines.append("  },")
     if settings.mechanism == TOKENS:
         lines += [
@@ -94,13 +94,13 @@ def node(settings: ClientSettings) -> str:
     elif settings.mechanism:
         lines += [
             "  sasl: {",
-            f"    mechanism: {_text(settings.mechanism.lower())},",
-            f"    username: {_text(settings.user)},",
-            f"    password: {_text(settings.password)},",
+            f"    mechanism: {_to_literal(settings.mechanism.lower())},",
+            f"    username: {_to_literal(settings.user)},",
+            f"    password: {_to_literal(settings.password)},",
             "  },",
         ]
     url = settings.registry_url
-    after = [f"const schemaRegistryUrl = {_text(url)};"] if url else []
+    after = [f"const schemaRegistryUrl = {_to_literal(url)};"] if url else []
     return "\n".join(["const settings = {", *lines, "};", *after])
 
 
@@ -117,17 +117,17 @@ password."""
 
 def go(settings: ClientSettings) -> str:
     """Format the settings as options for `kgo.NewClient` of franz-go."""
-    before, options = [], [f"kgo.SeedBrokers({_text(settings.bootstrap.split(','))[1:-1]}),"]
+    before, options = [], [f"kgo.SeedBrokers({_to_literal(settings.bootstrap.split(','))[1:-1]}),"]
     if settings.ca_file:
         before = [
-            f"ca, err := os.ReadFile({_text(settings.ca_file)})",
+            f"ca, err := os.ReadFile({_to_literal(settings.ca_file)})",
             *GO_CHECK,
             "pool := x509.NewCertPool()",
             "pool.AppendCertsFromPEM(ca)",
         ]
         client_certificate = ""
         if settings.certificate:
-            file = _text(settings.certificate)
+            file = _to_literal(settings.certificate)
             before += [f"certificate, err := tls.LoadX509KeyPair({file}, {file})", *GO_CHECK]
             client_certificate = ", Certificates: []tls.Certificate{certificate}"
         options.append(f"kgo.DialTLSConfig(&tls.Config{{RootCAs: pool{client_certificate}}}),")
@@ -137,15 +137,15 @@ def go(settings: ClientSettings) -> str:
         options.append(f"kgo.SASL(oauth.Auth{{Token: {token}}}.AsMechanism()),")
     elif settings.mechanism:
         package, method = GO_MECHANISMS[settings.mechanism]
-        credentials = f"User: {_text(settings.user)}, Pass: {_text(settings.password)}"
+        credentials = f"User: {_to_literal(settings.user)}, Pass: {_to_literal(settings.password)}"
         options.append(f"kgo.SASL({package}.Auth{{{credentials}}}.{method}()),")
     lines = [f"\t{option}" for option in options]
     url = settings.registry_url
-    after = [f"const schemaRegistryURL = {_text(url)}"] if url else []
+    after = [f"const schemaRegistryURL = {_to_literal(url)}"] if url else []
     return "\n".join([*before, "settings := []kgo.Opt{", *lines, "}", *after])
 
 
-def _text(value: str | list[str]) -> str:
+def _to_literal(value: str | list[str]) -> str:
     """Format a string or a list of strings as a literal, in the syntax that JavaScript and Go
     share."""
     return json.dumps(value, ensure_ascii=False)

@@ -13,13 +13,13 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR, time_text
+from kcluster.basics.model import COORDINATOR, format_duration
 from kcluster.wire.bus import control as c
 
 ProcessCommand = c.Kill | c.Pause | c.Resume | c.Start | c.Restart | c.Stop
 
 
-class Verb(msgspec.Struct, frozen=True):
+class ProcessAction(msgspec.Struct, frozen=True):
     name: str
     """The name of the `kcluster` command."""
     doing: str
@@ -28,17 +28,17 @@ class Verb(msgspec.Struct, frozen=True):
     """The state of the processes afterwards."""
 
 
-VERBS: Final[dict[type[ProcessCommand], Verb]] = {
-    c.Kill: Verb("kill-broker", "killing", "killed"),
-    c.Pause: Verb("pause-broker", "pausing", "paused"),
-    c.Resume: Verb("resume-broker", "resuming", "running"),
-    c.Start: Verb("start-broker", "starting", "running"),
-    c.Restart: Verb("restart-broker", "restarting", "running"),
-    c.Stop: Verb("stop-broker", "stopping", "stopped"),
+VERBS: Final[dict[type[ProcessCommand], ProcessAction]] = {
+    c.Kill: ProcessAction("kill-broker", "killing", "killed"),
+    c.Pause: ProcessAction("pause-broker", "pausing", "paused"),
+    c.Resume: ProcessAction("resume-broker", "resuming", "running"),
+    c.Start: ProcessAction("start-broker", "starting", "running"),
+    c.Restart: ProcessAction("restart-broker", "restarting", "running"),
+    c.Stop: ProcessAction("stop-broker", "stopping", "stopped"),
 }
 
 
-def words_of(command: ProcessCommand) -> str:
+def format_process_command(command: ProcessCommand) -> str:
     """Return the arguments of `kcluster` for this command, with its processes, its signal and the
     time after which they run again."""
     words = [VERBS[type(command)].name]
@@ -48,9 +48,9 @@ def words_of(command: ProcessCommand) -> str:
     if isinstance(command, c.Kill) and command.is_silent:
         words.append("--silent")
     if isinstance(command, c.Kill) and command.restart_after_ms is not None:
-        words += ["--restart-after", time_text(command.restart_after_ms)]
+        words += ["--restart-after", format_duration(command.restart_after_ms)]
     if isinstance(command, c.Pause) and command.for_ms is not None:
-        words += ["--for", time_text(command.for_ms)]
+        words += ["--for", format_duration(command.for_ms)]
     return " ".join(words)
 
 

@@ -14,7 +14,12 @@ from typing import Any
 import msgspec
 
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.supervisor_client.find import data_home, is_name, is_saved, saved_file
+from kcluster.supervisor_client.find import (
+    data_home,
+    is_saved_name,
+    is_valid_cluster_name,
+    saved_cluster_file,
+)
 
 
 class SavedCluster(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -42,39 +47,41 @@ class SavedCluster(msgspec.Struct, frozen=True, omit_defaults=True):
         others = ("bootstrap", "is_read_only", "confirms_deletion")
         return {name: value for name, value in values.items() if name not in others}
 
-    def encoded(self) -> bytes:
+    def to_json(self) -> bytes:
         """Return the content of the file in which this cluster is saved."""
-        return msgspec.json.encode(_ReadOnly(self) if self.is_read_only else self)
+        return msgspec.json.encode(_ReadOnlyWrapper(self) if self.is_read_only else self)
 
 
-class _ReadOnly(msgspec.Struct, frozen=True):
+class _ReadOnlyWrapper(msgspec.Struct, frozen=True):
     read_only: SavedCluster | None = None
 
 
-msgspec.json.Decoder(_ReadOnly)  # before any thread needs it: see `_DECODER` in find.py
+msgspec.json.Decoder(_ReadOnlyWrapper)  # before any thread needs it: see `_DECODER` in find.py
 
 
-def read_saved(name: str) -> SavedCluster | None:
+def read_saved_cluster(name: str) -> SavedCluster | None:
     """Return the cluster that is saved under this name, or None. Raises UsageError for a damaged
     file."""
-    if not is_saved(name):
+    if not is_saved_name(name):
         return None
-    path = saved_file(name)
+    path = saved_cluster_file(name)
     try:
         content = path.read_bytes()
-        if (inner := msgspec.json.decode(content, type=_ReadOnly).read_only) is not None:
+        if (inner := msgspec.json.decode(content, type=_ReadOnlyWrapper).read_only) is not None:
             return msgspec.structs.replace(inner, is_read_only=True)
         return msgspec.json.decode(content, type=SavedCluster)
     except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
         raise UsageError(f"cannot read {path}", str(error), f"kcluster forget -c {name}") from None
 
 
-def refuse_read_only(name: str, what: str, hint: str = "kcluster ls") -> None:
+def require_writable(name: str, what: str, hint: str = "kcluster ls") -> None:
     """Raise UsageError for a read-only name. `what` names the command or option that is refused."""
-    if (saved := read_saved(name)) is not None and saved.is_read_only:
+    if (saved := read_saved_cluster(name)) is not None and saved.is_read_only:
         why = f"it was saved with --save-read-only, for the cluster at {saved.bootstrap}"
         raise InvalidInput(f"{what} is refused: the name {name} is read-only", why, hint)
 
 
 def saved_names() -> list[str]:
-    return sorted(file.stem for file in data_home().glob(".saved/*.json") if is_name(file.stem))
+    return sorted(
+        file.stem for file in data_home().glob(".saved/*.json") if is_valid_cluster_name(file.stem)
+    )

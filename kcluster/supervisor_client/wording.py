@@ -23,14 +23,14 @@ import msgspec
 from kcluster.errors import UsageError
 
 if TYPE_CHECKING:
-    from kcluster.config.start import Start
+    from kcluster.config.start import StartupSettings
 
 Reader = Literal["up", "run", "python"]
 
 _reader: Final = ContextVar[Reader]("reader", default="up")
 
 
-class Words(msgspec.Struct, frozen=True):
+class OptionSpelling(msgspec.Struct, frozen=True):
     """The spellings of one option for `kcluster up`, `kcluster run` and Python. A spelling is empty
     where the option does not exist."""
 
@@ -45,37 +45,37 @@ class Words(msgspec.Struct, frozen=True):
 
 
 OPTIONS: Final = {
-    "name": Words("-c", "--name", "name"),
-    "directory": Words("--dir", "", "directory"),
-    "port": Words("--port", "--port", "port"),
-    "host": Words("--host", "--host", "host"),
-    "advertise": Words("--advertise", "--advertise", "advertise"),
-    "listen": Words("--listen", "", "listen"),
-    "containers": Words("--containers", "", "containers"),
-    "first_id": Words("--first-id", "--first-id", "first_id"),
-    "like_kafka": Words("--like-kafka", "--like-kafka", "like_kafka"),
-    "racks": Words("--racks", "--racks", "racks"),
-    "topic": Words("--topic", "--topic", "topics"),
-    "restart": Words("--restart", "", "restart"),
-    "transport": Words("--transport", "", "transport"),
-    "tls": Words("--tls", "--tls", "tls"),
-    "auth": Words("--auth", "--auth", "auth"),
-    "acls": Words("--acls", "--acls", "acls"),
-    "schemas": Words("--schemas", "--schemas", "schemas"),
-    "timeout": Words("--timeout", "--timeout", "timeout"),
+    "name": OptionSpelling("-c", "--name", "name"),
+    "directory": OptionSpelling("--dir", "", "directory"),
+    "port": OptionSpelling("--port", "--port", "port"),
+    "host": OptionSpelling("--host", "--host", "host"),
+    "advertise": OptionSpelling("--advertise", "--advertise", "advertise"),
+    "listen": OptionSpelling("--listen", "", "listen"),
+    "containers": OptionSpelling("--containers", "", "containers"),
+    "first_id": OptionSpelling("--first-id", "--first-id", "first_id"),
+    "like_kafka": OptionSpelling("--like-kafka", "--like-kafka", "like_kafka"),
+    "racks": OptionSpelling("--racks", "--racks", "racks"),
+    "topic": OptionSpelling("--topic", "--topic", "topics"),
+    "restart": OptionSpelling("--restart", "", "restart"),
+    "transport": OptionSpelling("--transport", "", "transport"),
+    "tls": OptionSpelling("--tls", "--tls", "tls"),
+    "auth": OptionSpelling("--auth", "--auth", "auth"),
+    "acls": OptionSpelling("--acls", "--acls", "acls"),
+    "schemas": OptionSpelling("--schemas", "--schemas", "schemas"),
+    "timeout": OptionSpelling("--timeout", "--timeout", "timeout"),
 }
 
-ANY_PORT: Final = Words(
+ANY_PORT: Final = OptionSpelling(
     "kcluster up --any-port",
     "kcluster run -- COMMAND, without --port",
     "Cluster() without the argument port",
 )
 
-EPHEMERAL: Final = Words(" --ephemeral", "", "")
+EPHEMERAL: Final = OptionSpelling(" --ephemeral", "", "")
 """The suffix of a `start_command` for a cluster without a directory. Only `kcluster up` needs one,
 because that is the default of the others."""
 
-CONFIG_EXAMPLE: Final = Words(
+CONFIG_EXAMPLE: Final = OptionSpelling(
     "kcluster up -X num.partitions=3",
     "kcluster run -X num.partitions=3 -- COMMAND",
     'Cluster(config={"num.partitions": 3})',
@@ -83,7 +83,7 @@ CONFIG_EXAMPLE: Final = Words(
 
 
 @contextmanager
-def worded_for(reader: Reader) -> Iterator[None]:
+def option_spelling_for(reader: Reader) -> Iterator[None]:
     """Make errors in the block spell options as `up`, `run` or Python does. Outside of such a
     block, they are spelled for `kcluster up`."""
     before = _reader.set(reader)
@@ -93,12 +93,12 @@ def worded_for(reader: Reader) -> Iterator[None]:
         _reader.reset(before)
 
 
-def option(name: str) -> str:
+def option_name(name: str) -> str:
     """Return the name of one of `OPTIONS` as the user has to write it."""
     return OPTIONS[name].text or f"kcluster up {OPTIONS[name].up}"
 
 
-def command(**values: object) -> str:
+def start_command(**values: object) -> str:
     """Return the command or the Python expression that starts a cluster with these `OPTIONS`.
     Values that are None are left out, and `timeout` is in seconds."""
     options = {name: value for name, value in values.items() if value is not None}
@@ -115,20 +115,20 @@ def command(**values: object) -> str:
     return " ".join(["kcluster", reader, *words]) + (" -- COMMAND" if reader == "run" else "")
 
 
-def checked_configs(given: Mapping[str, str]) -> Start:
+def check_start_configs(given: Mapping[str, str]) -> StartupSettings:
     """Check the broker configs of a start. Raises UsageError when some are not accepted.
 
     The definitions of configs quote the options of `kcluster up` that take their place, because
     the manual and Kafka's tools show them, too. The error quotes those that the user can set."""
-    from kcluster.config.start import checked_start  # noqa: PLC0415 - most starts have no configs
+    from kcluster.config.start import validate_settings  # noqa: PLC0415 - most starts have no configs
 
     try:
-        return checked_start(given, CONFIG_EXAMPLE.text)
+        return validate_settings(given, CONFIG_EXAMPLE.text)
     except UsageError as error:
         why = error.why
         for name, words in OPTIONS.items():
-            whole = Words(f"kcluster up {words.up}", f"kcluster run {words.run}", name)
+            whole = OptionSpelling(f"kcluster up {words.up}", f"kcluster run {words.run}", name)
             if words.text:
                 why = why.replace(f"`{whole.up}", f"`{whole.text}")
-            why = why.replace(f"`{words.up}`", f"`{option(name)}`")
+            why = why.replace(f"`{words.up}`", f"`{option_name(name)}`")
         raise error.reworded(why=why) from None

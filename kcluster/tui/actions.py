@@ -8,17 +8,21 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
-from kcluster.basics.command_hints import typed
+from kcluster.basics.command_hints import rewrite_commands
 from kcluster.basics.model import COORDINATOR
 from kcluster.cluster.faults import Faults
 from kcluster.cluster.operations.leader_ahead import kill_leader_ahead
-from kcluster.observe.event_traces import FaultSet, read_as
+from kcluster.observe.event_traces import FaultSet, convert_event
 from kcluster.observe.outages import Outage
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.supervisor_client.find import connect
-from kcluster.supervisor_client.process_commands import VERBS, ProcessCommand, words_of
+from kcluster.supervisor_client.process_commands import (
+    VERBS,
+    ProcessCommand,
+    format_process_command,
+)
 from kcluster.tui.view import View
-from kcluster.tui.widgets.dialog import Choice, Menu
+from kcluster.tui.widgets.dialog import Menu, MenuChoice
 from kcluster.wire.bus import control as c
 
 SIGNALS = {"k": (signal.SIGKILL, "9"), "t": (signal.SIGTERM, "1"), "i": (signal.SIGINT, "2")}
@@ -55,26 +59,26 @@ class Action:
     that replaces `done`."""
 
 
-def _send(view: View, command: c.Command) -> Callable[[], object]:
+def _command_sender(view: View, command: c.Command) -> Callable[[], object]:
     def send() -> object:
         with connect(view.name) as control:
-            return control.command(command, TIMEOUT_MS)
+            return control.run_command(command, TIMEOUT_MS)
 
     return send
 
 
-def _line(view: View, words: str) -> str:
+def _command_line(view: View, words: str) -> str:
     suffix = "" if view.name == DEFAULT_CLUSTER else f" -c {view.name}"
-    return typed(f"kcluster {words}{suffix}")
+    return rewrite_commands(f"kcluster {words}{suffix}")
 
 
-def _name(id: int) -> str:
+def _process_name(id: int) -> str:
     return f"broker {id}" if id != COORDINATOR else "coordinator"
 
 
 def on_processes(view: View, command: ProcessCommand) -> Action:
     """Return the action that kills, pauses, resumes, starts, restarts or stops processes."""
-    verb, names = VERBS[type(command)], ", ".join(map(_name, command.ids))
+    verb, names = VERBS[type(command)], ", ".join(map(_process_name, command.ids))
     match command:
         case c.Kill(_, number, after_ms):
             again = "" if after_ms is None else f", starts again in {after_ms // 1000} s"
@@ -86,22 +90,24 @@ def on_processes(view: View, command: ProcessCommand) -> Action:
             done = f"{names} is {verb.state}"
         case _:
             done = f"{names} runs" if isinstance(command, c.Start) else f"{names} runs again"
-    line = _line(view, words_of(command))
-    return Action(line, command.ids[0], f"{verb.doing} {names}", done, _send(view, command))
+    line = _command_line(view, format_process_command(command))
+    return Action(
+        line, command.ids[0], f"{verb.doing} {names}", done, _command_sender(view, command)
+    )
 
 
 def add_broker(view: View) -> Action:
     return Action(
-        _line(view, "add-broker"), -1, "adding a broker", "a broker was added",
-        _send(view, c.AddBroker()),
+        _command_line(view, "add-broker"), -1, "adding a broker", "a broker was added",
+        _command_sender(view, c.AddBroker()),
     )  # fmt: skip
 
 
 def isolate(view: View, id: int) -> Action:
     side = str(id) if id != COORDINATOR else "coordinator"
     return Action(
-        _line(view, f"fault link {side}-all"), id, f"isolating {_name(id)}",
-        f"{_name(id)} and the other processes do not hear each other",
+        _command_line(view, f"fault link {side}-all"), id, f"isolating {_process_name(id)}",
+        f"{_process_name(id)} and the other processes do not hear each other",
         partial(Faults(partial(connect, view.name)).link, side, "all"),
     )  # fmt: skip
 
@@ -110,20 +116,28 @@ def heal(view: View, number: int | None = None) -> Action:
     """Return the action that ends the fault with this number, or all faults."""
     if number is None:
         doing, done = "ending all faults", "no fault is active"
-        return Action(_line(view, "heal"), -1, doing, done, _send(view, c.Heal()))
+        return Action(_command_line(view, "heal"), -1, doing, done, _command_sender(view, c.Heal()))
     doing, done = f"ending fault {number}", f"fault {number} has ended"
-    return Action(_line(view, f"heal {number}"), -1, doing, done, _send(view, c.Heal([number])))
+    return Action(
+        _command_line(view, f"heal {number}"),
+        -1,
+        doing,
+        done,
+        _command_sender(view, c.Heal([number])),
+    )
 
 
 def end_outage(view: View, outage: Outage) -> Action:
     """Return the action that ends an outage: it heals the fault, or resumes or starts the
     processes."""
     if outage.kind == "fault":
-        return heal(view, read_as(outage.begun, FaultSet).fault)
+        return heal(view, convert_event(outage.begun, FaultSet).fault)
     ids = sorted(outage.away)
     repairs: dict[str, ProcessCommand] = {"paused": c.Resume(ids), "silent": c.Restart(ids)}
     repair = repairs.get(outage.kind, c.Start(ids))
-    return replace(on_processes(view, repair), done=f"{', '.join(map(_name, ids))}: running")
+    return replace(
+        on_processes(view, repair), done=f"{', '.join(map(_process_name, ids))}: running"
+    )
 
 
 def elect_leaders(view: View) -> Action:
@@ -132,7 +146,7 @@ def elect_leaders(view: View) -> Action:
             admin.elect_leaders()
 
     return Action(
-        _line(view, "elect-leaders"), -1, "electing preferred leaders",
+        _command_line(view, "elect-leaders"), -1, "electing preferred leaders",
         "preferred leaders lead their partitions, where they run and are in sync", elect,
     )  # fmt: skip
 
@@ -143,18 +157,18 @@ def lose_records(view: View, partition: PartitionStatus) -> Action:
     name = f"{partition.topic}-{partition.partition}"
 
     def carry_out() -> str:
-        texts = kill_leader_ahead(view.name, name).texts
+        texts = kill_leader_ahead(view.name, name).sentences
         return texts[min(2, len(texts) - 1)]  # what was lost
 
     return Action(
-        _line(view, f"kill-broker --leader-of {shlex.quote(name)} --pause-followers"),
+        _command_line(view, f"kill-broker --leader-of {shlex.quote(name)} --pause-followers"),
         partition.leader, f"killing broker {partition.leader} ahead of its followers", "",
         carry_out,
     )  # fmt: skip
 
 
 def load_command(view: View) -> str:
-    return _line(view, " ".join(LOAD))
+    return _command_line(view, " ".join(LOAD))
 
 
 # --- keys and menus -----------------------------------------------------------------------
@@ -179,19 +193,19 @@ Do = Callable[[Action], object]
 def kill_menu(view: View, do: Do) -> Menu:
     ids = [view.selected]
     choices = [
-        Choice(key, sent.name, partial(do, on_processes(view, c.Kill(ids, sent.value))), digit)
+        MenuChoice(key, sent.name, partial(do, on_processes(view, c.Kill(ids, sent.value))), digit)
         for key, (sent, digit) in SIGNALS.items()
     ]
     if view.selected != COORDINATOR:
         silently = on_processes(view, c.Kill(ids, is_silent=True))
-        choices.append(Choice("s", "SIGKILL, silently", partial(do, silently)))
+        choices.append(MenuChoice("s", "SIGKILL, silently", partial(do, silently)))
     return Menu(
         f"kill {view.selected_name} with", choices, digits=view.digits,
-        again=lambda key: kill_menu(view, do) if _selects(view, key) else None,
+        again=lambda key: kill_menu(view, do) if _select_by_key(view, key) else None,
     )  # fmt: skip
 
 
-def _selects(view: View, key: str) -> bool:
+def _select_by_key(view: View, key: str) -> bool:
     """Select a process if the key is a digit, n or N. Return whether one was selected."""
     if key in ("n", "N"):
         view.select_next(1 if key == "n" else -1)
@@ -203,32 +217,33 @@ def faults_menu(view: View, partition: PartitionStatus | None, do: Do) -> Menu:
     """Return the menu of faults for the selected process and for the leader of `partition`."""
     id, name = view.selected, view.selected_name
     seconds, restart_s = PAUSE_MS // 1000, RESTART_AFTER_MS // 1000
-    choices: list[Choice] = []
+    choices: list[MenuChoice] = []
 
-    def add(key: str, text: str, action: Action) -> None:
-        choices.append(Choice(key, text, lambda: do(action)))
+    def add_choice(key: str, text: str, action: Action) -> None:
+        choices.append(MenuChoice(key, text, lambda: do(action)))
 
     active = view.snapshot.faults if view.snapshot is not None else []
     if active:
-        add("h", "end all faults", heal(view))
-    add("k", f"kill {name}, start it again after {restart_s} s",
+        add_choice("h", "end all faults", heal(view))
+    add_choice("k", f"kill {name}, start it again after {restart_s} s",
         on_processes(view, c.Kill([id], restart_after_ms=RESTART_AFTER_MS)))  # fmt: skip
-    add("p", f"pause {name} for {seconds} s", on_processes(view, c.Pause([id], PAUSE_MS)))
-    add("i", f"isolate {name} from all other processes", isolate(view, id))
+    add_choice("p", f"pause {name} for {seconds} s", on_processes(view, c.Pause([id], PAUSE_MS)))
+    add_choice("i", f"isolate {name} from all other processes", isolate(view, id))
     if partition is not None and not partition.is_offline:
         leader = partition.leader
-        add("l", f"kill broker {leader}, which leads {partition.topic}-{partition.partition}",
+        add_choice("l",
+            f"kill broker {leader}, which leads {partition.topic}-{partition.partition}",
             on_processes(view, c.Kill([leader])))  # fmt: skip
         if len(partition.isr) > 1:
-            add("g", "the same while its followers lack records: those of acks=1 are gone",
+            add_choice("g", "the same while its followers lack records: those of acks=1 are gone",
                 lose_records(view, partition))  # fmt: skip
     if id != COORDINATOR:
-        add("c", "kill the coordinator", on_processes(view, c.Kill([COORDINATOR])))
-    add("e", "elect preferred leaders", elect_leaders(view))
-    add("a", "add a broker", add_broker(view))
+        add_choice("c", "kill the coordinator", on_processes(view, c.Kill([COORDINATOR])))
+    add_choice("e", "elect preferred leaders", elect_leaders(view))
+    add_choice("a", "add a broker", add_broker(view))
     return Menu(
         "faults", choices, digits=view.digits,
-        again=lambda key: faults_menu(view, partition, do) if _selects(view, key) else None,
+        again=lambda key: faults_menu(view, partition, do) if _select_by_key(view, key) else None,
         facts=[f"fault {fault.number}: {fault.text}" for fault in active[-FAULTS_SHOWN:]],
     )  # fmt: skip
 
@@ -237,8 +252,8 @@ def leave_menu(
     *, has_load: bool, leave_running: Callable[[], object], stop_cluster: Callable[[], object]
 ) -> Menu:
     choices = [
-        Choice("q", "keep the cluster running (also Ctrl-C)", leave_running),
-        Choice("s", "stop it and keep its data", stop_cluster),
+        MenuChoice("q", "keep the cluster running (also Ctrl-C)", leave_running),
+        MenuChoice("s", "stop it and keep its data", stop_cluster),
     ]
     title = "leave, end the load and print its result" if has_load else "leave the TUI"
     return Menu(title, choices)

@@ -18,18 +18,18 @@ from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
 from kcluster.observe.watch import Update
 from kcluster.tui import actions, keys
-from kcluster.tui.feeds import LoadFeed, PageFeed, start_action, text_of, work
+from kcluster.tui.feeds import LoadFeed, PageFeed, error_text, run_in_thread, start_action
 from kcluster.tui.frame import BROKERS_LINE, Frame
-from kcluster.tui.overview.event_panel import command
+from kcluster.tui.overview.event_panel import command_event
 from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.page import Page
-from kcluster.tui.pages import bar_of, load
+from kcluster.tui.pages import import_page, pages_in_bar
 from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.help import Help
 from kcluster.tui.pages.overview import Overview
 from kcluster.tui.terminal.driver import TerminalDriver
-from kcluster.tui.terminal.ending import TuiEnding
-from kcluster.tui.view import Done, View
+from kcluster.tui.terminal.ending import TuiShutdownGuard
+from kcluster.tui.view import UserAction, View
 from kcluster.tui.watch_feed import WatchFeed
 from kcluster.tui.widgets.canvas import Canvas
 from kcluster.tui.widgets.dialog import Dialog, Prompt
@@ -69,7 +69,7 @@ class Top(App[str]):
         *,
         first: str = "Overview",
         is_drawn: bool = False,
-        ending: TuiEnding | None = None,
+        ending: TuiShutdownGuard | None = None,
     ) -> None:
         """Create the application. `watch` must have been started. `first` is the name of the page
         that is shown first. `is_drawn` says whether `FirstPicture` is on the terminal. Only a test
@@ -84,7 +84,7 @@ class Top(App[str]):
         self._at_end: list[Callable[[], object]] = []
         self._of_bar: dict[type[Page], Page] = {}
         """The pages of the bar that were open. They keep their cursor and filter."""
-        self.pages: list[Page] = [self._from_bar(load(first))]
+        self.pages: list[Page] = [self._top_level_page(import_page(first))]
         """The open pages. The first is a page of the bar, and the last one is shown."""
         self.dialog: Dialog | None = None
         self._leave_menu: Dialog | None = None
@@ -93,9 +93,9 @@ class Top(App[str]):
         self._watch = watch
         self._page_feed: PageFeed | None = None
         self._load_feed: LoadFeed | None = None
-        self._bar = {name[0]: name for name in bar_of(view)}
+        self._bar = {name[0]: name for name in pages_in_bar(view)}
         """The names of the pages in the bar, by their keys."""
-        self._frame = Frame(view, bar_of(view))
+        self._frame = Frame(view, pages_in_bar(view))
         self._canvas = Canvas(self.draw, self.click, self.scroll, view.palette)
 
     @property
@@ -113,10 +113,10 @@ class Top(App[str]):
             self._watch.on_found = lambda: self.post_message(self.Found())
             self.on_top_found()
         if self.ending is not None:
-            self.ending.listen(lambda: self.do_soon(self._end))
-        self._show(self.pages)
+            self.ending.listen(lambda: self.do_soon(self._exit_without_asking))
+        self._show_pages(self.pages)
 
-    def _end(self) -> None:
+    def _exit_without_asking(self) -> None:
         """Exit the TUI without asking. A choice that the user has already made still applies."""
         self.exit(self.return_value or LEAVE_RUNNING)
 
@@ -159,8 +159,8 @@ class Top(App[str]):
         if height and not self._is_terminal_behind():
             self._canvas.show(self._frame.draw(self.pages, self.dialog, width, height))
         if self._watch is not None and self.view.is_external:
-            named = (page.watched() for page in reversed(self.pages))
-            self._watch.show(next(filter(None, named), []))
+            named = (page.watched_partitions() for page in reversed(self.pages))
+            self._watch.set_visible_partitions(next(filter(None, named), []))
 
     def _is_terminal_behind(self) -> bool:
         """Return whether the terminal has a large backlog of output. If so, the application draws
@@ -171,12 +171,12 @@ class Top(App[str]):
     # --- what pages use -------------------------------------------------------------------
 
     def open(self, page: Page) -> None:
-        self._show([*self.pages, page])
+        self._show_pages([*self.pages, page])
 
     def open_partition(self, topic: str, partition: int, above: Page | None = None) -> None:
-        from kcluster.tui.pages.partition import Partition  # noqa: PLC0415 - slow
+        from kcluster.tui.pages.partition import PartitionPage  # noqa: PLC0415 - slow
 
-        page = Partition(self, topic, partition, above)
+        page = PartitionPage(self, topic, partition, above)
         shown = page.partition()
         if shown is not None and not shown.is_offline and self.view.selected_state == "running":
             # The key `k` kills the broker that the page is about. But one that was killed stays
@@ -185,19 +185,19 @@ class Top(App[str]):
         self.open(page)
 
     def open_records(self, topic: str, partition: int | None = None) -> None:
-        from kcluster.tui.pages.records import Records  # noqa: PLC0415 - slow
+        from kcluster.tui.pages.records import RecordsPage  # noqa: PLC0415 - slow
 
-        self.open(Records(self, topic, partition))
+        self.open(RecordsPage(self, topic, partition))
 
-    def go(self, kind: type[Page]) -> None:
-        page = self._from_bar(kind)
+    def switch_to(self, kind: type[Page]) -> None:
+        page = self._top_level_page(kind)
         if page is not self.page:
-            self._show([page])
+            self._show_pages([page])
 
     def back(self) -> None:
-        self._show(self.pages[:-1] or [self._from_bar(Overview)])
+        self._show_pages(self.pages[:-1] or [self._top_level_page(Overview)])
 
-    def _show(self, pages: list[Page]) -> None:
+    def _show_pages(self, pages: list[Page]) -> None:
         if self._page_feed is not None:
             self._page_feed.stop()
             self._page_feed = None
@@ -208,13 +208,15 @@ class Top(App[str]):
         self.page.update()
         self.draw()
 
-    def ask(self, dialog: Dialog) -> None:
+    def show_dialog(self, dialog: Dialog) -> None:
         self.dialog = dialog
 
-    def work(self, function: Callable[[], T], then: Callable[[T], object]) -> None:
-        work(function, then, lambda problem: self.view.show_note(problem, "bad"), self.do_soon)
+    def run_in_thread(self, function: Callable[[], T], then: Callable[[T], object]) -> None:
+        run_in_thread(
+            function, then, lambda problem: self.view.show_note(problem, "bad"), self.do_soon
+        )
 
-    def at_end(self, do: Callable[[], object], kill: Callable[[], object] = lambda: None) -> None:
+    def at_exit(self, do: Callable[[], object], kill: Callable[[], object] = lambda: None) -> None:
         self._at_end.append(do)
         self._kills.append(kill)
 
@@ -224,19 +226,19 @@ class Top(App[str]):
             self.view.show_note(f"not possible: this TUI was started {how}", "warn")
         return not self.view.is_read_only and self.view.snapshot is not None
 
-    def do(self, action: actions.Action) -> None:
+    def perform_action(self, action: actions.Action) -> None:
         view = self.view
-        view.add_event(command(view.next_seq(), action.command, action.broker))
+        view.add_event(command_event(view.next_seq(), action.command, action.broker))
         view.show_note(f"{action.doing}: {action.command}")
 
-        def show_end(problem: str, result: str) -> None:
+        def show_outcome(problem: str, result: str) -> None:
             if problem:
-                view.add_event(command(view.next_seq(), f"failed: {problem}", action.broker))
+                view.add_event(command_event(view.next_seq(), f"failed: {problem}", action.broker))
             text = problem or result or action.done
             text = f"{view.name}: {text}" if view.is_external else text
             view.show_note(text, "bad" if problem else "good")
 
-        start_action(action, lambda *outcome: self.do_soon(lambda: show_end(*outcome)))
+        start_action(action, lambda *outcome: self.do_soon(lambda: show_outcome(*outcome)))
 
     # --- keys and clicks ------------------------------------------------------------------
 
@@ -269,27 +271,27 @@ class Top(App[str]):
             if is_used:
                 return True
         if (page := self._bar.get(key)) is not None:
-            self._record("page", page)
-            self.go(load(page))
+            self._record_key_action("page", page)
+            self.switch_to(import_page(page))
             return True
         for target, entries in ((self.page, self.page.active_keys()), (self, keys.KEYS)):
-            for entry in self.view.offered(entries):
+            for entry in self.view.available_keys(entries):
                 if key in entry.keys.split(","):
                     if not entry.breaks or self.may_change():
-                        self._call(target, entry, key)
+                        self._call_key_handler(target, entry, key)
                     return True
         return False
 
-    def _from_bar(self, kind: type[Page]) -> Page:
+    def _top_level_page(self, kind: type[Page]) -> Page:
         if kind not in self._of_bar:
             self._of_bar[kind] = kind(self)
         return self._of_bar[kind]
 
-    def _call(self, target: object, entry: keys.Key, key: str) -> None:
+    def _call_key_handler(self, target: object, entry: keys.KeyBinding, key: str) -> None:
         """Call the method for a key. Its argument is given in the entry, or is the key itself when
         the method takes one."""
         action, _, argument = entry.action.partition("(")
-        self._record(action, argument.rstrip(")") or str(self.view.selected))
+        self._record_key_action(action, argument.rstrip(")") or str(self.view.selected))
         method = getattr(target, f"{'action' if target is self else 'on'}_{action}")
         if argument:
             method(int(argument[:-1]))
@@ -298,8 +300,10 @@ class Top(App[str]):
         else:
             method()
 
-    def _record(self, action: str, about: str) -> None:
-        self.view.done.append(Done(time.time_ns() // 1_000_000, action, self.page.name, about))
+    def _record_key_action(self, action: str, about: str) -> None:
+        self.view.done.append(
+            UserAction(time.time_ns() // 1_000_000, action, self.page.name, about)
+        )
 
     def click(self, x: int, y: int) -> None:
         self.view.show_note("")
@@ -311,7 +315,7 @@ class Top(App[str]):
             if (not is_inside or not dialog.is_open) and self.dialog is dialog:
                 self.dialog = None
         elif y == 0:
-            name = self._frame.bar(self.pages[0].name).at(x)
+            name = self._frame.bar(self.pages[0].name).value_at(x)
             if name is not None:
                 self.press(name[0], name[0])
         elif self.view.snapshot is not None and y >= self._frame.page_top:
@@ -355,50 +359,50 @@ class Top(App[str]):
         self.view.next_level()
 
     def action_freeze(self) -> None:
-        self.view.freeze()
+        self.view.toggle_freeze()
 
     def action_events(self) -> None:
-        self.go(Events)
+        self.switch_to(Events)
 
     def action_log(self) -> None:
-        from kcluster.tui.pages.log import Log  # noqa: PLC0415 - slow
+        from kcluster.tui.pages.log import LogPage  # noqa: PLC0415 - slow
 
-        self._toggle(Log, lambda: Log(self))
+        self._toggle_page(LogPage, lambda: LogPage(self))
 
     def action_clients(self) -> None:
         from kcluster.tui.pages.clients import Clients  # noqa: PLC0415 - rarely needed
 
-        self._toggle(Clients, lambda: Clients(self))
+        self._toggle_page(Clients, lambda: Clients(self))
 
-    def picture(self) -> str:
+    def render_svg(self) -> str:
         """Return a screenshot of the TUI as SVG."""
-        from kcluster.tui.terminal.svg import svg  # noqa: PLC0415 - rarely needed
+        from kcluster.tui.terminal.svg import render_svg  # noqa: PLC0415 - rarely needed
 
         lines = self._frame.draw(self.pages, None, *self._canvas.size)
-        return svg(lines, self.view.palette, self.title)
+        return render_svg(lines, self.view.palette, self.title)
 
     def action_save(self) -> None:
-        from kcluster.tui.terminal.svg import save  # noqa: PLC0415 - rarely needed
+        from kcluster.tui.terminal.svg import save_svg  # noqa: PLC0415 - rarely needed
 
         view = self.view
         # The name of an external cluster may be an address.
         name = re.sub(r"[^\w.-]+", "-", f"kcluster-{view.name}")[:NAME_MAX]
         if self.is_web:
-            self.deliver_text(io.StringIO(self.picture()), save_filename=f"{name}.svg")
+            self.deliver_text(io.StringIO(self.render_svg()), save_filename=f"{name}.svg")
             view.show_note("the picture is among the downloads of your browser", "good")
             return
         try:
-            path = save(self.picture(), Path.cwd(), name)
+            path = save_svg(self.render_svg(), Path.cwd(), name)
         except (OSError, UsageError) as problem:
-            view.show_note(f"the picture cannot be saved: {text_of(problem)}", "bad")
+            view.show_note(f"the picture cannot be saved: {error_text(problem)}", "bad")
         else:
             view.show_note(f"saved as {path}", "good")
 
     def action_help(self) -> None:
         page = self.page
-        self._toggle(Help, lambda: Help(self, page, bar_of(self.view)))
+        self._toggle_page(Help, lambda: Help(self, page, pages_in_bar(self.view)))
 
-    def _toggle(self, kind: type[Page], make: Callable[[], Page]) -> None:
+    def _toggle_page(self, kind: type[Page], make: Callable[[], Page]) -> None:
         """Open a page, or go back when it is shown already."""
         if isinstance(self.page, kind):
             self.back()
@@ -412,13 +416,13 @@ class Top(App[str]):
     # --- keys that change the cluster -----------------------------------------------------
 
     def action_kill(self) -> None:
-        self.ask(actions.kill_menu(self.view, self.do))
+        self.show_dialog(actions.kill_menu(self.view, self.perform_action))
 
     def action_pause(self) -> None:
-        self.do(actions.pause_or_resume(self.view))
+        self.perform_action(actions.pause_or_resume(self.view))
 
     def action_restart(self) -> None:
-        self.do(actions.restart_or_start(self.view))
+        self.perform_action(actions.restart_or_start(self.view))
 
     def action_stop(self) -> None:
         if self.view.selected == COORDINATOR:
@@ -426,10 +430,10 @@ class Top(App[str]):
                 "the coordinator cannot be stopped alone; k kills it, r starts it again", "warn"
             )
         else:
-            self.do(actions.on_processes(self.view, Stop([self.view.selected])))
+            self.perform_action(actions.on_processes(self.view, Stop([self.view.selected])))
 
     def action_faults(self) -> None:
-        self.ask(actions.faults_menu(self.view, self.page.partition(), self.do))
+        self.show_dialog(actions.faults_menu(self.view, self.page.partition(), self.perform_action))
 
     def action_load(self) -> None:
         state = self.view.load
@@ -444,7 +448,7 @@ class Top(App[str]):
     def _start_load(self) -> None:
         view = self.view
         state = view.load = LoadState("starting", command=actions.load_command(view))
-        view.add_event(command(view.next_seq(), state.command))
+        view.add_event(command_event(view.next_seq(), state.command))
         self._load_feed = LoadFeed(
             view.name,
             lambda latest: self.do_soon(lambda: state.update(latest)),
@@ -483,6 +487,6 @@ class Top(App[str]):
         if feed is None or not waits_for_load:
             leave()
             return
-        from kcluster.tui.pages.verdict import Verdict  # noqa: PLC0415 - slow
+        from kcluster.tui.pages.verdict import LoadResultPage  # noqa: PLC0415 - slow
 
-        self.open(Verdict(self, leave))
+        self.open(LoadResultPage(self, leave))

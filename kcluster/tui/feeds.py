@@ -18,13 +18,13 @@ import msgspec
 from kcluster.errors import KclusterError
 from kcluster.processes.worker import Worker
 from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
-from kcluster.tools.chaos.load.published import Figures, PublishedVerdict
+from kcluster.tools.chaos.load.published import PublishedFigures, PublishedVerdict
 from kcluster.tui.actions import LOAD, Action
 from kcluster.tui.page import Page
 from kcluster.tui.watch_feed import problem_text
 
 if TYPE_CHECKING:
-    from kcluster.tools.chaos.reports.report import Report
+    from kcluster.tools.chaos.reports.report import LoadReport
 
 T = TypeVar("T")
 
@@ -37,10 +37,10 @@ def start_action(action: Action, ended: Callable[[str, str], object]) -> None:
     """Run the action in a thread, and then call `ended` with the error message and the action's
     result. Each is "" if there was no error, or if the result is not a string."""
 
-    def succeeded(result: object) -> None:
+    def on_success(result: object) -> None:
         ended("", result if isinstance(result, str) else "")
 
-    work(action.carry_out, succeeded, lambda problem: ended(problem, ""), lambda do: do())
+    run_in_thread(action.carry_out, on_success, lambda problem: ended(problem, ""), lambda do: do())
 
 
 class PageFeed(threading.Thread):
@@ -62,22 +62,24 @@ class PageFeed(threading.Thread):
             try:
                 result = page.fetch()
             except (KclusterError, OSError) as problem:
-                self._tell(functools.partial(page.failed, text_of(problem)))
+                self._post_unless_stopped(
+                    functools.partial(page.show_fetch_error, error_text(problem))
+                )
             else:
-                self._tell(functools.partial(page.fetched, result))
+                self._post_unless_stopped(functools.partial(page.apply_fetched, result))
             self._stops.wait(page.every_s)
         page.end_fetch()
 
-    def _tell(self, do: Callable[[], object]) -> None:
+    def _post_unless_stopped(self, do: Callable[[], object]) -> None:
         if not self._stops.is_set():
             self._do_soon(do)
 
 
-def text_of(problem: KclusterError | OSError) -> str:
+def error_text(problem: KclusterError | OSError) -> str:
     return problem_text(problem) if isinstance(problem, KclusterError) else str(problem)
 
 
-def work(
+def run_in_thread(
     function: Callable[[], T],
     then: Callable[[T], object],
     failed: Callable[[str], object],
@@ -85,15 +87,15 @@ def work(
 ) -> None:
     """Call `function` in a thread, and `then` or `failed` in the event loop."""
 
-    def act() -> None:
+    def call_and_report() -> None:
         try:
             result = function()
         except (KclusterError, OSError) as problem:
-            do_soon(functools.partial(failed, text_of(problem)))
+            do_soon(functools.partial(failed, error_text(problem)))
         else:
             do_soon(functools.partial(then, result))
 
-    threading.Thread(target=act, name="work", daemon=True).start()
+    threading.Thread(target=call_and_report, name="work", daemon=True).start()
 
 
 class LoadFeed(threading.Thread):
@@ -102,11 +104,11 @@ class LoadFeed(threading.Thread):
     def __init__(
         self,
         cluster: str,
-        on_figures: Callable[[Figures | PublishedVerdict], object],
+        on_figures: Callable[[PublishedFigures | PublishedVerdict], object],
         on_problem: Callable[[str], object],
     ) -> None:
         super().__init__(name="load", daemon=True)
-        self.report: Report | None = None
+        self.report: LoadReport | None = None
         self.problem = ""
         """Why there is no report."""
         self._on_figures = on_figures
@@ -117,7 +119,7 @@ class LoadFeed(threading.Thread):
         )  # as in LOAD
         command = shlex.join(["kcluster", *LOAD, "--cluster", cluster])
         task = LoadTask(plan, command, cluster)
-        self._worker: Worker[Report] = Worker(
+        self._worker: Worker[LoadReport] = Worker(
             "load", "kcluster.tools.chaos.load.run.run_load", task
         )
         self.pid = self._worker.process.pid
@@ -142,6 +144,9 @@ class LoadFeed(threading.Thread):
     def _show_progress(self, progress: object) -> None:
         from kcluster.tools.chaos.reports import report  # noqa: PLC0415 - too slow for the start of the TUI
 
-        if isinstance(progress, report.Figures) and progress.seconds >= self._shown_s + FIGURES_S:
+        if (
+            isinstance(progress, report.LoadFigures)
+            and progress.seconds >= self._shown_s + FIGURES_S
+        ):
             self._shown_s = progress.seconds
-            self._on_figures(msgspec.convert(progress, Figures, from_attributes=True))
+            self._on_figures(msgspec.convert(progress, PublishedFigures, from_attributes=True))

@@ -15,7 +15,7 @@ from rich.segment import Segment, Segments
 from rich.style import Style
 
 from kcluster.tui.frame import Frame
-from kcluster.tui.pages import bar_of
+from kcluster.tui.pages import pages_in_bar
 from kcluster.tui.pages.overview import Overview
 from kcluster.tui.view import View
 
@@ -35,10 +35,12 @@ class FirstPicture:
 
     def show(self, view: View) -> None:
         host: Any = SimpleNamespace(view=view)  # a page needs no more until a key is pressed
-        lines = Frame(view, bar_of(view)).draw([Overview(host)], None, *self._console.size)
+        lines = Frame(view, pages_in_bar(view)).draw([Overview(host)], None, *self._console.size)
         segments = []
         for line in lines:
-            segments += [Segment(text, Style.parse(view.palette.rich(name))) for text, name in line]
+            segments += [
+                Segment(text, Style.parse(view.palette.rich_style(name))) for text, name in line
+            ]
             segments.append(Segment.line())
         self.is_shown = self._console.set_alt_screen(True)
         self._console.show_cursor(False)

@@ -10,8 +10,8 @@ from kcluster.tui.overview import brokers, panels
 from kcluster.tui.page import Page
 from kcluster.tui.view import View
 from kcluster.tui.widgets.dialog import Dialog, Prompt
-from kcluster.tui.widgets.lines import Line, Row, fit, plain, to_width, width_of
-from kcluster.tui.widgets.places import Places
+from kcluster.tui.widgets.lines import Line, Row, fit_line, plain_text, split_at_column, width_of
+from kcluster.tui.widgets.places import ClickableRow
 from kcluster.tui.widgets.symbols import ASCII, to_ascii
 
 WIDTH_MIN, HEIGHT_MIN = 60, 16
@@ -44,20 +44,20 @@ class Frame:
         view = self._view
         self.dialog_at = None
         if width < WIDTH_MIN or height < HEIGHT_MIN:
-            return _too_small(width, height)
-        lines = [self.bar(pages[0].name).line(width), panels.health(view, width)]
+            return _too_small_notice(width, height)
+        lines = [self.bar(pages[0].name).line(width), panels.health_line(view, width)]
         shown: object = pages[-1]
         below = []
         if view.companion is not None and view.companion is not shown:
-            is_x_taken = keys.uses(pages[-1].active_keys(), "x")
+            is_x_taken = keys.binds_key(pages[-1].active_keys(), "x")
             banner = view.companion.banner(width, is_x_taken=is_x_taken)
-            below = [fit(line, width) for line in banner]
+            below = [fit_line(line, width) for line in banner]
         below.append(self._footer(pages[-1], dialog, width))
         if view.snapshot is None:
-            lines += [fit((), width)] * (height - len(lines) - len(below)) + below
+            lines += [fit_line((), width)] * (height - len(lines) - len(below)) + below
         else:
             if height >= BROKERS_FROM and not pages[-1].has_brokers:
-                lines.append(brokers.one_line(view, width).line(width))
+                lines.append(brokers.status_line(view, width).line(width))
             self.page_top = len(lines)
             page = pages[-1].draw(width, height - len(lines) - len(below))
             lines += [*page, *below]
@@ -67,20 +67,20 @@ class Frame:
             old = (tuple((text, "dim") for text, _ in line) for line in lines[2:-1])
             lines = [*lines[:2], *old, lines[-1]]
         if dialog is not None and not isinstance(dialog, Prompt):
-            self._lay_over(lines, dialog.draw(width, height - 3, view.symbols), width)
+            self._draw_overlay(lines, dialog.draw(width, height - 3, view.symbols), width)
         if view.symbols is ASCII:
             lines = [tuple((to_ascii(text), style) for text, style in line) for line in lines]
         return lines
 
-    def bar(self, shown: str) -> Places[str]:
+    def bar(self, shown: str) -> ClickableRow[str]:
         """Return the top bar with the names of the pages. The capital letter of each name is its
         key."""
-        row: Places[str] = Places()
+        row: ClickableRow[str] = ClickableRow()
         for name in self._bar:
             if name == shown:
-                row.place(name, ((f" {name} ", "reverse"),))
+                row.add_cell(name, ((f" {name} ", "reverse"),))
             else:
-                row.place(name, ((f" {name[0]}", "key"), (f"{name[1:]} ", "")))
+                row.add_cell(name, ((f" {name[0]}", "key"), (f"{name[1:]} ", "")))
             row.add(" ")
         row.add("Shift+letter", "dim")
         return row
@@ -88,7 +88,11 @@ class Frame:
     def process_at(self, x: int, width: int) -> int | None:
         """Return the id of the process that is shown at column `x` of the line about the
         brokers."""
-        return brokers.one_line(self._view, width).at(x) if self.page_top > BROKERS_LINE else None
+        return (
+            brokers.status_line(self._view, width).value_at(x)
+            if self.page_top > BROKERS_LINE
+            else None
+        )
 
     def _footer(self, page: Page, dialog: Dialog | None, width: int) -> Line:
         """Return the last line of the TUI: a prompt, a note, or the list of keys."""
@@ -100,25 +104,26 @@ class Frame:
             row.add(f" {view.note}  ", view.note_style or "focus")
             if width - row.width < KEYS_WIDTH_MIN:
                 return row.line(width)
-        text = keys.brief(
-            width - row.width, view.digits, view.offered(keys.KEYS),
-            view.offered(page.active_keys()), view.selected_state, is_read_only=view.is_read_only,
+        text = keys.footer_text(
+            width - row.width, view.digits, view.available_keys(keys.KEYS),
+            view.available_keys(page.active_keys()), view.selected_state,
+            is_read_only=view.is_read_only,
         )  # fmt: skip
         return row.add(text, "dim").line(width)
 
-    def _lay_over(self, lines: list[Line], over: Sequence[Line], width: int) -> None:
+    def _draw_overlay(self, lines: list[Line], over: Sequence[Line], width: int) -> None:
         """Draw `over` in the middle of the TUI, on top of `lines`."""
-        wide = width_of(plain(over[0]))
+        wide = width_of(plain_text(over[0]))
         at_x, at_y = (width - wide) // 2, max(2, (len(lines) - len(over)) // 2)
         self.dialog_at = (at_x, at_y, at_x + wide, at_y + len(over))
         for place, line in enumerate(over, at_y):
-            behind = to_width(lines[place], at_x + wide, is_rest=True)
-            lines[place] = (*to_width(lines[place], at_x), *line, *behind)
+            behind = split_at_column(lines[place], at_x + wide, is_rest=True)
+            lines[place] = (*split_at_column(lines[place], at_x), *line, *behind)
 
 
-def _too_small(width: int, height: int) -> list[Line]:
+def _too_small_notice(width: int, height: int) -> list[Line]:
     lines = [
-        fit((("terminal too small", "warn"),), width),
-        fit(((f"{width}x{height}; needs {WIDTH_MIN}x{HEIGHT_MIN}", "dim"),), width),
+        fit_line((("terminal too small", "warn"),), width),
+        fit_line(((f"{width}x{height}; needs {WIDTH_MIN}x{HEIGHT_MIN}", "dim"),), width),
     ]
-    return (lines + [fit((), width)] * height)[:height]
+    return (lines + [fit_line((), width)] * height)[:height]

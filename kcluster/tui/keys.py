@@ -12,7 +12,7 @@ from typing import Literal, NamedTuple
 from kcluster.basics.model import COORDINATOR
 
 
-class Key(NamedTuple):
+class KeyBinding(NamedTuple):
     keys: str
     """Textual's names of the keys, separated by commas."""
     action: str
@@ -32,62 +32,68 @@ class Key(NamedTuple):
 
 
 KEYS = (
-    Key("1,2,3,4,5,6,7,8,9", "select", "1-9", "broker",
+    KeyBinding("1,2,3,4,5,6,7,8,9", "select", "1-9", "broker",
         "select a broker; n and N select the next and the previous one", only="local"),
-    Key("0", "select(0)", "0", "", "", only="local"),
-    Key("C", f"select({COORDINATOR})", "C", "",
+    KeyBinding("0", "select(0)", "0", "", "", only="local"),
+    KeyBinding("C", f"select({COORDINATOR})", "C", "",
         "select the coordinator; 0 does the same when no broker has the id 0", only="local"),
-    Key("n", "next_broker(1)", "n N", "", "go through the brokers when not all have room",
+    KeyBinding("n", "next_broker(1)", "n N", "", "go through the brokers when not all have room",
         only="external"),
-    Key("n", "next_broker(1)", "n", "", "", only="local"),
-    Key("N", "next_broker(-1)", "N", "", ""),
-    Key("k", "kill", "k", "kill", "kill the selected process with a signal", True, "local"),
-    Key("p", "pause", "p", "pause", "pause it (SIGSTOP), or resume it (SIGCONT)", True, "local"),
-    Key("r", "restart", "r", "restart", "restart it, or start it if it does not run", True,
+    KeyBinding("n", "next_broker(1)", "n", "", "", only="local"),
+    KeyBinding("N", "next_broker(-1)", "N", "", ""),
+    KeyBinding("k", "kill", "k", "kill", "kill the selected process with a signal", True, "local"),
+    KeyBinding("p", "pause", "p", "pause", "pause it (SIGSTOP), or resume it (SIGCONT)", True,
         "local"),
-    Key("s", "stop", "s", "stop", "stop it gracefully: its leaderships move away first", True,
+    KeyBinding("r", "restart", "r", "restart", "restart it, or start it if it does not run", True,
         "local"),
-    Key("c", "faults", "c", "faults",
+    KeyBinding("s", "stop", "s", "stop", "stop it gracefully: its leaderships move away first",
+        True,
+        "local"),
+    KeyBinding("c", "faults", "c", "faults",
         "list and end faults, cause others, elect leaders, add a broker", True, "local"),
-    Key("g", "load", "g", "load",
+    KeyBinding("g", "load", "g", "load",
         "start to write checked records; again: stop and see what was lost", True, "local"),
-    Key("up,down,pageup,pagedown,home,end", "move", "↑ ↓", "",
+    KeyBinding("up,down,pageup,pagedown,home,end", "move", "↑ ↓", "",
         "move the cursor, or scroll; also page up, page down, home and end"),
-    Key("enter", "enter", "enter", "", "go into what is under the cursor"),
-    Key("escape", "escape", "esc", "", "go back, or clear what was typed"),
-    Key("e", "events", "e", "events", "list all events"),
-    Key("v", "level", "v", "", "choose which events are shown: the main ones, all, or one type"),
-    Key("u", "clients", "u", "", "list the connected clients, and the user of each", only="local"),
-    Key("l", "log", "l", "log", "show the log of the selected process", only="local"),
-    Key("x", "run", "x", "", "run the command of the open lesson", True, "local"),
-    Key("S", "save", "S", "",
+    KeyBinding("enter", "enter", "enter", "", "go into what is under the cursor"),
+    KeyBinding("escape", "escape", "esc", "", "go back, or clear what was typed"),
+    KeyBinding("e", "events", "e", "events", "list all events"),
+    KeyBinding("v", "level", "v", "",
+        "choose which events are shown: the main ones, all, or one type"),
+    KeyBinding("u", "clients", "u", "", "list the connected clients, and the user of each",
+        only="local"),
+    KeyBinding("l", "log", "l", "log", "show the log of the selected process", only="local"),
+    KeyBinding("x", "run", "x", "", "run the command of the open lesson", True, "local"),
+    KeyBinding("S", "save", "S", "",
         "save the TUI as a picture (SVG) in the current directory, or as a download"),
-    Key("space", "freeze", "space", "freeze", "freeze the TUI; again: catch up"),
-    Key("question_mark", "help", "?", "help", "show this page"),
-    Key("q,ctrl+c", "leave", "q", "quit",
+    KeyBinding("space", "freeze", "space", "freeze", "freeze the TUI; again: catch up"),
+    KeyBinding("question_mark", "help", "?", "help", "show this page"),
+    KeyBinding("q,ctrl+c", "leave", "q", "quit",
         "leave the TUI; it asks whether the cluster keeps running", only="local"),
-    Key("q,ctrl+c", "leave", "q", "quit", "leave the TUI", only="external"),
+    KeyBinding("q,ctrl+c", "leave", "q", "quit", "leave the TUI", only="external"),
 )  # fmt: skip
 """The keys that work on every page, besides the capital letters of the pages in the bar."""
 
-FILTER = Key("slash", "filter", "/", "filter", "filter the rows by name; esc clears the filter")
-ORDER = Key("o", "order", "o", "order", "order the rows in another way")
+FILTER = KeyBinding(
+    "slash", "filter", "/", "filter", "filter the rows by name; esc clears the filter"
+)
+ORDER = KeyBinding("o", "order", "o", "order", "order the rows in another way")
 
 LEFT_OUT_FIRST = ("stop", "freeze", "log", "events", "load", "pause", "restart", "select", "faults")
 """Actions that are left out of the last line when the terminal is narrow, in this order. Keys of
 the page go last."""
 
 
-def uses(entries: Sequence[Key], key: str) -> bool:
+def binds_key(entries: Sequence[KeyBinding], key: str) -> bool:
     """Whether one of the entries is for the key of this name."""
     return any(key in entry.keys.split(",") for entry in entries)
 
 
-def brief(
+def footer_text(
     width: int,
     digits: str,
-    general: Sequence[Key],
-    own: Sequence[Key] = (),
+    general: Sequence[KeyBinding],
+    own: Sequence[KeyBinding] = (),
     state: str = "running",
     *,
     is_read_only: bool,
@@ -101,7 +107,7 @@ def brief(
             for key in general
             if key.action not in ("kill", "pause", "stop")
         )
-    general = tuple(key for key in general if not uses(own, key.keys.partition(",")[0]))
+    general = tuple(key for key in general if not binds_key(own, key.keys.partition(",")[0]))
     shown = [key for key in (*own, *general) if key.brief and not (is_read_only and key.breaks)]
     last = [key for key in shown if key.action in ("help", "leave")]
     rest = [key for key in shown if key not in last]

@@ -6,13 +6,13 @@ from collections.abc import Iterable, Sequence
 
 from rich.cells import chop_cells
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.client_core.results import Group
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
-from kcluster.tools.learn.conditions import begins, idle_members, lag_of
-from kcluster.tools.learn.course import Course
+from kcluster.tools.learn.conditions import command_starts_with, idle_members, lag_of
+from kcluster.tools.learn.course import LessonCourse
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import EMPTY, Line, Row, clean, cut, left, right, width_of
+from kcluster.tui.widgets.lines import EMPTY, Line, Row, clean, left, right, shorten, width_of
 from kcluster.tui.widgets.symbols import Symbols
 
 DONE = "✓"
@@ -38,7 +38,7 @@ ROLES = {
 """The word and the style for each role of a replica."""
 
 
-def wrap(text: str, width: int) -> list[str]:
+def wrap_text(text: str, width: int) -> list[str]:
     """Wrap the text into lines of at most `width` cells, at spaces where possible."""
     lines = []
     for paragraph in text.splitlines():
@@ -54,14 +54,14 @@ def wrap(text: str, width: int) -> list[str]:
     return lines
 
 
-def block(
+def text_block(
     text: str, width: int, style: str = "", mark: str = "", mark_style: str = ""
 ) -> list[Line]:
     """Return the wrapped text as lines, with a mark in front of the first."""
     room = min(width - 4, TEXT_MAX)
     return [
         ((f" {mark if not place else '':<2}", mark_style), (line, style))
-        for place, line in enumerate(wrap(clean_lines(text), room))
+        for place, line in enumerate(wrap_text(clean_lines(text), room))
     ]
 
 
@@ -72,20 +72,25 @@ def clean_lines(text: str) -> str:
 # --- the parts of a lesson ------------------------------------------------------------------
 
 
-def guess_lines(course: Course, at: int, width: int, symbols: Symbols) -> list[Line]:
+def guess_lines(course: LessonCourse, at: int, width: int, symbols: Symbols) -> list[Line]:
     """Draw the opening of a lesson: what it will show, and the question whose answer the user
     guesses. `at` is the index of the choice under the cursor."""
     assert course.open is not None
     lesson = course.open.lesson
-    lines = [*block(lesson.see, width), EMPTY, *block(lesson.guess.question, width, "title"), EMPTY]
+    lines = [
+        *text_block(lesson.see, width),
+        EMPTY,
+        *text_block(lesson.guess.question, width, "title"),
+        EMPTY,
+    ]
     for place, choice in enumerate(lesson.guess.choices):
         mark = symbols.cursor if place == at else ""
-        lines += block(choice, width, "cursor" if place == at else "", mark, "focus")
+        lines += text_block(choice, width, "cursor" if place == at else "", mark, "focus")
     return lines
 
 
 def step_lines(
-    course: Course,
+    course: LessonCourse,
     commands: Sequence[str],
     width: int,
     symbols: Symbols,
@@ -100,25 +105,29 @@ def step_lines(
     assert lesson.step is not None
     lines: list[Line] = []
     if before := lesson.noticed.get(lesson.place - 1):
-        lines += [*block(before, width, "", DONE, "good"), EMPTY]
-    lines += block(course.task(), width, "title", symbols.cursor, "focus")
+        lines += [*text_block(before, width, "", DONE, "good"), EMPTY]
+    lines += text_block(course.current_task(), width, "title", symbols.cursor, "focus")
     mark, style = (symbols.more, "dim") if lesson.started else ("x", "label")
     for command in commands:
-        lines += block(command, width, style, mark, "key")
+        lines += text_block(command, width, style, mark, "key")
     if noticed := lesson.noticed.get(lesson.place):
-        lines += [EMPTY, *block(noticed, width, "", DONE, "good")]
+        lines += [EMPTY, *text_block(noticed, width, "", DONE, "good")]
     elif advice:
-        lines += block(advice, width, "warn")
+        lines += text_block(advice, width, "warn")
     elif lesson.started:
         lines.append((("    started: the lesson goes on when it sees the effect", "focus"),))
     elif not is_ready:
         lines.append((("    the topics of this lesson are being created", "dim"),))
-    elif any(begins(line, words) for line in lesson.step.commands for words in lesson.read.own):
+    elif any(
+        command_starts_with(line, words)
+        for line in lesson.step.commands
+        for words in lesson.read.own
+    ):
         lines.append((("    this counts only when x runs it, not in another terminal", "dim"),))
     return lines
 
 
-def end_lines(course: Course, shown: int, width: int) -> list[Line]:
+def end_lines(course: LessonCourse, shown: int, width: int) -> list[Line]:
     """Draw the end of the lesson. `shown` is 0 for what has happened and the guess, 1 for the
     reason and the last question, and 2 when its answer is shown, too."""
     lesson = course.open
@@ -126,25 +135,25 @@ def end_lines(course: Course, shown: int, width: int) -> list[Line]:
     end = lesson.lesson.end
     if shown:
         lines = [
-            *block(course.fill_in(end.why), width),
+            *text_block(course.fill_in(end.why), width),
             EMPTY,
-            *block(lesson.lesson.learn, width, "title", DONE, "good"),
+            *text_block(lesson.lesson.learn, width, "title", DONE, "good"),
             EMPTY,
-            *block(f"Not true: {end.untrue}", width),
+            *text_block(f"Not true: {end.untrue}", width),
             EMPTY,
-            *block(end.question, width, "title", "?", "focus"),
+            *text_block(end.question, width, "title", "?", "focus"),
         ]
-        return lines + (block(end.answer, width) if shown > 1 else [])
+        return lines + (text_block(end.answer, width) if shown > 1 else [])
     lines = []
     if before := lesson.noticed.get(lesson.place - 1):
-        lines += [*block(before, width, "", DONE, "good"), EMPTY]
-    lines += block(lesson.verdict(), width, "title")
-    if skipped := lesson.skipped():
-        lines += [EMPTY, *block(f"{skipped} ← goes back.", width, "warn")]
+        lines += [*text_block(before, width, "", DONE, "good"), EMPTY]
+    lines += text_block(lesson.guess_feedback(), width, "title")
+    if skipped := lesson.skipped_steps_note():
+        lines += [EMPTY, *text_block(f"{skipped} ← goes back.", width, "warn")]
     return lines
 
 
-def earlier_lines(printed: Sequence[tuple[int, str]], width: int, height: int) -> list[Line]:
+def earlier_output_lines(printed: Sequence[tuple[int, str]], width: int, height: int) -> list[Line]:
     """Draw the output of earlier steps, each under a heading. `printed` has the number of the step
     with each line. Later steps get their room first."""
     lines: list[Line] = []
@@ -161,14 +170,14 @@ def output_lines(printed: Sequence[str], width: int, height: int) -> list[Line]:
     lines: list[str] = []
     for line in map(clean, printed[-height:] if height > 0 else ()):
         is_table = GAP in line.strip()
-        lines += [cut(line, width - 5)] if is_table else wrap(line, width - 5)
+        lines += [shorten(line, width - 5)] if is_table else wrap_text(line, width - 5)
     return [((f"    {line}", "dim"),) for line in lines[-height:]]
 
 
 # --- the cluster ----------------------------------------------------------------------------
 
 
-def cluster_lines(course: Course, width: int) -> list[Line]:
+def cluster_lines(course: LessonCourse, width: int) -> list[Line]:
     """Draw the replicas of the lesson's topics, and the groups that read them."""
     lesson, snapshot = course.open, course.state.snapshot
     assert lesson is not None
@@ -181,7 +190,7 @@ def cluster_lines(course: Course, width: int) -> list[Line]:
         return []
     brokers = [broker.id for broker in snapshot.brokers]
     paused = {broker.id for broker in snapshot.brokers if broker.state == "paused"}
-    name = max(9, *(width_of(_name(status)) for status in partitions)) + 1
+    name = max(9, *(width_of(_partition_name(status)) for status in partitions)) + 1
     room = width - name - 11
     brokers = brokers[: max(1, room // CELL_MIN)]
     cell = min(CELL_MAX, room // len(brokers))
@@ -190,21 +199,27 @@ def cluster_lines(course: Course, width: int) -> list[Line]:
         head.add("  ").add(left(f"BROKER {id}", cell - 2), "dim")
     lines = [head.line()]
     for status in partitions[:PARTITIONS_MAX]:
-        row = Row().add(" ").add(left(_name(status), name), "bad" if status.is_offline else "")
-        row.add(right(_readable(status), 9))
+        row = (
+            Row()
+            .add(" ")
+            .add(left(_partition_name(status), name), "bad" if status.is_offline else "")
+        )
+        row.add(right(_readable_count(status), 9))
         replicas = {replica.broker: replica for replica in status.replicas}
         for id in brokers:
-            row.add("  ").extend(_cell(replicas.get(id), cell - 2, is_paused=id in paused))
+            row.add("  ").extend(_replica_cell(replicas.get(id), cell - 2, is_paused=id in paused))
         lines.append(row.line())
     groups = (course.state.groups or {}).values()
-    return lines + [_group(group) for group in groups if _reads(group, lesson.lesson.topics)]
+    return lines + [
+        _group_line(group) for group in groups if _reads_any_topic(group, lesson.lesson.topics)
+    ]
 
 
-def _name(partition: PartitionStatus) -> str:
+def _partition_name(partition: PartitionStatus) -> str:
     return f"{clean(partition.topic)}-{partition.partition}"
 
 
-def _readable(partition: PartitionStatus) -> str:
+def _readable_count(partition: PartitionStatus) -> str:
     """The number of records that consumers can read."""
     leader = partition.leader_replica
     if leader.high_watermark is None:
@@ -212,7 +227,7 @@ def _readable(partition: PartitionStatus) -> str:
     return f"{leader.high_watermark - (leader.log_start or 0):,}"
 
 
-def _cell(replica: ReplicaStatus | None, width: int, *, is_paused: bool) -> Line:
+def _replica_cell(replica: ReplicaStatus | None, width: int, *, is_paused: bool) -> Line:
     if replica is None:
         return ((" " * width, ""),)
     word, style = ("paused", "warn") if is_paused else ROLES[replica.role]
@@ -220,17 +235,17 @@ def _cell(replica: ReplicaStatus | None, width: int, *, is_paused: bool) -> Line
     return ((left(word, ROLE), style), (right(end, width - ROLE), ""))
 
 
-def _reads(group: Group, topics: Iterable[str]) -> bool:
+def _reads_any_topic(group: Group, topics: Iterable[str]) -> bool:
     of_members = {tp.topic for member in group.members for tp in member.partitions}
     return not of_members.union(partition.topic for partition in group.partitions).isdisjoint(
         topics
     )
 
 
-def _group(group: Group) -> Line:
+def _group_line(group: Group) -> Line:
     idle = idle_members(group)
     without = f", {idle} without a partition" if idle else ""
     return (
         (f" group {clean(group.group)}: ", "label"),
-        (f"{counted(len(group.members), 'member')}{without}, lag {lag_of(group):,}", ""),
+        (f"{pluralize(len(group.members), 'member')}{without}, lag {lag_of(group):,}", ""),
     )

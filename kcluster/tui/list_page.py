@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import ClassVar, Generic, TypeVar
 
-from kcluster.tui.page import Host, Page
+from kcluster.tui.page import Page, PageHost
 from kcluster.tui.widgets.dialog import filter_prompt
-from kcluster.tui.widgets.lines import Line, Row, box, clean, fit
+from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, fit_line
 
 R = TypeVar("R")
 
@@ -22,7 +22,7 @@ class ListPage(Page, Generic[R]):
     is_tail: ClassVar[bool] = False
     """Whether new rows come at the end, and the cursor follows them until it is moved up."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: PageHost) -> None:
         super().__init__(host)
         self.filter = ""
         self.cursor: Hashable = None
@@ -46,41 +46,41 @@ class ListPage(Page, Generic[R]):
         """Return the text of a row that the filter searches."""
         raise NotImplementedError
 
-    def line(self, row: R, width: int) -> Line:
+    def row_line(self, row: R, width: int) -> Line:
         raise NotImplementedError
 
     def title(self) -> str:
         return self.name.lower()
 
-    def head(self, width: int) -> Line | None:
+    def header_line(self, width: int) -> Line | None:
         """Return the line with the column names, or None if the list has none."""
         return None
 
-    def foot(self, width: int, height: int) -> list[Line]:
+    def footer_lines(self, width: int, height: int) -> list[Line]:
         """Return the lines below the list, for example details of the row under the cursor."""
         return []
 
     # --- rows -----------------------------------------------------------------------------
 
-    def found(self) -> list[R]:
+    def matching_rows(self) -> list[R]:
         """Return the rows that contain all words of the filter."""
         words = self.filter.lower().split()
         if not words:
             return list(self.rows())
         return [row for row in self.rows() if all(w in self.text_of(row).lower() for w in words)]
 
-    def chosen(self) -> R | None:
+    def selected_row(self) -> R | None:
         """Return the row under the cursor, or None if the list is empty."""
-        rows = self.found()
-        return rows[self._place(rows)] if rows else None
+        rows = self.matching_rows()
+        return rows[self._cursor_index(rows)] if rows else None
 
     def visible_rows(self) -> list[R]:
         """The rows that were drawn last, beginning with the one under the cursor."""
-        rows = self.found()
-        at = self._place(rows)
+        rows = self.matching_rows()
+        at = self._cursor_index(rows)
         return rows[at : self._first + self.room] + rows[self._first : at]
 
-    def _place(self, rows: Sequence[R]) -> int:
+    def _cursor_index(self, rows: Sequence[R]) -> int:
         if self._is_at_end:
             return len(rows) - 1
         return next((place for place, row in enumerate(rows) if self.key_of(row) == self.cursor), 0)
@@ -88,27 +88,27 @@ class ListPage(Page, Generic[R]):
     # --- keys -----------------------------------------------------------------------------
 
     def move(self, by: int) -> None:
-        rows = self.found()
+        rows = self.matching_rows()
         if rows:
-            at = max(0, min(len(rows) - 1, self._place(rows) + by))
+            at = max(0, min(len(rows) - 1, self._cursor_index(rows) + by))
             self.cursor = self.key_of(rows[at])
             self._is_at_end = self.is_tail and at == len(rows) - 1
 
     def click(self, x: int, y: int) -> None:
         """Select the clicked row, or open it if it is selected already."""
-        rows, at = self.found(), self._first + y - self._top
+        rows, at = self.matching_rows(), self._first + y - self._top
         if not self._top <= y < self._top + self.room or at >= len(rows):
             return
-        if at == self._place(rows):
+        if at == self._cursor_index(rows):
             self.enter()
         else:
-            self.move(at - self._place(rows))
+            self.move(at - self._cursor_index(rows))
 
     def on_filter(self) -> None:
-        def change(text: str) -> None:
+        def set_filter(text: str) -> None:
             self.filter = text
 
-        self.host.ask(filter_prompt(self.filter, change))
+        self.host.show_dialog(filter_prompt(self.filter, set_filter))
 
     def undo(self) -> bool:
         had, self.filter = bool(self.filter), ""
@@ -118,33 +118,35 @@ class ListPage(Page, Generic[R]):
 
     def draw(self, width: int, height: int) -> list[Line]:
         inner = width - 2
-        below = self.foot(width, height)
+        below = self.footer_lines(width, height)
         height -= len(below)
-        head = self.head(inner - 2)
+        head = self.header_line(inner - 2)
         lines: list[Line] = [] if head is None else [((("  "), ""), *head)]
         self._top = 1 + len(lines)
         self.room = max(1, height - 2 - len(lines))
-        rows = self.found()
-        at = self._place(rows) if rows else 0
+        rows = self.matching_rows()
+        at = self._cursor_index(rows) if rows else 0
         self._first = max(0, min(self._first, at, len(rows) - self.room))
         self._first = max(self._first, at - self.room + 1)
         for place, row in enumerate(rows[self._first : self._first + self.room], self._first):
             is_chosen = place == at
             mark = self.view.symbols.cursor if is_chosen else " "
-            line = Row().extend(self.line(row, inner - 2)).line(inner - 2)
+            line = Row().extend(self.row_line(row, inner - 2)).line(inner - 2)
             if is_chosen:
                 line = tuple((text, style or "cursor") for text, style in line)
             lines.append(((f"{mark} ", "focus"), *line))
         if not rows:
             nothing = "nothing matches the filter" if self.filter else self.nothing
-            lines.append(fit(((f"  {nothing}", "dim"),), inner))
-        title = f"{self.title()}  {self._shown(len(rows))}"
+            lines.append(fit_line(((f"  {nothing}", "dim"),), inner))
+        title = f"{self.title()}  {self._title_suffix(len(rows))}"
         if self.filter:
             title += f"  / {clean(self.filter)}"
-        framed = box(title, lines, width, height, self.view.symbols, hint=self.hint, is_active=True)
+        framed = draw_box(
+            title, lines, width, height, self.view.symbols, hint=self.hint, is_active=True
+        )
         return framed + below
 
-    def _shown(self, count: int) -> str:
+    def _title_suffix(self, count: int) -> str:
         """Return the end of the title, which says how many rows there are and which of them are
         shown."""
         if count <= self.room:

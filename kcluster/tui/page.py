@@ -10,7 +10,7 @@ from typing import Any, ClassVar, Protocol, TypeVar
 
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui.actions import Action
-from kcluster.tui.keys import Key
+from kcluster.tui.keys import KeyBinding
 from kcluster.tui.view import View
 from kcluster.tui.widgets.dialog import Dialog
 from kcluster.tui.widgets.lines import Line
@@ -18,7 +18,7 @@ from kcluster.tui.widgets.lines import Line
 T = TypeVar("T")
 
 
-class Host(Protocol):
+class PageHost(Protocol):
     """The interface that the TUI application offers to its pages."""
 
     @property
@@ -33,23 +33,23 @@ class Host(Protocol):
     def open_records(self, topic: str, partition: int | None = None) -> None:
         """Open the records of a topic, or of one partition."""
 
-    def go(self, kind: type[Page]) -> None:
+    def switch_to(self, kind: type[Page]) -> None:
         """Show a page of the bar in place of all open ones."""
 
     def back(self) -> None:
         """Leave the present page."""
 
-    def ask(self, dialog: Dialog) -> None:
+    def show_dialog(self, dialog: Dialog) -> None:
         """Show a menu, a form or a prompt."""
 
-    def do(self, action: Action) -> None:
+    def perform_action(self, action: Action) -> None:
         """Carry out a command on the cluster, and show it as an event."""
 
-    def work(self, function: Callable[[], T], then: Callable[[T], object]) -> None:
+    def run_in_thread(self, function: Callable[[], T], then: Callable[[T], object]) -> None:
         """Call `function` in a thread, and `then` with its result in the event loop. An error of
         kcluster is shown in the last line."""
 
-    def at_end(self, do: Callable[[], object], kill: Callable[[], object] = ...) -> None:
+    def at_exit(self, do: Callable[[], object], kill: Callable[[], object] = ...) -> None:
         """Call `do` when the TUI exits, for example to stop a child process. `kill` is called
         last, from any thread and also if there was no time for `do`. It must not wait."""
 
@@ -69,7 +69,7 @@ class Page:
 
     name: ClassVar[str] = ""
     """The name of the page. The bar at the top shows it for the pages in `pages.BAR`."""
-    keys: ClassVar[Sequence[Key]] = ()
+    keys: ClassVar[Sequence[KeyBinding]] = ()
     every_s: float = 0.0
     """How often `fetch` is called in a thread of its own; 0 for never. A page may change it, for
     example to ask less often when the responses are large."""
@@ -77,7 +77,7 @@ class Page:
     """Whether the page shows the brokers itself. Other pages get a line about the brokers above
     them."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: PageHost) -> None:
         self.host = host
         self.view = host.view
         self.room = 1
@@ -91,7 +91,7 @@ class Page:
 
     # --- keys -----------------------------------------------------------------------------
 
-    def active_keys(self) -> Sequence[Key]:
+    def active_keys(self) -> Sequence[KeyBinding]:
         """The entries of `keys` that work in the present state of the page."""
         return self.keys
 
@@ -118,7 +118,7 @@ class Page:
     def update(self) -> None:
         """The application calls this when the view has a new snapshot or new events."""
 
-    def watched(self) -> Sequence[tuple[str, int]]:
+    def watched_partitions(self) -> Sequence[tuple[str, int]]:
         """Return the partitions whose offsets the page shows, the most important first. An external
         cluster is polled for them more often. If there are none, those of the page below are
         used."""
@@ -127,10 +127,10 @@ class Page:
     def fetch(self) -> Any:
         """Fetch data in the thread of this page, which may wait for servers."""
 
-    def fetched(self, found: Any) -> None:
+    def apply_fetched(self, found: Any) -> None:
         """Store the result of `fetch`. This runs in the event loop."""
 
-    def failed(self, problem: str) -> None:
+    def show_fetch_error(self, problem: str) -> None:
         """Show that `fetch` has raised an error of kcluster or of the operating system."""
         self.view.show_note(problem, "warn")
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import ClassVar
 
-from kcluster.tui.page import Host, Page
-from kcluster.tui.widgets.lines import Line, box, width_of
+from kcluster.tui.page import Page, PageHost
+from kcluster.tui.widgets.lines import Line, draw_box, width_of
 
 HINT = "↑ ↓ move   esc back"
 HINT_REST = 12
@@ -17,7 +17,7 @@ class ScrollPage(Page):
     is_tail: ClassVar[bool] = False
     """Whether the page follows its last line, which is the newest. Scrolling up ends that."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: PageHost) -> None:
         super().__init__(host)
         self._first = 0
         self._is_at_end = self.is_tail
@@ -26,7 +26,7 @@ class ScrollPage(Page):
     def title(self) -> str:
         return self.name.lower()
 
-    def text(self, width: int) -> Sequence[Line]:
+    def content_lines(self, width: int) -> Sequence[Line]:
         """Return all lines of the page's content, drawn for this width."""
         raise NotImplementedError
 
@@ -37,7 +37,7 @@ class ScrollPage(Page):
         self._is_at_end = self.is_tail and self._first == last
 
     def draw(self, width: int, height: int) -> list[Line]:
-        lines = self.text(width - 2)
+        lines = self.content_lines(width - 2)
         self.room, self._count = height - 2, len(lines)
         last = max(0, len(lines) - self.room)
         first = last if self._is_at_end else min(self._first, last)
@@ -46,4 +46,4 @@ class ScrollPage(Page):
             title += f"  {first + 1}-{first + self.room} of {len(lines)}"
         hint = HINT if width_of(title) + len(HINT) + HINT_REST <= width else "esc back"
         shown = lines[first : first + self.room]
-        return box(title, shown, width, height, self.view.symbols, hint=hint, is_active=True)
+        return draw_box(title, shown, width, height, self.view.symbols, hint=hint, is_active=True)

@@ -14,13 +14,13 @@ if TYPE_CHECKING:
     from kcluster.registry.client import RegistryClient
     from kcluster.tui.app import Top
     from kcluster.tui.first_picture import FirstPicture
-    from kcluster.tui.terminal.ending import TuiEnding
+    from kcluster.tui.terminal.ending import TuiShutdownGuard
 
 FIRST_S = 0.5
 """How long the first picture waits for the state of the cluster."""
 
 
-class Opening:
+class TuiLauncher:
     def __init__(
         self,
         watch: WatchFeed,
@@ -48,8 +48,12 @@ class Opening:
             self._view.update(update)
             picture.show(self._view)
 
-    def application(
-        self, first: str = "Overview", *, is_drawn: bool = False, ending: TuiEnding | None = None
+    def create_app(
+        self,
+        first: str = "Overview",
+        *,
+        is_drawn: bool = False,
+        ending: TuiShutdownGuard | None = None,
     ) -> Top:
         """Import and create the Textual application. `first` is the name of the page that is shown
         first, and `is_drawn` says whether there is a first picture."""

@@ -12,16 +12,16 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from kcluster.basics.model import COORDINATOR, address_text, process_of_id
-from kcluster.observe.outages import Outages
+from kcluster.basics.model import COORDINATOR, bus_address_of_id, format_address
+from kcluster.observe.outages import OutageTracker
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
     PartitionStatus,
 )
 from kcluster.observe.watch import Update
-from kcluster.tui.keys import Key
-from kcluster.tui.overview.history import Traffic
+from kcluster.tui.keys import KeyBinding
+from kcluster.tui.overview.history import TrafficHistory
 from kcluster.tui.overview.load_figures import LoadState, OtherLoads
 from kcluster.tui.widgets.colours import EITHER, Palette
 from kcluster.tui.widgets.lines import Line, clean
@@ -56,7 +56,7 @@ EXTERNAL_LEVELS = ("main", "broker", "election", "isr", "topic", "group")
 NOT_MAIN = frozenset({"role", "log", "reader", "member"})
 
 
-class Done(NamedTuple):
+class UserAction(NamedTuple):
     """Something that the user has done in this TUI."""
 
     at_ms: int
@@ -69,7 +69,7 @@ class Done(NamedTuple):
     """What the action was about, such as a broker or a partition; may be empty."""
 
 
-class Companion(Protocol):
+class BackgroundPage(Protocol):
     """A page that stays active while others are shown, such as the open lesson."""
 
     def follow(self, update: Update) -> None:
@@ -97,11 +97,11 @@ class View:
     snapshot: ClusterSnapshot | None = None
     problem: str = ""
     """Why there are no updates; empty while they arrive. The last state stays visible, dimmed."""
-    traffic: dict[int, Traffic] = field(default_factory=dict)
+    traffic: dict[int, TrafficHistory] = field(default_factory=dict)
     past: deque[ClusterSnapshot] = field(default_factory=lambda: deque(maxlen=PAST_MAX))
     """Snapshots of the last seconds, from which pages compute rates. The newest is last."""
     recent_events: deque[ClusterEvent] = field(default_factory=lambda: deque(maxlen=EVENTS_MAX))
-    outages: Outages = field(default_factory=Outages)
+    outages: OutageTracker = field(default_factory=OutageTracker)
     selected: int = 1
     """A broker's id, or COORDINATOR."""
     level: str = "main"
@@ -114,9 +114,9 @@ class View:
     load: LoadState = field(default_factory=LoadState)
     """The load that this TUI has started last."""
     other_loads: OtherLoads = field(default_factory=OtherLoads)
-    done: deque[Done] = field(default_factory=lambda: deque(maxlen=DONE_MAX))
+    done: deque[UserAction] = field(default_factory=lambda: deque(maxlen=DONE_MAX))
     """What the user has done, the newest last."""
-    companion: Companion | None = None
+    companion: BackgroundPage | None = None
     _pending: list[ClusterEvent] = field(default_factory=list)
     _pending_snapshot: ClusterSnapshot | None = None
     _seq: count[int] = field(default_factory=lambda: count(-2, -1))
@@ -127,7 +127,7 @@ class View:
 
     @property
     def kind(self) -> str:
-        """The kind of the cluster, as in `Key.only`."""
+        """The kind of the cluster, as in `KeyBinding.only`."""
         return "external" if self.is_external else "local"
 
     @property
@@ -142,7 +142,7 @@ class View:
     def partition(self, topic: str, index: int | None) -> PartitionStatus | None:
         return self.snapshot.partition(topic, index) if self.snapshot is not None else None
 
-    def offered(self, keys: Iterable[Key]) -> list[Key]:
+    def available_keys(self, keys: Iterable[KeyBinding]) -> list[KeyBinding]:
         """Return the keys that are offered for this kind of cluster."""
         return [key for key in keys if key.only in (None, self.kind)]
 
@@ -157,7 +157,7 @@ class View:
             return Target(cluster=self.name)
         if snapshot is None or snapshot.external is None:
             return to
-        others = [address_text(b.host, b.port) for b in snapshot.brokers if self.is_reachable(b)]
+        others = [format_address(b.host, b.port) for b in snapshot.brokers if self.is_reachable(b)]
         addresses = dict.fromkeys([*others[:BOOTSTRAP_MORE], *str(to.where).split(",")])
         return replace(to, where=",".join(addresses))
 
@@ -168,10 +168,10 @@ class View:
 
     def admin(self, timeout_ms: int | None = None) -> Admin:
         """Connect to the cluster. The caller closes the client."""
-        from kcluster.client.admin import admin_for  # noqa: PLC0415 - as above
+        from kcluster.client.admin import connect_admin  # noqa: PLC0415 - as above
         from kcluster.client_core.admin import OPERATION_MS  # noqa: PLC0415 - as above
 
-        admin = admin_for(self.target, timeout_ms or OPERATION_MS)
+        admin = connect_admin(self.target, timeout_ms or OPERATION_MS)
         if self.is_external:
             try:
                 admin.cluster()  # Pages name brokers by id, so the client needs their addresses.
@@ -190,13 +190,13 @@ class View:
             self._pending_snapshot = update.snapshot
             self._pending = (self._pending + update.events)[-EVENTS_MAX:]
             return
-        self._show(update.snapshot, update.events)
+        self._apply_snapshot(update.snapshot, update.events)
 
     def add_history(self, events: Iterable[ClusterEvent]) -> None:
         """Add the events that happened before the first update."""
         for event in events:
             self.recent_events.append(event)
-            self.outages.apply(event)
+            self.outages.apply_event(event)
 
     def add_event(self, event: ClusterEvent) -> None:
         """Add an event about something that this TUI did."""
@@ -206,17 +206,17 @@ class View:
         """A number for an event of this TUI. It is negative, unlike those of the journal."""
         return next(self._seq)
 
-    def freeze(self) -> None:
+    def toggle_freeze(self) -> None:
         self.is_frozen = not self.is_frozen
         if not self.is_frozen:
             snapshot, self._pending_snapshot = self._pending_snapshot, None
             events, self._pending = self._pending, []
             if snapshot is not None:
-                self._show(snapshot, events)
+                self._apply_snapshot(snapshot, events)
             else:
                 self.recent_events.extend(events)
 
-    def _show(self, snapshot: ClusterSnapshot, events: Iterable[ClusterEvent]) -> None:
+    def _apply_snapshot(self, snapshot: ClusterSnapshot, events: Iterable[ClusterEvent]) -> None:
         self.snapshot = snapshot
         if not self.past or snapshot.at_ms - self.past[-1].at_ms >= PAST_STEP_MS:
             self.past.append(snapshot)
@@ -229,13 +229,15 @@ class View:
             self._sample_processes(snapshot)
         else:
             self._sample_records(snapshot)
-        if self.selected not in self._ids():
+        if self.selected not in self._selectable_ids():
             self.selected = snapshot.brokers[0].id if snapshot.brokers else COORDINATOR
 
     def _sample_processes(self, snapshot: ClusterSnapshot) -> None:
-        self.traffic.setdefault(COORDINATOR, Traffic()).update(snapshot.coordinator, snapshot.at_ms)
+        self.traffic.setdefault(COORDINATOR, TrafficHistory()).update(
+            snapshot.coordinator, snapshot.at_ms
+        )
         for broker in snapshot.brokers:
-            self.traffic.setdefault(broker.id, Traffic()).update(broker, snapshot.at_ms)
+            self.traffic.setdefault(broker.id, TrafficHistory()).update(broker, snapshot.at_ms)
 
     def _sample_records(self, snapshot: ClusterSnapshot) -> None:
         """Add up the rates of the partitions that each broker leads."""
@@ -243,7 +245,7 @@ class View:
         for partition in snapshot.partitions:
             if (rate := self.records_per_s(partition)) is not None:
                 rates[partition.leader] = rates.get(partition.leader, 0.0) + rate
-        self.traffic = {b.id: self.traffic.get(b.id) or Traffic() for b in snapshot.brokers}
+        self.traffic = {b.id: self.traffic.get(b.id) or TrafficHistory() for b in snapshot.brokers}
         for broker in snapshot.brokers:
             is_up = self.is_reachable(broker)
             rate = rates.get(broker.id) if broker.leads and is_up else 0.0
@@ -293,7 +295,7 @@ class View:
         ids = [broker.id for broker in self.brokers if broker.id < 10]
         return f"{ids[0]}-{ids[-1]}" if len(ids) > 1 else "".join(map(str, ids))
 
-    def _ids(self) -> list[int]:
+    def _selectable_ids(self) -> list[int]:
         """Return the ids of the processes that can be selected."""
         if self.snapshot is None:
             return []
@@ -301,13 +303,13 @@ class View:
         return [COORDINATOR, *ids] if self.snapshot.external is None else ids
 
     def select_next(self, by: int) -> None:
-        if ids := self._ids():
+        if ids := self._selectable_ids():
             self.selected = ids[(ids.index(self.selected) + by) % len(ids)]
 
     def select(self, id: int) -> bool:
         """Select the process. Returns False when there is no such broker."""
-        ids = self._ids()
-        id = process_of_id(id, ids)
+        ids = self._selectable_ids()
+        id = bus_address_of_id(id, ids)
         if id not in ids:
             return False
         self.selected = id
@@ -324,13 +326,13 @@ class View:
         return [event for event in self.recent_events if event.type == self.level or event.seq < -1]
 
     def next_level(self) -> None:
-        self.level = next_of(EXTERNAL_LEVELS if self.is_external else LEVELS, self.level)
+        self.level = next_in_cycle(EXTERNAL_LEVELS if self.is_external else LEVELS, self.level)
 
     def show_note(self, text: str, style: str = "") -> None:
         self.note, self.note_style = clean(text), style
         self.note_ms = self.snapshot.at_ms if self.snapshot is not None else 0
 
 
-def next_of(values: Sequence[str], value: str) -> str:
+def next_in_cycle(values: Sequence[str], value: str) -> str:
     """Return the value after this one, or the first one after the last."""
     return values[(values.index(value) + 1) % len(values)]

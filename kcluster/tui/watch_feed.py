@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from kcluster.basics.command_hints import typed
+from kcluster.basics.command_hints import rewrite_commands
 from kcluster.errors import KclusterError, UsageError
 from kcluster.observe.watch import Update, watch
 from kcluster.processes.datadir.journal import last_events
@@ -57,10 +57,10 @@ class WatchFeed(threading.Thread):
     def stop(self) -> None:
         self._stops.set()
 
-    def show(self, partitions: Sequence[tuple[str, int]]) -> None:
+    def set_visible_partitions(self, partitions: Sequence[tuple[str, int]]) -> None:
         """Name the partitions that are shown. Their offsets are requested more often."""
         if self._watch is not None:
-            self._watch.show(partitions)
+            self._watch.set_visible_partitions(partitions)
 
     def run(self) -> None:
         if self._watch is None:
@@ -101,5 +101,7 @@ class WatchFeed(threading.Thread):
 
 def problem_text(problem: KclusterError) -> str:
     if isinstance(problem, ControlTimeout | UsageError):
-        return typed(f"{problem.what}; try: {problem.hint}" if problem.hint else problem.what)
+        return rewrite_commands(
+            f"{problem.what}; try: {problem.hint}" if problem.hint else problem.what
+        )
     return str(problem)

@@ -162,7 +162,7 @@ class AclFilter(msgspec.Struct, frozen=True):
     def matches(self, acl: Acl) -> bool:
         return (
             self.resource in (Resource.ANY, acl.resource)
-            and self._has_name(acl)
+            and self._matches_name(acl)
             and self.principal in (None, acl.principal)
             and self.host in (None, acl.host)
             and self.operation in (Operation.ANY, acl.operation)
@@ -181,7 +181,7 @@ class AclFilter(msgspec.Struct, frozen=True):
             "permission_type": self.permission,
         }
 
-    def _has_name(self, acl: Acl) -> bool:
+    def _matches_name(self, acl: Acl) -> bool:
         if self.pattern in (Pattern.LITERAL, Pattern.PREFIXED) and self.pattern != acl.pattern:
             return False
         if self.name is None:
@@ -191,7 +191,7 @@ class AclFilter(msgspec.Struct, frozen=True):
         return acl.name == self.name
 
 
-def acl_of(creation: AclCreation) -> Acl:
+def acl_from_request(creation: AclCreation) -> Acl:
     """Convert an entry of a CreateAcls request to an ACL. Raise ValueError for a code that no ACL
     can have, such as ANY."""
     acl = Acl(
@@ -213,7 +213,7 @@ def acl_of(creation: AclCreation) -> Acl:
     return acl
 
 
-def filter_of(asked: DescribeAclsRequest | DeleteAclsFilter) -> AclFilter:
+def filter_from_request(asked: DescribeAclsRequest | DeleteAclsFilter) -> AclFilter:
     """Convert the filter of a DescribeAcls or DeleteAcls request to an `AclFilter`. Raise
     ValueError for an unknown code."""
     return AclFilter(

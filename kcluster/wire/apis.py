@@ -47,7 +47,7 @@ class Api(msgspec.Struct, frozen=True):
     note: str
     """What a user should know, for the table in docs/reference/kafka-apis.md; usually empty."""
 
-    def serves(self, version: int) -> bool:
+    def supports_version(self, version: int) -> bool:
         return self.versions.low <= version <= self.versions.high
 
     def is_flexible(self, version: int) -> bool:
@@ -81,7 +81,7 @@ def _message_class(api_key: int, suffix: str) -> type[Message]:
     return cls
 
 
-def _api(
+def _define_api(
     key: int,
     name: str,
     served: str,
@@ -104,98 +104,98 @@ def _api(
 APIS: Final[dict[int, Api]] = {
     api.key: api
     for api in (
-        _api(
+        _define_api(
             0, "Produce", "3-13", 9, advertised="0-13",
             note="advertised as 0-13, because librdkafka before 2.8 otherwise drops compression"
             " (KAFKA-18659)",
         ),
-        _api(1, "Fetch", "4-18", 12),
-        _api(2, "ListOffsets", "1-11", 6),
-        _api(3, "Metadata", "0-13", 9),
-        _api(8, "OffsetCommit", "2-10", 8),
-        _api(9, "OffsetFetch", "1-10", 6),
-        _api(10, "FindCoordinator", "0-6", 3),
-        _api(11, "JoinGroup", "0-9", 6),
-        _api(12, "Heartbeat", "0-4", 4),
-        _api(13, "LeaveGroup", "0-5", 4),
-        _api(14, "SyncGroup", "0-5", 4),
-        _api(15, "DescribeGroups", "0-6", 5),
-        _api(16, "ListGroups", "0-5", 3),
-        _api(17, "SaslHandshake", "0-1", None),
-        _api(18, "ApiVersions", "0-5", 3),
-        _api(19, "CreateTopics", "2-7", 5),
-        _api(20, "DeleteTopics", "1-6", 4),
-        _api(21, "DeleteRecords", "0-2", 2),
-        _api(
+        _define_api(1, "Fetch", "4-18", 12),
+        _define_api(2, "ListOffsets", "1-11", 6),
+        _define_api(3, "Metadata", "0-13", 9),
+        _define_api(8, "OffsetCommit", "2-10", 8),
+        _define_api(9, "OffsetFetch", "1-10", 6),
+        _define_api(10, "FindCoordinator", "0-6", 3),
+        _define_api(11, "JoinGroup", "0-9", 6),
+        _define_api(12, "Heartbeat", "0-4", 4),
+        _define_api(13, "LeaveGroup", "0-5", 4),
+        _define_api(14, "SyncGroup", "0-5", 4),
+        _define_api(15, "DescribeGroups", "0-6", 5),
+        _define_api(16, "ListGroups", "0-5", 3),
+        _define_api(17, "SaslHandshake", "0-1", None),
+        _define_api(18, "ApiVersions", "0-5", 3),
+        _define_api(19, "CreateTopics", "2-7", 5),
+        _define_api(20, "DeleteTopics", "1-6", 4),
+        _define_api(21, "DeleteRecords", "0-2", 2),
+        _define_api(
             22, "InitProducerId", "0-5", 2,
             note="version 6 is unstable in Kafka, and not advertised there either",
         ),
-        _api(23, "OffsetForLeaderEpoch", "2-4", 4),
-        _api(
+        _define_api(23, "OffsetForLeaderEpoch", "2-4", 4),
+        _define_api(
             24, "AddPartitionsToTxn", "0-5", 3,
             note="versions 4 and 5 are for brokers (KIP-890)",
         ),
-        _api(25, "AddOffsetsToTxn", "0-4", 3),
-        _api(26, "EndTxn", "0-5", 3),
-        _api(27, "WriteTxnMarkers", "1-2", 1),
-        _api(28, "TxnOffsetCommit", "0-6", 3),
-        _api(29, "DescribeAcls", "1-3", 2),
-        _api(30, "CreateAcls", "1-3", 2),
-        _api(31, "DeleteAcls", "1-3", 2),
-        _api(32, "DescribeConfigs", "1-4", 4),
-        _api(33, "AlterConfigs", "0-2", 2),
-        _api(
+        _define_api(25, "AddOffsetsToTxn", "0-4", 3),
+        _define_api(26, "EndTxn", "0-5", 3),
+        _define_api(27, "WriteTxnMarkers", "1-2", 1),
+        _define_api(28, "TxnOffsetCommit", "0-6", 3),
+        _define_api(29, "DescribeAcls", "1-3", 2),
+        _define_api(30, "CreateAcls", "1-3", 2),
+        _define_api(31, "DeleteAcls", "1-3", 2),
+        _define_api(32, "DescribeConfigs", "1-4", 4),
+        _define_api(33, "AlterConfigs", "0-2", 2),
+        _define_api(
             34, "AlterReplicaLogDirs", "1-2", 2,
             note="a broker has one log directory, so a replica can only stay where it is",
         ),
-        _api(35, "DescribeLogDirs", "1-5", 2),
-        _api(36, "SaslAuthenticate", "0-2", 2),
-        _api(37, "CreatePartitions", "0-3", 2),
-        _api(
+        _define_api(35, "DescribeLogDirs", "1-5", 2),
+        _define_api(36, "SaslAuthenticate", "0-2", 2),
+        _define_api(37, "CreatePartitions", "0-3", 2),
+        _define_api(
             41, "DescribeDelegationToken", "1-3", 2,
             note="the same response as from Kafka without SASL",
         ),
-        _api(42, "DeleteGroups", "0-3", 2),
-        _api(43, "ElectLeaders", "0-2", 2),
-        _api(44, "IncrementalAlterConfigs", "0-1", 1),
-        _api(45, "AlterPartitionReassignments", "0-1", 0),
-        _api(46, "ListPartitionReassignments", "0", 0),
-        _api(47, "OffsetDelete", "0", None),
-        _api(48, "DescribeClientQuotas", "0-1", 1),
-        _api(
+        _define_api(42, "DeleteGroups", "0-3", 2),
+        _define_api(43, "ElectLeaders", "0-2", 2),
+        _define_api(44, "IncrementalAlterConfigs", "0-1", 1),
+        _define_api(45, "AlterPartitionReassignments", "0-1", 0),
+        _define_api(46, "ListPartitionReassignments", "0", 0),
+        _define_api(47, "OffsetDelete", "0", None),
+        _define_api(48, "DescribeClientQuotas", "0-1", 1),
+        _define_api(
             49, "AlterClientQuotas", "0-1", 1,
             note="quotas for bytes produced, bytes consumed and request time; Kafka's"
             " others are refused",
         ),
-        _api(50, "DescribeUserScramCredentials", "0", 0),
-        _api(51, "AlterUserScramCredentials", "0", 0),
-        _api(55, "DescribeQuorum", "0-2", 0),
-        _api(57, "UpdateFeatures", "0-2", 0),
-        _api(60, "DescribeCluster", "0-2", 0),
-        _api(61, "DescribeProducers", "0", 0),
-        _api(64, "UnregisterBroker", "0", 0),
-        _api(65, "DescribeTransactions", "0", 0),
-        _api(66, "ListTransactions", "0-2", 0),
-        _api(
+        _define_api(50, "DescribeUserScramCredentials", "0", 0),
+        _define_api(51, "AlterUserScramCredentials", "0", 0),
+        _define_api(55, "DescribeQuorum", "0-2", 0),
+        _define_api(57, "UpdateFeatures", "0-2", 0),
+        _define_api(60, "DescribeCluster", "0-2", 0),
+        _define_api(61, "DescribeProducers", "0", 0),
+        _define_api(64, "UnregisterBroker", "0", 0),
+        _define_api(65, "DescribeTransactions", "0", 0),
+        _define_api(66, "ListTransactions", "0-2", 0),
+        _define_api(
             68, "ConsumerGroupHeartbeat", "0-1", 0,
             note="a change leads to a new assignment at once",
         ),
-        _api(69, "ConsumerGroupDescribe", "0-1", 0),
-        _api(74, "ListConfigResources", "0-1", 0),
-        _api(75, "DescribeTopicPartitions", "0", 0),
-        _api(76, "ShareGroupHeartbeat", "1", 0),
-        _api(77, "ShareGroupDescribe", "1", 0),
-        _api(78, "ShareFetch", "1-2", 0),
-        _api(79, "ShareAcknowledge", "1-2", 0),
-        _api(
+        _define_api(69, "ConsumerGroupDescribe", "0-1", 0),
+        _define_api(74, "ListConfigResources", "0-1", 0),
+        _define_api(75, "DescribeTopicPartitions", "0", 0),
+        _define_api(76, "ShareGroupHeartbeat", "1", 0),
+        _define_api(77, "ShareGroupDescribe", "1", 0),
+        _define_api(78, "ShareFetch", "1-2", 0),
+        _define_api(79, "ShareAcknowledge", "1-2", 0),
+        _define_api(
             88, "StreamsGroupHeartbeat", "0-1", 0,
             note="a change leads to a new assignment at once",
         ),
-        _api(89, "StreamsGroupDescribe", "0-1", 0),
-        _api(90, "DescribeShareGroupOffsets", "0-1", 0),
-        _api(91, "AlterShareGroupOffsets", "0", 0),
-        _api(92, "DeleteShareGroupOffsets", "0", 0),
-        _api(
+        _define_api(89, "StreamsGroupDescribe", "0-1", 0),
+        _define_api(90, "DescribeShareGroupOffsets", "0-1", 0),
+        _define_api(91, "AlterShareGroupOffsets", "0", 0),
+        _define_api(92, "DeleteShareGroupOffsets", "0", 0),
+        _define_api(
             93, "StreamsGroupTopologyDescriptionUpdate", "0", 0,
             note="the same response as from Kafka without a plugin for descriptions",
         ),

@@ -37,7 +37,7 @@ _ENCODINGS: Final = {
 """How the strings of DER are encoded, by their tags."""
 
 
-class _Element(NamedTuple):
+class _DerElement(NamedTuple):
     tag: int
     whole: bytes
     content: bytes
@@ -46,33 +46,33 @@ class _Element(NamedTuple):
 def subject_of(certificate: bytes) -> str:
     """The subject of a certificate in DER. Raises ValueError when the bytes are not one."""
     try:
-        [outer] = _elements(certificate)
-        fields = list(_elements(next(_elements(outer.content)).content))
+        [outer] = _parse_der(certificate)
+        fields = list(_parse_der(next(_parse_der(outer.content)).content))
         # The version is left out in certificates of version 1. The subject follows the serial
         # number, the algorithm, the issuer and the time (RFC 5280, section 4.1).
         subject = fields[5 if fields[0].tag == _VERSION else 4]
-        parts = [_part(part.content) for part in _elements(subject.content)]
+        parts = [_format_relative_name(part.content) for part in _parse_der(subject.content)]
     except (IndexError, StopIteration, ValueError) as error:
         raise ValueError(f"the certificate cannot be read: {error}") from None
     return ",".join(reversed(parts))
 
 
-def _part(content: bytes) -> str:
+def _format_relative_name(content: bytes) -> str:
     """Format one relative distinguished name, which usually has a single attribute."""
-    return "+".join(_attribute(element.content) for element in _elements(content))
+    return "+".join(_format_attribute(element.content) for element in _parse_der(content))
 
 
-def _attribute(content: bytes) -> str:
-    identifier, value = _elements(content)
-    dotted = _dotted(identifier.content)
+def _format_attribute(content: bytes) -> str:
+    identifier, value = _parse_der(content)
+    dotted = _format_oid(identifier.content)
     keyword = _KEYWORDS.get(dotted)
     encoding = _ENCODINGS.get(value.tag)
     if keyword is None or encoding is None:
         return f"{keyword or dotted}=#{value.whole.hex()}"
-    return f"{keyword}={_escaped(value.content.decode(encoding))}"
+    return f"{keyword}={_escape_value(value.content.decode(encoding))}"
 
 
-def _escaped(text: str) -> str:
+def _escape_value(text: str) -> str:
     body = text.strip(" ")
     before = len(text) - len(text.lstrip(" ")) if body else len(text)
     after = len(text) - before - len(body)
@@ -80,7 +80,7 @@ def _escaped(text: str) -> str:
     return "\\ " * before + marked.replace("\0", "\\00") + "\\ " * after
 
 
-def _dotted(content: bytes) -> str:
+def _format_oid(content: bytes) -> str:
     """Format an object identifier in dotted notation. Its first byte holds two numbers (X.690,
     section 8.19)."""
     numbers = []
@@ -94,7 +94,7 @@ def _dotted(content: bytes) -> str:
     return ".".join(map(str, (first, numbers[0] - 40 * first, *numbers[1:])))
 
 
-def _elements(data: bytes) -> Iterator[_Element]:
+def _parse_der(data: bytes) -> Iterator[_DerElement]:
     """Yield the consecutive DER elements in `data`."""
     position = 0
     while position < len(data):
@@ -108,5 +108,5 @@ def _elements(data: bytes) -> Iterator[_Element]:
         end = position + size
         if end > len(data):
             raise IndexError("it is too short")
-        yield _Element(tag, data[start:end], data[position:end])
+        yield _DerElement(tag, data[start:end], data[position:end])
         position = end

@@ -77,7 +77,7 @@ def encode_subscription(subscription: Subscription) -> bytes:
         user_data=subscription.user_data,
         owned_partitions=[
             ConsumerProtocolSubscription.TopicPartition(topic=topic, partitions=partitions)
-            for topic, partitions in model.by_topic(subscription.owned).items()
+            for topic, partitions in model.partitions_by_topic(subscription.owned).items()
         ],
         generation_id=subscription.generation,
     )
@@ -87,7 +87,7 @@ def encode_subscription(subscription: Subscription) -> bytes:
 def decode_subscription(data: bytes) -> Subscription:
     """Decode the subscription in a member's JoinGroup metadata. Raise RemoteProtocolError if it is
     malformed."""
-    message = _decode(ConsumerProtocolSubscription, data)
+    message = _decode_versioned(ConsumerProtocolSubscription, data)
     owned = [
         model.TopicPartition(entry.topic, partition)
         for entry in message.owned_partitions
@@ -101,14 +101,16 @@ def subscribed_topics(data: bytes) -> list[str]:
 
     Some clients name a version whose fields they do not write. So every version is read as version
     0, as by Kafka's coordinator (`ClassicGroup.computeSubscribedTopics`)."""
-    return _decode(ConsumerProtocolSubscription, _PREFIX.pack(0) + data[_PREFIX.size :]).topics
+    return _decode_versioned(
+        ConsumerProtocolSubscription, _PREFIX.pack(0) + data[_PREFIX.size :]
+    ).topics
 
 
 def encode_assignment(partitions: Iterable[model.TopicPartition]) -> bytes:
     message = ConsumerProtocolAssignment(
         assigned_partitions=[
             ConsumerProtocolAssignment.TopicPartition(topic=topic, partitions=indexes)
-            for topic, indexes in model.by_topic(partitions).items()
+            for topic, indexes in model.partitions_by_topic(partitions).items()
         ]
     )
     return _PREFIX.pack(VERSION) + encode(message, VERSION)
@@ -119,7 +121,7 @@ def decode_assignment(data: bytes) -> list[model.TopicPartition]:
     malformed."""
     if not data:
         return []
-    message = _decode(ConsumerProtocolAssignment, data)
+    message = _decode_versioned(ConsumerProtocolAssignment, data)
     return [
         model.TopicPartition(entry.topic, partition)
         for entry in message.assigned_partitions
@@ -131,13 +133,13 @@ def user_data_of(assignment: bytes) -> bytes:
     """The data that a client's assignor has added to an assignment. Raises RemoteProtocolError."""
     if not assignment:
         return b""
-    return _decode(ConsumerProtocolAssignment, assignment).user_data or b""
+    return _decode_versioned(ConsumerProtocolAssignment, assignment).user_data or b""
 
 
 M = TypeVar("M", bound=Message)
 
 
-def _decode(cls: type[M], data: bytes) -> M:
+def _decode_versioned(cls: type[M], data: bytes) -> M:
     if len(data) < _PREFIX.size:
         raise RemoteProtocolError(f"{cls.__name__} of {len(data)} bytes")
     [version] = _PREFIX.unpack_from(data)

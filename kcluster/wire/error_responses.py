@@ -54,18 +54,18 @@ _ONLY_IN_PARTS: Final = frozenset({FETCH, METADATA, ADD_PARTITIONS_TO_TXN})
 """APIs whose responses have an error code of their own for other things, such as fetch sessions."""
 
 
-def refusal(
+def error_response(
     api_key: int, request: Message, error: int, why: str | None = None, version: int = HIGHEST
 ) -> Message:
     """Build the response that fails a whole request with `error`. `why` is the error message, for
     responses that have one. `version` is that of the request; without it, the latest."""
-    response: Message = _error_response(APIS[api_key].response, request, error, why, version)
+    response: Message = _build_error_struct(APIS[api_key].response, request, error, why, version)
     if api_key in _ONLY_IN_PARTS:
         response.error_code = 0  # type: ignore[attr-defined]
     return response
 
 
-def _error_response(cls: Any, asked: Any, error: int, why: str | None, version: int) -> Any:
+def _build_error_struct(cls: Any, asked: Any, error: int, why: str | None, version: int) -> Any:
     """Build a response struct of class `cls` with the error for everything that `asked` names.
     `asked` is a part of the request, or a plain value if the request has a list of names or
     numbers."""
@@ -79,9 +79,9 @@ def _error_response(cls: Any, asked: Any, error: int, why: str | None, version: 
         value: Any
         if name in _ERRORS:
             value = error
-        elif field.is_array and _has_error(field.type):
-            named = _named(field.type, asked)
-            value = [_error_response(field.type, entry, error, why, version) for entry in named]
+        elif field.is_array and _has_error_field(field.type):
+            named = _matching_entries(field.type, asked)
+            value = [_build_error_struct(field.type, entry, error, why, version) for entry in named]
         elif name == "error_message":
             value = why
         elif name in _BESIDE_AN_ERROR:
@@ -97,7 +97,7 @@ def _error_response(cls: Any, asked: Any, error: int, why: str | None, version: 
     return response
 
 
-def _named(cls: Any, asked: Any) -> list[Any]:
+def _matching_entries(cls: Any, asked: Any) -> list[Any]:
     """Return the entries in the request's lists that are answered by response structs of class
     `cls`."""
     if not isinstance(asked, Struct):
@@ -106,14 +106,18 @@ def _named(cls: Any, asked: Any) -> list[Any]:
     entries: list[Any] = []
     for field in lists:
         is_plain = not isinstance(field.type, type)
-        if is_plain or not _names(cls) or _names(field.type) & _names(cls):
+        if (
+            is_plain
+            or not _identifying_fields(cls)
+            or _identifying_fields(field.type) & _identifying_fields(cls)
+        ):
             entries += getattr(asked, field.name) or ()
     # AlterReplicaLogDirs names topics within directories, and gets a response for each topic.
     return entries or [
         entry
         for field in lists
         for thing in getattr(asked, field.name) or ()
-        for entry in _named(cls, thing)
+        for entry in _matching_entries(cls, thing)
         if isinstance(entry, Struct)
     ]
 
@@ -128,25 +132,25 @@ def put_error(
     """Replace results in a response with an error: all of them, those of the selected topics, or
     those of one partition of these topics."""
     if partition is None:
-        _put(response, error, is_selected)
+        _set_error(response, error, is_selected)
     else:
         for topic in filter(is_selected, topics_of(response)):
             for part in partitions_in(topic, partition):
-                _put(part, error, None)
+                _set_error(part, error, None)
     if api_key in _ONLY_IN_PARTS:
         response.error_code = 0  # type: ignore[attr-defined]
 
 
-def _put(response: Struct, error: int, is_selected: IsSelected | None) -> None:
+def _set_error(response: Struct, error: int, is_selected: IsSelected | None) -> None:
     if is_selected is not None and _is_topic(type(response)):
         if not is_selected(response):
             return
         is_selected = None
     for field in fields_of(type(response)):
         if field.is_array:
-            if _has_error(field.type):
+            if _has_error_field(field.type):
                 for entry in getattr(response, field.name) or ():
-                    _put(entry, error, is_selected)
+                    _set_error(entry, error, is_selected)
         elif is_selected is None:
             if field.name in _ERRORS:
                 setattr(response, field.name, error)
@@ -167,11 +171,11 @@ def topics_of(request: Struct) -> Iterator[Struct]:
 
 def partitions_in(topic: Struct, partition: int) -> list[Any]:
     """Return the entries for this partition in a topic of a request or a response."""
-    parts = getattr(topic, _partition_list(type(topic)), None) or ()
-    return [part for part in parts if _number_of(part) == partition]
+    parts = getattr(topic, _partition_field(type(topic)), None) or ()
+    return [part for part in parts if _partition_index(part) == partition]
 
 
-def _number_of(part: Any) -> int:
+def _partition_index(part: Any) -> int:
     """The number of a partition. Some requests have plain numbers in place of structs."""
     names = ("partition_index", "partition", "index", "partition_id")
     number: int = next((getattr(part, name) for name in names if hasattr(part, name)), part)
@@ -179,7 +183,7 @@ def _number_of(part: Any) -> int:
 
 
 @functools.cache
-def _partition_list(cls: type[Struct]) -> str:
+def _partition_field(cls: type[Struct]) -> str:
     """The field with the partitions of a topic. Empty if topics of this class have none."""
     return next((f.name for f in fields_of(cls) if f.is_array and "partition" in f.name), "")
 
@@ -187,14 +191,14 @@ def _partition_list(cls: type[Struct]) -> str:
 def has_topics(cls: type[Struct], *, with_partitions: bool = False) -> bool:
     """Whether requests of this class can name topics, or partitions of topics."""
     return any(
-        (_is_topic(field.type) and (not with_partitions or _partition_list(field.type)))
+        (_is_topic(field.type) and (not with_partitions or _partition_field(field.type)))
         or has_topics(field.type, with_partitions=with_partitions)
         for field in fields_of(cls)
         if field.is_array and isinstance(field.type, type)
     )
 
 
-def divide(
+def split_request(
     request: Message, is_selected: IsSelected, partition: int | None = None
 ) -> tuple[Message, Message | None]:
     """Split a request in two: one for the selected topics, or one partition of them, and one for
@@ -204,11 +208,11 @@ def divide(
     has_others = False
     for field in fields_of(type(request)):
         if field.is_array and isinstance(field.type, type) and _is_topic(field.type):
-            selected, _ = split(selected, field.name, is_selected)
-            _, others = split(others, field.name, is_selected)
-            if partition is not None and (name := _partition_list(field.type)):
+            selected, _ = split_entries(selected, field.name, is_selected)
+            _, others = split_entries(others, field.name, is_selected)
+            if partition is not None and (name := _partition_field(field.type)):
                 halves = [
-                    split(topic, name, lambda part: _number_of(part) == partition)
+                    split_entries(topic, name, lambda part: _partition_index(part) == partition)
                     for topic in getattr(selected, field.name)
                 ]
                 setattr(selected, field.name, [half for half, _ in halves])
@@ -219,7 +223,7 @@ def divide(
     return selected, others if has_others else None
 
 
-def split(named: S, path: str, is_selected: Callable[[Any], bool]) -> tuple[S, S]:
+def split_entries(named: S, path: str, is_selected: Callable[[Any], bool]) -> tuple[S, S]:
     """Split one list of a struct. Return two copies of the struct: the first has only the selected
     entries in that list, and the second only the others.
 
@@ -230,7 +234,7 @@ def split(named: S, path: str, is_selected: Callable[[Any], bool]) -> tuple[S, S
     selected, others = copy.copy(named), copy.copy(named)
     things = getattr(named, name)
     if inner:
-        parts = [split(thing, inner, is_selected) for thing in things]
+        parts = [split_entries(thing, inner, is_selected) for thing in things]
         setattr(selected, name, [part for part, _ in parts if getattr(part, inner)])
         setattr(others, name, [rest for _, rest in parts])
     elif things is None:
@@ -242,18 +246,18 @@ def split(named: S, path: str, is_selected: Callable[[Any], bool]) -> tuple[S, S
     return selected, others
 
 
-def things_in(named: Struct, path: str) -> list[Any]:
+def entries_at(named: Struct, path: str) -> list[Any]:
     """Return the entries of the list at `path`, which is written as for `split_entries`. A null
     list has none."""
     name, _, inner = path.partition(".")
     things = getattr(named, name) or []
-    return [entry for thing in things for entry in things_in(thing, inner)] if inner else things
+    return [entry for thing in things for entry in entries_at(thing, inner)] if inner else things
 
 
-def join(response: Message, more: Message) -> None:
+def merge_responses(response: Message, more: Message) -> None:
     """Append the results in `more` to those in `response`."""
     for field in fields_of(type(response)):
-        if field.is_array and _has_error(field.type):
+        if field.is_array and _has_error_field(field.type):
             responses = [*getattr(response, field.name), *getattr(more, field.name)]
             setattr(response, field.name, responses)
 
@@ -263,37 +267,41 @@ def join_partitions(response: Message, more: Message, is_selected: IsSelected) -
     appears only once in the result, because some clients keep only its last entry."""
     topic = next(filter(is_selected, topics_of(response)), None)
     if topic is None:
-        join(response, more)
+        merge_responses(response, more)
     else:
-        name = _partition_list(type(topic))
+        name = _partition_field(type(topic))
         for refused in topics_of(more):
             getattr(topic, name).extend(getattr(refused, name))
 
 
-def places_in(request: Message) -> dict[str | bytes, int]:
+def request_order(request: Message) -> dict[str | bytes, int]:
     """Return the position of each name and topic id in the request's lists, for `sort_results`."""
     places: dict[str | bytes, int] = {}
     for field in fields_of(type(request)):
         for place, thing in enumerate((field.is_array and getattr(request, field.name)) or ()):
-            for key in _keys(thing):
+            for key in _entry_keys(thing):
                 places.setdefault(key, place)
     return places
 
 
-def arrange(response: M, places: Mapping[str | bytes, int]) -> M:
+def sort_results(response: M, places: Mapping[str | bytes, int]) -> M:
     """Sort the results in a response into the order of the request's entries. `places` is the
     result of `request_order`."""
 
-    def place(result: Any) -> int:
-        return min((places[key] for key in _keys(result) if key in places), default=len(places))
+    def position_in_request(result: Any) -> int:
+        return min(
+            (places[key] for key in _entry_keys(result) if key in places), default=len(places)
+        )
 
     for field in fields_of(type(response)):
-        if field.is_array and _has_error(field.type):
-            setattr(response, field.name, sorted(getattr(response, field.name), key=place))
+        if field.is_array and _has_error_field(field.type):
+            setattr(
+                response, field.name, sorted(getattr(response, field.name), key=position_in_request)
+            )
     return response
 
 
-def _keys(thing: Any) -> list[str | bytes]:
+def _entry_keys(thing: Any) -> list[str | bytes]:
     """Return the name and the topic id of a list entry, as far as it has them."""
     return [key for key in (name_of(thing), getattr(thing, "topic_id", b"")) if key and any(key)]
 
@@ -311,7 +319,7 @@ def name_of(thing: Any) -> str:
 
 
 @functools.cache
-def _names(cls: Any) -> frozenset[str]:
+def _identifying_fields(cls: Any) -> frozenset[str]:
     """Return the fields that identify what a struct is about. A response struct has none if it is
     matched with its request entry only by position."""
     names = frozenset(_SAME.get(name, name) for name in cls.__struct_fields__)
@@ -327,9 +335,9 @@ def _is_topic(cls: type[Struct]) -> bool:
 
 
 @functools.cache
-def _has_error(cls: Any) -> bool:
+def _has_error_field(cls: Any) -> bool:
     """Whether structs of this class, or those in them, have an error code."""
     return isinstance(cls, type) and any(
-        field.name in _ERRORS or (field.is_array and _has_error(field.type))
+        field.name in _ERRORS or (field.is_array and _has_error_field(field.type))
         for field in fields_of(cls)
     )

@@ -17,10 +17,11 @@ directory with the sockets decide who can connect, and the identity of a connect
 of the bus must expect lost messages anyway.
 
 ZeroMQ's file descriptor is edge-triggered, and any call on the ROUTER may consume its signal, so
-`check` looks for more messages after a turn that has sent something with it. The sockets are called
-through `zmq.backend`, which takes 0.9 us for a frame, against 2 us through pyzmq's own classes.
-ZeroMQ's heartbeats are off: the supervisor detects dead processes by pidfd, and the controller
-detects silent ones by its own heartbeats. The connections of a paused process have to stay open.
+`poll_for_missed` looks for more messages after a turn that has sent something with it. The sockets
+are called through `zmq.backend`, which takes 0.9 us for a frame, against 2 us through pyzmq's own
+classes. ZeroMQ's heartbeats are off: the supervisor detects dead processes by pidfd, and the
+controller detects silent ones by its own heartbeats. The connections of a paused process have to
+stay open.
 """
 
 from __future__ import annotations
@@ -52,8 +53,8 @@ from kcluster.wire.bus.servers import (
     KafkaResponse,
     ProcessState,
     encode,
-    join,
-    split,
+    join_frames,
+    split_frame,
 )
 from kcluster.world.epoll_loop import Loop
 
@@ -153,7 +154,7 @@ class Bus:
         Raises ZMQError when the endpoint is in use. An `Announce` from the supervisor updates the
         peers, and is also passed to the state machine. No announcement contains the supervisor
         itself, so other processes pass it as `supervisor`, with the id SUPERVISOR. The supervisor
-        calls `peers_changed` for its own bus."""
+        calls `update_peers` for its own bus."""
         self.id = id
         self.incarnation = incarnation
         self.counts = BusCounts()
@@ -165,7 +166,7 @@ class Bus:
         self._post: Callable[[Event], None] | None = None
         self._is_armed = False
         self.may_have_missed = True
-        """Whether the ROUTER was used since `_drain` has last found no more messages."""
+        """Whether the ROUTER was used since `_drain_router` has last found no more messages."""
         self._peers: dict[int, _Peer] = {}
         self._control_ids: dict[bytes, int] = {}
         """The id of each control connection, by its ZeroMQ identity. The one without messages for
@@ -174,7 +175,7 @@ class Bus:
         self._next_control_id = FIRST_CONTROL_ID
         self._context: zmq.Context[Any] = zmq.Context()
         self._router = self._context.socket(zmq.ROUTER)
-        self._options(self._router)
+        self._set_socket_options(self._router)
         self._router.setsockopt(zmq.ROUTER_MANDATORY, 1)
         self._router.setsockopt(zmq.ROUTER_HANDOVER, 1)
         try:
@@ -188,12 +189,12 @@ class Bus:
         """For `zmq_poll`, which says whether there are messages. `getsockopt(EVENTS)` does so too,
         and costs more in a process that has slept."""
         if supervisor is not None:
-            self._open(supervisor)
+            self._connect_peer(supervisor)
 
     def start(self, post: Callable[[Event], None]) -> None:
         self._post = post
-        self._loop.add_reader(self._fd, self._drain)
-        self.check()
+        self._loop.add_reader(self._fd, self._drain_router)
+        self.poll_for_missed()
 
     def close(self, linger_ms: int = 0) -> None:
         """Close all sockets, after waiting up to `linger_ms` for queued messages to be sent. May be
@@ -215,13 +216,13 @@ class Bus:
 
     # --- peers ----------------------------------------------------------------------------
 
-    def peers_changed(self, processes: Sequence[ProcessState]) -> None:
+    def update_peers(self, processes: Sequence[ProcessState]) -> None:
         """Apply the complete list of processes. Nothing is sent any more to a process that has
         exited or is not in the list."""
         announced = {process.id: process for process in processes}
         for id, peer in self._peers.items():
             if id not in announced and id != SUPERVISOR:
-                self._hang_up(peer)
+                self._disconnect_peer(peer)
         for id, process in announced.items():
             if id == self.id:
                 continue
@@ -233,33 +234,33 @@ class Bus:
                     self._peers[id] = _Peer(process.incarnation, process.endpoint, None)
                 else:
                     known.incarnation = process.incarnation
-                    self._hang_up(known)
+                    self._disconnect_peer(known)
             elif (
                 known is None
                 or known.dealer is None
                 or known.incarnation != process.incarnation
                 or known.endpoint != process.endpoint
             ):
-                self._open(process)
+                self._connect_peer(process)
 
-    def _open(self, process: ProcessState) -> None:
+    def _connect_peer(self, process: ProcessState) -> None:
         known = self._peers.get(process.id)
         if known is not None:
-            self._hang_up(known)
+            self._disconnect_peer(known)
         dealer = self._context.socket(zmq.DEALER)
-        self._options(dealer)
+        self._set_socket_options(dealer)
         dealer.setsockopt(zmq.ROUTING_ID, peer_identity(self.id, self.incarnation))
         dealer.setsockopt(zmq.RECONNECT_IVL, RECONNECT_FIRST_MS)
         dealer.setsockopt(zmq.RECONNECT_IVL_MAX, RECONNECT_LAST_MS)
         dealer.connect(process.endpoint)
         self._peers[process.id] = _Peer(process.incarnation, process.endpoint, dealer)
 
-    def _hang_up(self, peer: _Peer) -> None:
+    def _disconnect_peer(self, peer: _Peer) -> None:
         if peer.dealer is not None:
             peer.dealer.close(linger=0)
             peer.dealer = None
 
-    def _options(self, socket: zmq.Socket[bytes]) -> None:
+    def _set_socket_options(self, socket: zmq.Socket[bytes]) -> None:
         socket.setsockopt(zmq.LINGER, 0)
         socket.setsockopt(zmq.SNDHWM, LIMITS.send_queue_max)
         socket.setsockopt(zmq.RCVHWM, LIMITS.send_queue_max)
@@ -285,10 +286,10 @@ class Bus:
                     self.id, self.incarnation, target, peer.incarnation, send.message
                 )
                 head = encode(envelope)
-                if faults is None or not faults.sends(
+                if faults is None or not faults.intercept_send(
                     target, (peer.dealer, None, head, send.payload)
                 ):
-                    self._send(peer.dealer, None, head, send.payload, shared)
+                    self._send_frames(peer.dealer, None, head, send.payload, shared)
                 continue
             identity = self._control_identities.get(target)
             if identity is None:
@@ -299,11 +300,11 @@ class Bus:
             if (
                 faults is None
                 or type(send.message) is not KafkaResponse
-                or not faults.sends(target, (self._router, identity, head, send.payload))
+                or not faults.intercept_send(target, (self._router, identity, head, send.payload))
             ):
-                self._send(self._router, identity, head, send.payload, shared)
+                self._send_frames(self._router, identity, head, send.payload, shared)
 
-    def _send(
+    def _send_frames(
         self,
         socket: zmq.Socket[bytes],
         identity: bytes | None,
@@ -319,7 +320,7 @@ class Bus:
                 _send(socket, head, _NOW)
                 return
             if len(payload) == 1 and identity is None and len(payload[0]) < VIEW_BYTES:
-                _send(socket, join(head, payload[0]), _NOW)
+                _send(socket, join_frames(head, payload[0]), _NOW)
                 return
             _send(socket, head, _MORE)
             last = len(payload) - 1
@@ -346,36 +347,36 @@ class Bus:
         if self._faults is None:
             from kcluster.world.bus_faults import BusFaults  # noqa: PLC0415 - rarely needed
 
-            self._faults = BusFaults(self.id, self._loop, self._send_late, self._receive_late)
+            self._faults = BusFaults(self.id, self._loop, self._send_delayed, self._receive_delayed)
         self._faults.set(links, clients)
         if not links and not clients:
             self._faults = None
 
-    def _send_late(self, message: Outgoing) -> None:
+    def _send_delayed(self, message: Outgoing) -> None:
         """Send a message that a fault has held back, unless its receiver has exited."""
         if not message[0].closed:
-            self._send(*message, {})
-            self.check()
+            self._send_frames(*message, {})
+            self.poll_for_missed()
 
-    def _receive_late(self, request: Received) -> None:
+    def _receive_delayed(self, request: Received) -> None:
         if self._post is not None:
             self._post(request)
 
     # --- in -------------------------------------------------------------------------------
 
-    def check(self) -> None:
+    def poll_for_missed(self) -> None:
         """Look for received messages, because a send may have consumed the signal of the
         descriptor. Called after every turn with `may_have_missed`."""
         self.may_have_missed = False
         if not self._is_armed and self._post is not None and zmq_poll(self._watched, 0):
             self._is_armed = True
-            self._loop.call_soon(self._drain_armed)
+            self._loop.call_soon(self._run_scheduled_drain)
 
-    def _drain_armed(self) -> None:
+    def _run_scheduled_drain(self) -> None:
         self._is_armed = False
-        self._drain()
+        self._drain_router()
 
-    def _drain(self) -> None:
+    def _drain_router(self) -> None:
         """Receive messages, up to a limit, so that the Kafka connections get their turn as well."""
         router = self._router
         post = self._post
@@ -391,7 +392,7 @@ class Bus:
             if messages >= MESSAGES_PER_WAKE or size >= BYTES_PER_WAKE:
                 if not self._is_armed:
                     self._is_armed = True
-                    self._loop.call_soon(self._drain_armed)
+                    self._loop.call_soon(self._run_scheduled_drain)
                 return
             messages += 1
             try:
@@ -419,13 +420,13 @@ class Bus:
                 continue
             envelope = head.bytes
             if envelope[:1] == _JOINED:
-                envelope, joined = split(envelope)
+                envelope, joined = split_frame(envelope)
                 payload = [joined]
-            event = self._open_envelope(identity, envelope, payload)
+            event = self._decode_envelope(identity, envelope, payload)
             if event is not None:
                 post(event)
 
-    def _open_envelope(
+    def _decode_envelope(
         self, identity: bytes, head: bytes, payload: list[Buffer]
     ) -> Received | None:
         try:
@@ -445,7 +446,7 @@ class Bus:
             if (
                 self._faults is not None
                 and type(envelope.message) is KafkaRequest
-                and self._faults.receives(received)
+                and self._faults.intercept_request(received)
             ):
                 return None
             return received
@@ -465,7 +466,7 @@ class Bus:
             return None
         if type(message) is Announce:
             self.bind_again()
-            self.peers_changed(message.processes)
+            self.update_peers(message.processes)
         elif type(message) is SetFaults:
             self.on_faults(message)
         return Received(source, incarnation, message, payload)

@@ -35,25 +35,27 @@ class BusFaults:
         self.incoming = LinkFaults(loop, receive)
 
     def set(self, links: Sequence[LinkFault], clients: Sequence[ClientFault]) -> None:
-        def outgoing(peer: int) -> list[MessageFault]:
+        def outgoing_faults(peer: int) -> list[MessageFault]:
             if _is_client(peer):
                 return [fault for fault in clients if fault.has_responses]
             return [fault for fault in links if fault.affects(self._id, peer)]
 
         requests = [fault for fault in clients if fault.has_requests]
-        self.outgoing.set(outgoing)
+        self.outgoing.set(outgoing_faults)
         self.incoming.set(lambda peer: requests)
 
-    def sends(self, target: int, message: Outgoing) -> bool:
+    def intercept_send(self, target: int, message: Outgoing) -> bool:
         """Take over an outgoing message if a fault affects it, and return whether one does. This
         object then sends or drops the message."""
         _, _, head, payload = message
         size = len(head) + sum(map(len, payload))
-        return self.outgoing.takes(target, message, size)
+        return self.outgoing.intercept_message(target, message, size)
 
-    def receives(self, request: Received) -> bool:
+    def intercept_request(self, request: Received) -> bool:
         """Take over a client's request if a fault affects it, and return whether one does."""
-        return self.incoming.takes(request.source, request, sum(map(len, request.payload)))
+        return self.incoming.intercept_message(
+            request.source, request, sum(map(len, request.payload))
+        )
 
 
 def _is_client(peer: int) -> bool:

@@ -23,13 +23,13 @@ CLIENTS_MIN: Final = 16
 still reach it and find out what is wrong."""
 
 
-class Shares(NamedTuple):
+class DescriptorBudget(NamedTuple):
     files: int
     clients: int
 
 
-def shares(limit: int) -> Shares:
+def divide_descriptors(limit: int) -> DescriptorBudget:
     """Divide `limit` descriptors, the soft limit of the process, between log files and client
     connections."""
     files = max(1, min(FILES_MAX, (limit - OWN) // 3))
-    return Shares(files, max(CLIENTS_MIN, limit - OWN - files))
+    return DescriptorBudget(files, max(CLIENTS_MIN, limit - OWN - files))

@@ -157,7 +157,7 @@ class RealDisk:
         file = self._files.pop(path, None)
         if file is None:
             file = OpenFile(os.open(self._prefix + path, os.O_RDWR | os.O_CLOEXEC))
-            self._keep(path, file)
+            self._cache_open_file(path, file)
         else:
             self._files[path] = file
         return file
@@ -205,7 +205,7 @@ class RealDisk:
         except FileNotFoundError:
             file = self._create(path)
         if not file.is_own:
-            file = self._own(path, file)
+            file = self._unshare_file(path, file)
         first = buffers if len(buffers) <= BUFFERS_PER_WRITE else buffers[:BUFFERS_PER_WRITE]
         done = platform.write_at(file.fd, first, position, portable=self._portable) if first else 0
         if done < size:
@@ -235,23 +235,25 @@ class RealDisk:
         file = self.open(path)
         status = os.fstat(file.fd)
         if status.st_nlink > 1:
-            self._copy(path, file, min(size, status.st_size))
+            self._replace_with_copy(path, file, min(size, status.st_size))
         elif status.st_size > size:
             os.ftruncate(file.fd, size)
 
-    def _own(self, path: str, file: OpenFile) -> OpenFile:
+    def _unshare_file(self, path: str, file: OpenFile) -> OpenFile:
         """Return the file, after replacing it by a copy if it has another hard link."""
         status = os.fstat(file.fd)
         if status.st_nlink > 1:
-            return self._copy(path, file, status.st_size)
+            return self._replace_with_copy(path, file, status.st_size)
         file.is_own = True
         return file
 
-    def _copy(self, path: str, file: OpenFile, size: int) -> OpenFile:
+    def _replace_with_copy(self, path: str, file: OpenFile, size: int) -> OpenFile:
         """Replace a file by a copy of its first `size` bytes. The copy is synced, because the file
         may have been."""
         try:
-            self._replace_by(path, lambda fd: platform.copy_bytes(file.fd, fd, size), durable=True)
+            self._replace_atomically(
+                path, lambda fd: platform.copy_bytes(file.fd, fd, size), durable=True
+            )
         except OSError:
             with contextlib.suppress(OSError):
                 os.unlink(self._prefix + path + TEMPORARY)
@@ -259,9 +261,9 @@ class RealDisk:
         return self._files[path]
 
     def _replace(self, path: str, data: Buffer, durable: bool) -> None:
-        self._replace_by(path, lambda fd: self._write_all(fd, [data], 0, 0), durable)
+        self._replace_atomically(path, lambda fd: self._write_all(fd, [data], 0, 0), durable)
 
-    def _replace_by(self, path: str, write: Callable[[int], None], durable: bool) -> None:
+    def _replace_atomically(self, path: str, write: Callable[[int], None], durable: bool) -> None:
         """Replace a file by a new one. `write` writes its content to a file descriptor."""
         temporary = path + TEMPORARY
         file = self._create(temporary, os.O_TRUNC)
@@ -276,9 +278,9 @@ class RealDisk:
         self._close_replaced(path)
         self._forget_file(path)
         self._files.pop(temporary, None)
-        self._keep(path, file)
+        self._cache_open_file(path, file)
         if durable:
-            for name in _names_above(path, self._durable_names):
+            for name in _unsynced_names(path, self._durable_names):
                 self._sync_directory_of(name)
                 self._durable_names.add(name)
 
@@ -289,7 +291,7 @@ class RealDisk:
             # The list has the only reference, so the thread closes the file.
             self._replaced.append(self._files.pop(path))
             if len(self._replaced) == 1:
-                self._in_deleter(self._replaced.clear)
+                self._run_in_delete_thread(self._replaced.clear)
 
     def _rename(self, source: str, target: str) -> None:
         try:
@@ -305,27 +307,27 @@ class RealDisk:
             self._forget_file(target)
             file = self._files.pop(source, None)
             if file is not None:
-                self._keep(target, file)
+                self._cache_open_file(target, file)
             self._forget_file(source)
             return
         # The previous target no longer exists, and all paths below the source have moved.
-        self._forget(target)
-        for path in self._known(source):
+        self._forget_tree(target)
+        for path in self._known_paths_below(source):
             file = self._files.pop(path, None)
             if file is not None:
-                self._keep(target + path[len(source) :], file)
-        self._forget(source)
+                self._cache_open_file(target + path[len(source) :], file)
+        self._forget_tree(source)
 
     def _delete(self, path: str, is_unhurried: bool) -> None:
-        self._forget(path)
+        self._forget_tree(path)
         if not os.path.isdir(self._prefix + path):
             self._deleted_in.add(os.path.dirname(path))
         if not is_unhurried or self._call_in_loop is None:
             delete_tree(self._prefix + path)
             return
-        self._in_deleter(self._delete_in_thread, path, self._call_in_loop)
+        self._run_in_delete_thread(self._delete_in_thread, path, self._call_in_loop)
 
-    def _in_deleter(self, work: Callable[..., object], *args: Any) -> None:
+    def _run_in_delete_thread(self, work: Callable[..., object], *args: Any) -> None:
         if self._deleter is None:
             self._deleter = ThreadPoolExecutor(1, "delete")
         self._deleter.submit(work, *args)
@@ -337,9 +339,9 @@ class RealDisk:
             delete_tree(self._prefix + path)
         except OSError as error:
             with contextlib.suppress(RuntimeError):  # The loop has been closed.
-                call_in_loop(self._tell, Synced(path, 0, error.errno or errnos.EIO))
+                call_in_loop(self._notify_synced, Synced(path, 0, error.errno or errnos.EIO))
 
-    def _tell(self, event: Synced) -> None:
+    def _notify_synced(self, event: Synced) -> None:
         if self.on_synced is not None:
             self.on_synced(event)
 
@@ -354,16 +356,16 @@ class RealDisk:
         file = OpenFile(fd, is_own=True)
         self._name_changes += 1
         self._durable_names.discard(path)
-        self._keep(path, file)
+        self._cache_open_file(path, file)
         return file
 
-    def _keep(self, path: str, file: OpenFile) -> None:
+    def _cache_open_file(self, path: str, file: OpenFile) -> None:
         while len(self._files) >= self._open_files_max:
             del self._files[next(iter(self._files))]
         self._files[path] = file
-        self._note(path)
+        self._index_path(path)
 
-    def _note(self, path: str) -> None:
+    def _index_path(self, path: str) -> None:
         """Record that this path exists, and with it the directories above it."""
         while directory := os.path.dirname(path):
             names = self._below.setdefault(directory, set())
@@ -372,9 +374,9 @@ class RealDisk:
             names.add(path)
             path = directory
 
-    def _known(self, path: str) -> Sequence[str]:
+    def _known_paths_below(self, path: str) -> Sequence[str]:
         names = sorted(self._below.get(path, ()))
-        return names + [below for name in names for below in self._known(name)]
+        return names + [below for name in names for below in self._known_paths_below(name)]
 
     def _forget_file(self, path: str) -> None:
         """Forget the path of a file that was renamed, replaced or deleted."""
@@ -383,9 +385,9 @@ class RealDisk:
         self._durable_names.discard(path)
         self._below.get(os.path.dirname(path), set()).discard(path)
 
-    def _forget(self, path: str) -> None:
+    def _forget_tree(self, path: str) -> None:
         """Forget a path and all paths below it."""
-        for name in [*self._known(path), path]:
+        for name in [*self._known_paths_below(path), path]:
             self._forget_file(name)
             self._below.pop(name, None)
 
@@ -403,32 +405,32 @@ class RealDisk:
         self._start_sync(operation, file)
 
     def _start_sync(self, operation: Sync, file: OpenFile) -> None:
-        names = _names_above(operation.path, self._durable_names)
+        names = _unsynced_names(operation.path, self._durable_names)
         if not names and os.path.dirname(operation.path) in self._deleted_in:
             names = [operation.path]
         changes = self._name_changes
         beside = self.open(operation.beside) if operation.beside else None
 
-        def sync() -> int:
+        def sync_files() -> int:
             errno = self._sync_now(operation.beside, beside, ()) if beside else 0
             return errno or self._sync_now(operation.path, file, names)
 
         if self._call_in_loop is None:
-            self._sync_ended(operation, names, changes, sync())
+            self._on_sync_done(operation, names, changes, sync_files())
             return
         call_in_loop = self._call_in_loop
 
-        def work() -> None:
-            errno = sync()
+        def sync_and_report() -> None:
+            errno = sync_files()
             try:
-                call_in_loop(self._sync_ended, operation, names, changes, errno)
+                call_in_loop(self._on_sync_done, operation, names, changes, errno)
             except RuntimeError:
                 # The loop was closed while the fsync was running.
                 return
 
         if self._threads is None:
             self._threads = ThreadPoolExecutor(SYNC_THREADS, "sync")
-        self._threads.submit(work)
+        self._threads.submit(sync_and_report)
 
     def _sync_now(self, path: str, file: OpenFile, names: Sequence[str]) -> int:
         """Sync the file `path` and the directories of `names`. Runs in a thread, so it must not
@@ -441,20 +443,24 @@ class RealDisk:
             return error.errno or errnos.EIO
         return 0
 
-    def _sync_ended(self, operation: Sync, names: Sequence[str], changes: int, errno: int) -> None:
+    def _on_sync_done(
+        self, operation: Sync, names: Sequence[str], changes: int, errno: int
+    ) -> None:
         if not errno and changes == self._name_changes:
             self._durable_names.update(names)
             self._deleted_in.discard(os.path.dirname(operation.path))
         queue = self._syncs[operation.path]
         queue.popleft()
-        self._tell(Synced(operation.path, operation.token, errno))
+        self._notify_synced(Synced(operation.path, operation.token, errno))
         while queue:
             following = queue[0]
             try:
                 self._start_sync(following, self.open(following.path))
             except OSError as error:
                 queue.popleft()
-                self._tell(Synced(following.path, following.token, error.errno or errnos.EIO))
+                self._notify_synced(
+                    Synced(following.path, following.token, error.errno or errnos.EIO)
+                )
                 continue
             return
         del self._syncs[operation.path]
@@ -467,7 +473,7 @@ class RealDisk:
             os.close(fd)
 
 
-def _names_above(path: str, durable: set[str]) -> Sequence[str]:
+def _unsynced_names(path: str, durable: set[str]) -> Sequence[str]:
     """`path` and the directories above it whose names may not be durable yet."""
     names = []
     while path and path not in durable:

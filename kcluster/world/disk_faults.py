@@ -31,7 +31,7 @@ class DiskFaults(msgspec.Struct, eq=False):
             return errno
         if any(fault.is_full for fault in faults):
             if isinstance(operation, Append):
-                return self._fill(operation)
+                return self._fail_as_full_disk(operation)
             if isinstance(operation, Replace):
                 return errnos.ENOSPC
         return self._perform(operation)
@@ -41,7 +41,7 @@ class DiskFaults(msgspec.Struct, eq=False):
         otherwise 0."""
         return _wait_or_fail([fault for fault in self._faults if fault.affects(path)])
 
-    def _fill(self, append: Append) -> int:
+    def _fail_as_full_disk(self, append: Append) -> int:
         """Write only the first half of an append and return ENOSPC, like a disk that becomes
         full."""
         part = b"".join(append.buffers)[: append.size // 2]

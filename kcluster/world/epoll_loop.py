@@ -87,7 +87,7 @@ class ServerLoop(Loop, Protocol):
     def close(self) -> None: ...
 
 
-class Scheduled:
+class ScheduledCallback:
     """The callback of a timer, which can still be cancelled."""
 
     __slots__ = ("args", "callback", "loop")
@@ -103,7 +103,7 @@ class Scheduled:
         if self.callback is not None:
             self.callback = None
             self.args = ()
-            self.loop.cancelled()
+            self.loop.on_timer_cancelled()
 
 
 class EpollLoop:
@@ -112,7 +112,7 @@ class EpollLoop:
         self._readers: dict[int, Callback] = {}
         self._writers: dict[int, Callback] = {}
         self._ready: deque[Callback] = deque()
-        self._timers: list[tuple[float, int, Scheduled]] = []
+        self._timers: list[tuple[float, int, ScheduledCallback]] = []
         """A heap of (time, serial number, callback)."""
         self._serial = itertools.count()
         self._cancelled = 0
@@ -133,15 +133,19 @@ class EpollLoop:
         self._ready.append((callback, args))
         linux_os.eventfd_write(self._wake_fd, 1)
 
-    def call_later(self, delay: float, callback: Callable[..., object], *args: Any) -> Scheduled:
+    def call_later(
+        self, delay: float, callback: Callable[..., object], *args: Any
+    ) -> ScheduledCallback:
         return self.call_at(self.time() + delay, callback, *args)
 
-    def call_at(self, when: float, callback: Callable[..., object], *args: Any) -> Scheduled:
-        scheduled = Scheduled(self, callback, args)
+    def call_at(
+        self, when: float, callback: Callable[..., object], *args: Any
+    ) -> ScheduledCallback:
+        scheduled = ScheduledCallback(self, callback, args)
         heapq.heappush(self._timers, (when, next(self._serial), scheduled))
         return scheduled
 
-    def cancelled(self) -> None:
+    def on_timer_cancelled(self) -> None:
         self._cancelled += 1
         if self._cancelled > max(CANCELLED_MAX, len(self._timers) // 2):
             self._timers = [timer for timer in self._timers if timer[2].callback is not None]
@@ -151,36 +155,38 @@ class EpollLoop:
     # --- sockets --------------------------------------------------------------------------
 
     def add_reader(self, fd: int, callback: Callable[..., object], *args: Any) -> None:
-        self._watch(fd, self._readers, (callback, args))
+        self._register_callback(fd, self._readers, (callback, args))
 
     def add_writer(self, fd: int, callback: Callable[..., object], *args: Any) -> None:
-        self._watch(fd, self._writers, (callback, args))
+        self._register_callback(fd, self._writers, (callback, args))
 
     def remove_reader(self, fd: int) -> bool:
-        return self._forget(fd, self._readers)
+        return self._unregister_callback(fd, self._readers)
 
     def remove_writer(self, fd: int) -> bool:
-        return self._forget(fd, self._writers)
+        return self._unregister_callback(fd, self._writers)
 
-    def _watch(self, fd: int, callbacks: dict[int, Callback], callback: Callback) -> None:
+    def _register_callback(
+        self, fd: int, callbacks: dict[int, Callback], callback: Callback
+    ) -> None:
         is_known = fd in self._readers or fd in self._writers
         callbacks[fd] = callback
         if is_known:
-            self._epoll.modify(fd, self._mask(fd))
+            self._epoll.modify(fd, self._event_mask(fd))
         else:
-            self._epoll.register(fd, self._mask(fd))
+            self._epoll.register(fd, self._event_mask(fd))
 
-    def _forget(self, fd: int, callbacks: dict[int, Callback]) -> bool:
+    def _unregister_callback(self, fd: int, callbacks: dict[int, Callback]) -> bool:
         if callbacks.pop(fd, None) is None:
             return False
-        mask = self._mask(fd)
+        mask = self._event_mask(fd)
         if mask:
             self._epoll.modify(fd, mask)
         else:
             self._epoll.unregister(fd)
         return True
 
-    def _mask(self, fd: int) -> int:
+    def _event_mask(self, fd: int) -> int:
         return READABLE * (fd in self._readers) | WRITABLE * (fd in self._writers)
 
     # --- running --------------------------------------------------------------------------
@@ -205,13 +211,13 @@ class EpollLoop:
         self._is_stopped = False
         while not self._is_stopped:
             try:
-                self._iterate()
+                self._run_once()
             except Exception as error:
                 if self._on_exception is None:
                     raise
                 self._on_exception(self, {"exception": error, "message": str(error)})
 
-    def _iterate(self) -> None:
+    def _run_once(self) -> None:
         ready, timers = self._ready, self._timers
         if ready:
             wait_s = 0.0

@@ -12,7 +12,8 @@ metadata log:
     checkpoint.before_rename       the same for checkpoints and caches
     file.delete, file.rename, file.truncate
 
-`arm` writes the rules to a file in the data directory of the process, which has a `FaultyDisk`.
+`set_failpoints` writes the rules to a file in the data directory of the process, which has a
+`FaultyDisk`.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ class Failpoint(msgspec.Struct, frozen=True):
     """How often the rule applies then; -1 for always."""
 
 
-def arm(data_dir: Path, failpoints: Sequence[Failpoint], pid: int = 0) -> None:
+def set_failpoints(data_dir: Path, failpoints: Sequence[Failpoint], pid: int = 0) -> None:
     """Set the failpoints of the process that runs on this data directory, or will do so. They
     replace all earlier ones. `pid` is the process if it runs: its next operation follows the new
     rules."""
@@ -70,7 +71,7 @@ def arm(data_dir: Path, failpoints: Sequence[Failpoint], pid: int = 0) -> None:
             os.kill(pid, CHANGED)
 
 
-def load(directory: str, perform: Perform) -> Failpoints | None:
+def load_failpoints(directory: str, perform: Perform) -> Failpoints | None:
     """The rules that were set for this data directory; None if there are none."""
     try:
         data = Path(directory, FAILPOINTS_FILE).read_bytes()
@@ -101,11 +102,11 @@ class Failpoints:
                 case Replace(path, data, _):
                     self._before_replace(path, data)
                 case Truncate(path, _):
-                    self._strike("file.truncate", path)
+                    self._trigger("file.truncate", path)
                 case Rename(source, _):
-                    self._strike("file.rename", source)
+                    self._trigger("file.rename", source)
                 case Delete(path, _):
-                    self._strike("file.delete", path)
+                    self._trigger("file.delete", path)
                 case _:
                     pass
         except OSError as error:
@@ -117,7 +118,7 @@ class Failpoints:
         fail, otherwise 0."""
         is_metadata = path.startswith(METADATA)
         try:
-            self._strike("metadata.before_fsync" if is_metadata else "log.fsync", path)
+            self._trigger("metadata.before_fsync" if is_metadata else "log.fsync", path)
         except OSError as error:
             return error.errno or errnos.EIO
         return 0
@@ -126,30 +127,30 @@ class Failpoints:
         path, position = append.path, append.position
         is_metadata = path.startswith(METADATA)
         if not position and not is_metadata:
-            self._strike("segment.roll", path)
+            self._trigger("segment.roll", path)
 
         def write_part(size: int) -> None:
             part = b"".join(append.buffers)[:size]
             self._perform(Append(path, position, append.owner, [part], len(part)))
 
-        self._strike("metadata.append" if is_metadata else "log.append", path, write_part)
+        self._trigger("metadata.append" if is_metadata else "log.append", path, write_part)
         errno = self._perform(append)
-        self._strike(
+        self._trigger(
             "metadata.after_write" if is_metadata else "log.after_write_before_index", path
         )
         return errno
 
     def _before_replace(self, path: str, data: Buffer) -> None:
         if path.endswith((".index", ".timeindex")):
-            self._strike("index.write", path)
+            self._trigger("index.write", path)
             return
         is_snapshot = path.endswith(".snapshot") or path.startswith(METADATA)
         point = "snapshot.before_rename" if is_snapshot else "checkpoint.before_rename"
         if any(rule.point == point for rule in self._rules):
             self._perform(Replace(path + TEMPORARY, data))
-            self._strike(point, path)
+            self._trigger(point, path)
 
-    def _due(self, point: str, path: str) -> list[Failpoint]:
+    def _matching_rules(self, point: str, path: str) -> list[Failpoint]:
         """The rules that apply now. Each call counts as passing the point once."""
         due = []
         with self._lock:
@@ -162,15 +163,17 @@ class Failpoints:
                     due.append(rule)
                     if rule.action == "kill" and hit == rule.times:
                         # Remove the rule, or it would kill each next incarnation as well.
-                        arm(self._directory, [other for other in self._rules if other is not rule])
+                        set_failpoints(
+                            self._directory, [other for other in self._rules if other is not rule]
+                        )
         return due
 
-    def _strike(
+    def _trigger(
         self, point: str, path: str, write_part: Callable[[int], None] | None = None
     ) -> None:
         """Carry out the rules that apply at this failpoint. Raises OSError if one of them is a
         failure."""
-        for rule in self._due(point, path):
+        for rule in self._matching_rules(point, path):
             match rule.action:
                 case "kill":
                     os.kill(os.getpid(), signal.SIGKILL)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from kcluster.world.world import RealWorld
 
 
-def carry_out(world: RealWorld, faults: Mapping[int, Fault]) -> None:
+def apply_faults(world: RealWorld, faults: Mapping[int, Fault]) -> None:
     """Replace the present faults of this process by `faults`. Those with a number that was there
     before continue."""
     links = [fault for fault in faults.values() if isinstance(fault, LinkFault)]

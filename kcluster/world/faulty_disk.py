@@ -46,9 +46,9 @@ class FaultyDisk(RealDisk):
         two steps of another method."""
         self._failpoints = None
         if Path(self.root, FAILPOINTS_FILE).exists():
-            from kcluster.world.failpoints import load  # noqa: PLC0415 - rarely needed
+            from kcluster.world.failpoints import load_failpoints  # noqa: PLC0415 - rarely needed
 
-            self._failpoints = load(self.root, super().perform)
+            self._failpoints = load_failpoints(self.root, super().perform)
         self._replace_perform()
 
     def set_faults(self, faults: Sequence[DiskFault]) -> None:
@@ -81,17 +81,17 @@ class FaultyDisk(RealDisk):
             self._synced_sizes.set(path, 0)
         return super()._create(path, flags)
 
-    def _own(self, path: str, file: OpenFile) -> OpenFile:
+    def _unshare_file(self, path: str, file: OpenFile) -> OpenFile:
         """Record the synced size of a file that existed already, before the first append to it."""
-        file = super()._own(path, file)
-        self._synced_sizes.lower(path, _size(file))
+        file = super()._unshare_file(path, file)
+        self._synced_sizes.lower(path, _file_size(file))
         return file
 
-    def _replace_by(self, path: str, write: Callable[[int], None], durable: bool) -> None:
+    def _replace_atomically(self, path: str, write: Callable[[int], None], durable: bool) -> None:
         # A process that is killed in between must not lose durable content.
         if durable:
             self._synced_sizes.set(path, WHOLE)
-        super()._replace_by(path, write, durable)
+        super()._replace_atomically(path, write, durable)
         if not durable:
             self._synced_sizes.set(path, 0)
 
@@ -107,12 +107,12 @@ class FaultyDisk(RealDisk):
         breaks = self._faults or self._failpoints
         if breaks is not None and (errno := breaks.before_sync(path)):
             return errno
-        size = _size(file)  # before the sync, which may not cover later appends
+        size = _file_size(file)  # before the sync, which may not cover later appends
         errno = super()._sync_now(path, file, names)
         if not errno:
             self._synced_sizes.set(path, size)
         return errno
 
 
-def _size(file: OpenFile) -> int:
+def _file_size(file: OpenFile) -> int:
     return os.lseek(file.fd, 0, os.SEEK_END)  # faster than fstat; no other code uses the position

@@ -39,7 +39,7 @@ class LinkCounts(msgspec.Struct):
     """Lost because too many were waiting."""
 
 
-class _Link(Generic[T]):
+class _FaultyLink(Generic[T]):
     """The faults and the delayed messages of the connection to or from one other process or
     client."""
 
@@ -61,7 +61,7 @@ class LinkFaults(Generic[T]):
         self._pass_on = pass_on
         self._chance = Random()
         self._faults_of: Callable[[int], Sequence[MessageFault]] = lambda peer: ()
-        self._links: dict[int, _Link[T]] = {}
+        self._links: dict[int, _FaultyLink[T]] = {}
         self._queued = 0
         self._queued_bytes = 0
         self._numbers = itertools.count()
@@ -74,9 +74,9 @@ class LinkFaults(Generic[T]):
             link.faults = faults_of(peer)
             if not link.faults:
                 del self._links[peer]
-                self._release(link, float("inf"))
+                self._release_due_messages(link, float("inf"))
 
-    def takes(self, peer: int, message: T, size: int) -> bool:
+    def intercept_message(self, peer: int, message: T, size: int) -> bool:
         """Pass the message on as the faults of its link allow. False when there are none, so that
         the caller has to pass it on."""
         link = self._links.get(peer)
@@ -86,12 +86,12 @@ class LinkFaults(Generic[T]):
                 return False
             if len(self._links) >= LINKS_MAX:
                 self._links = {peer: link for peer, link in self._links.items() if link.queue}
-            link = self._links[peer] = _Link(faults)
+            link = self._links[peer] = _FaultyLink(faults)
         copies, delay_s, may_overtake = 1, 0.0, False
         for fault in link.faults:
             if fault.share < 1 and self._chance.random() >= fault.share:
                 continue
-            if fault.loses:
+            if fault.drops_messages:
                 self.counts.dropped += 1
                 return True
             own_s = fault.delay_ms / 1000
@@ -108,7 +108,7 @@ class LinkFaults(Generic[T]):
         return True
 
     def _enqueue(
-        self, link: _Link[T], message: T, size: int, delay_s: float, *, may_overtake: bool
+        self, link: _FaultyLink[T], message: T, size: int, delay_s: float, *, may_overtake: bool
     ) -> None:
         if self._queued and (
             self._queued >= QUEUED_MAX or self._queued_bytes + size > QUEUED_BYTES_MAX
@@ -123,28 +123,28 @@ class LinkFaults(Generic[T]):
         if not may_overtake:
             due = link.last_due = max(due, link.last_due)
         if due <= now:
-            self._release(link, now)
+            self._release_due_messages(link, now)
             self._pass_on(message)
             return
         self.counts.delayed += 1
         heapq.heappush(link.queue, (due, next(self._numbers), size, message))
         self._queued += 1
         self._queued_bytes += size
-        self._arm(link)
+        self._reset_timer(link)
 
-    def _arm(self, link: _Link[T]) -> None:
+    def _reset_timer(self, link: _FaultyLink[T]) -> None:
         if link.timer is not None:
             link.timer.cancel()
             link.timer = None
         if link.queue:
-            link.timer = self._loop.call_at(link.queue[0][0], self._due, link)
+            link.timer = self._loop.call_at(link.queue[0][0], self._on_timer, link)
 
-    def _due(self, link: _Link[T]) -> None:
-        self._release(link, self._loop.time())
+    def _on_timer(self, link: _FaultyLink[T]) -> None:
+        self._release_due_messages(link, self._loop.time())
 
-    def _release(self, link: _Link[T], until: float) -> None:
+    def _release_due_messages(self, link: _FaultyLink[T], until: float) -> None:
         """Pass on the delayed messages that are due by `until`, or drop them if the link is cut."""
-        is_cut = any(fault.loses and fault.share == 1 for fault in link.faults)
+        is_cut = any(fault.drops_messages and fault.share == 1 for fault in link.faults)
         while link.queue and link.queue[0][0] <= until:
             _, _, size, message = heapq.heappop(link.queue)
             self._queued -= 1
@@ -153,4 +153,4 @@ class LinkFaults(Generic[T]):
                 self.counts.dropped += 1
             else:
                 self._pass_on(message)
-        self._arm(link)
+        self._reset_timer(link)

@@ -107,7 +107,7 @@ def new_session() -> None:
         os.setsid()
 
 
-def give_way() -> None:
+def lower_priority() -> None:
     """Lower the priority of this process, so that it gets about a third of the processor time that
     others get.
 
@@ -133,7 +133,7 @@ def give_way() -> None:
 
 
 @contextlib.contextmanager
-def in_slices(work_s: float, rest_s: float, longest_s: float) -> Iterator[None]:
+def run_with_pauses(work_s: float, rest_s: float, longest_s: float) -> Iterator[None]:
     """Run a block with pauses: the main thread sleeps for `rest_s` after each `work_s`.
 
     So other processes wait at most `work_s` for the processor, whatever the scheduler does. A
@@ -143,7 +143,7 @@ def in_slices(work_s: float, rest_s: float, longest_s: float) -> Iterator[None]:
     block then runs for as long as it had to wait, up to `longest_s`. Otherwise it would hardly make
     any progress."""
 
-    def rest(signum: int, frame: FrameType | None) -> None:
+    def sleep_briefly(signum: int, frame: FrameType | None) -> None:
         began = time.monotonic()
         time.sleep(rest_s)
         waited_s = time.monotonic() - began
@@ -151,7 +151,7 @@ def in_slices(work_s: float, rest_s: float, longest_s: float) -> Iterator[None]:
 
     # Without this, the kernel makes each sleep 50 us longer.
     _prctl(_PR_SET_TIMERSLACK, 1)
-    signal.signal(signal.SIGALRM, rest)
+    signal.signal(signal.SIGALRM, sleep_briefly)
     signal.setitimer(signal.ITIMER_REAL, work_s)
     try:
         yield
@@ -216,7 +216,7 @@ def keep_freed_memory() -> bool:
     )
 
 
-def reserve(size: int) -> mmap.mmap | None:
+def reserve_address_space(size: int) -> mmap.mmap | None:
     """Reserve addresses for `size` bytes. They take memory only when they are written, page by
     page. Returns None when the system does not allow that."""
     try:
@@ -365,7 +365,7 @@ def boot_id(*, portable: bool = False) -> str:
     return response.stdout.strip()
 
 
-def processors() -> int:
+def usable_cpu_count() -> int:
     """The number of processors that this process may use."""
     if hasattr(os, "sched_getaffinity"):
         return len(os.sched_getaffinity(0))

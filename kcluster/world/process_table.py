@@ -50,18 +50,18 @@ class PidWatch:
             if not portable and hasattr(os, "pidfd_open"):
                 self._fd = os.pidfd_open(pid)
             elif hasattr(select, "kqueue"):
-                self._queue = _queue_of_exit(pid)
+                self._queue = _create_exit_kqueue(pid)
                 self._fd = self._queue.fileno()
         except ProcessLookupError:
             # The process has ended already. Report it from the loop, not from this constructor.
-            self._poll = loop.call_soon(self._look)  # type: ignore[assignment]
+            self._poll = loop.call_soon(self._check_for_exit)  # type: ignore[assignment]
             return
         except OSError:
             pass  # an old kernel, a sandbox, or no free descriptor
         if self._fd >= 0:
-            loop.add_reader(self._fd, self._look)
+            loop.add_reader(self._fd, self._check_for_exit)
         else:
-            self._poll = loop.call_later(POLL_S, self._look)
+            self._poll = loop.call_later(POLL_S, self._check_for_exit)
 
     def close(self) -> None:
         """Stop watching. The caller must wait for a child that exits later."""
@@ -77,18 +77,18 @@ class PidWatch:
             self._poll.cancel()
             self._poll = None
 
-    def _look(self) -> None:
+    def _check_for_exit(self) -> None:
         status = -1
         try:
             pid, status = os.waitpid(self.pid, os.WNOHANG)
             if pid == 0:
                 # A kqueue may report the end a moment before the exit status is there. The event
                 # stays in the queue, so the loop calls this method again.
-                self._again()
+                self._schedule_poll()
                 return
         except ChildProcessError:
             if self._fd < 0 and is_alive(self.pid):
-                self._again()
+                self._schedule_poll()
                 return
             status = -1
         on_exit = self._on_exit
@@ -96,12 +96,12 @@ class PidWatch:
         if on_exit is not None:
             on_exit(self.pid, status)
 
-    def _again(self) -> None:
+    def _schedule_poll(self) -> None:
         if self._fd < 0:
-            self._poll = self._loop.call_later(POLL_S, self._look)
+            self._poll = self._loop.call_later(POLL_S, self._check_for_exit)
 
 
-def _queue_of_exit(pid: int) -> Any:
+def _create_exit_kqueue(pid: int) -> Any:
     """Create a kqueue that gets an event when the process exits (kqueue(2) of macOS and the BSDs).
     Raises ProcessLookupError when it has exited already."""
     kernel: Any = select  # its types know these names on such systems only
@@ -216,7 +216,7 @@ def has_open(pid: int, path: str | Path, *, portable: bool = False) -> bool:
         return False
 
 
-def kill_if_open(pid: int, path: str | Path, *, portable: bool = False) -> bool:
+def kill_if_holding_file(pid: int, path: str | Path, *, portable: bool = False) -> bool:
     """Kill the process with SIGKILL if it has the file open. A pidfd makes sure that the signal
     does not reach a new process with the same pid."""
     fd = -1

@@ -12,7 +12,7 @@ import os
 from typing import Final
 
 from kcluster.core.turn import Volume
-from kcluster.wire.bus.monitoring import Shortage
+from kcluster.wire.bus.monitoring import ResourceShortage
 from kcluster.world import platform
 from kcluster.world.descriptors import OWN
 from kcluster.world.tcp.kafka_server import KafkaServer
@@ -28,27 +28,27 @@ DISK_BYTES: Final = 100 << 20
 """A disk with less free space than this counts as full."""
 
 
-def find_shortages(server: KafkaServer, volume: Volume) -> list[Shortage]:
+def find_shortages(server: KafkaServer, volume: Volume) -> list[ResourceShortage]:
     """The current shortages of a broker, the worst first."""
     shortages = []
     if 0 <= volume.usable_bytes < DISK_BYTES:
         shortages.append(
-            Shortage("disk", volume.total_bytes - volume.usable_bytes, volume.total_bytes)
+            ResourceShortage("disk", volume.total_bytes - volume.usable_bytes, volume.total_bytes)
         )
     limit = platform.file_limit()
     count, most = len(server.connections), server.connections_max()
     room = server.descriptors_max()
     is_refusing = server.loop.time() - server.refused_at < REFUSED_S
-    if _lowest_free() > limit - OWN // 4 or (most > room and (count >= room or is_refusing)):
-        shortages.append(Shortage("descriptors", max(_lowest_free(), count), limit))
+    if _lowest_free_fd() > limit - OWN // 4 or (most > room and (count >= room or is_refusing)):
+        shortages.append(ResourceShortage("descriptors", max(_lowest_free_fd(), count), limit))
     elif count >= most or is_refusing:
-        shortages.append(Shortage("connections", count, most))
+        shortages.append(ResourceShortage("connections", count, most))
     if server.paused_s() > PAUSED_S:
-        shortages.append(Shortage("requests", server.queued_bytes, server.queued_bytes_max))
+        shortages.append(ResourceShortage("requests", server.queued_bytes, server.queued_bytes_max))
     return shortages
 
 
-def _lowest_free() -> int:
+def _lowest_free_fd() -> int:
     """The number that the next file descriptor gets. All lower numbers are in use. When no
     descriptor is left, this is the limit of the process."""
     try:

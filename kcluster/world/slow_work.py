@@ -11,14 +11,14 @@ from kcluster.core.turn import Event
 from kcluster.world.epoll_loop import Loop
 
 
-class Work(Protocol):
+class BackgroundWork(Protocol):
     """An event that needs some work before the state machine can take it."""
 
     def run(self) -> None:
         """Do the work. It must not touch the state machine."""
 
 
-class SlowWork:
+class SlowWorkThread:
     """Runs slow work of a state machine outside its event loop. It has one thread, so that such
     work takes at most one processor."""
 
@@ -30,9 +30,9 @@ class SlowWork:
 
     def begin(self, event: Any) -> None:
         """Run this `BackgroundWork` in the thread, and then post it to the state machine."""
-        self._thread.submit(self._run, event)
+        self._thread.submit(self._run_and_post, event)
 
-    def _run(self, event: Any) -> None:
+    def _run_and_post(self, event: Any) -> None:
         event.run()
         with contextlib.suppress(RuntimeError):  # the loop has been closed
             self._loop.call_soon_threadsafe(self._post, event)

@@ -62,7 +62,7 @@ class SyncedSizes:
     def get(self, path: str) -> int:
         key = crc64.xz(path.encode())
         try:
-            record = os.pread(self._fd, _RECORD.size, _position(key))
+            record = os.pread(self._fd, _RECORD.size, _record_position(key))
         except OSError:
             return WHOLE
         if len(record) < _RECORD.size:
@@ -73,7 +73,7 @@ class SyncedSizes:
     def set(self, path: str, size: int) -> None:
         key = crc64.xz(path.encode())
         try:
-            os.pwrite(self._fd, _RECORD.pack(key, size), _position(key))
+            os.pwrite(self._fd, _RECORD.pack(key, size), _record_position(key))
         except OSError:
             return
 
@@ -83,5 +83,5 @@ class SyncedSizes:
             self.set(path, size)
 
 
-def _position(key: int) -> int:
+def _record_position(key: int) -> int:
     return (1 + key % RECORDS) * _RECORD.size

@@ -28,7 +28,7 @@ class TraceLog:
         """Write the `str()` of each trace. Line ends within it are escaped."""
         if self._fd < 0:
             return
-        text = "".join(f"{wall_ms} {_one_line(str(trace))}\n" for trace in traces)
+        text = "".join(f"{wall_ms} {_escape_newlines(str(trace))}\n" for trace in traces)
         data = text.encode("utf-8", "backslashreplace")
         if self._size and self._size + len(data) > self._size_max:
             self._rotate()
@@ -58,5 +58,5 @@ class TraceLog:
             self._size = 0
 
 
-def _one_line(text: str) -> str:
+def _escape_newlines(text: str) -> str:
     return text.replace("\n", "\\n").replace("\r", "\\r")

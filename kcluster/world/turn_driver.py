@@ -6,8 +6,8 @@ socket that was ready, so one turn handles everything that has arrived. That mak
 each log and one message for each peer.
 
 When a process or its machine was stopped for a while, its sockets are full of requests afterwards.
-The driver looks for such a gap before each turn, so that the state machine gets `StoodStill` before
-all of these requests (INV-19).
+The driver looks for such a gap before each turn, so that the state machine gets `ProcessStalled`
+before all of these requests (INV-19).
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from kcluster.core.turn import (
     Core,
     DiskOperation,
     Event,
-    StoodStill,
+    ProcessStalled,
     Timer,
     Turn,
     World,
@@ -41,7 +41,7 @@ TICKS_PER_GAP = 2
 """How often an idle loop records the time within `stood_still_ms`. A turn does it as well."""
 
 
-class Sources(World, Protocol):
+class EventSource(World, Protocol):
     """A World that is also the source of events."""
 
     def start(self, post: Callable[[Event], None]) -> None:
@@ -62,15 +62,16 @@ class TurnDriver:
     def __init__(
         self,
         core: Core,
-        world: Sources,
+        world: EventSource,
         loop: Loop,
         *,
         stood_still_ms: int = 0,
         on_bug: Callable[[BaseException], None] = exit_on_bug,
         after_turn: Callable[[], None] | None = None,
     ) -> None:
-        """A pause longer than `stood_still_ms` posts `StoodStill`; 0 disables this. `after_turn` is
-        called after every turn, for a process that waits until its state machine is done."""
+        """A pause longer than `stood_still_ms` posts `ProcessStalled`; 0 disables this.
+        `after_turn` is called after every turn, for a process that waits until its state machine is
+        done."""
         self._core = core
         self._world = world
         self._loop = loop
@@ -86,20 +87,20 @@ class TurnDriver:
     def start(self, begin: Callable[[Turn], None] | None = None) -> None:
         """Start to handle events. Before that, `begin` runs as a turn of its own, in which the
         state machine can open its logs and send its first messages."""
-        self._loop.set_exception_handler(self._bug_in_callback)
+        self._loop.set_exception_handler(self._on_callback_error)
         if begin is not None:
-            self._guard(lambda: self._run_begin(begin))
+            self._call_catching_bugs(lambda: self._run_first_turn(begin))
         self._alive_at = self._loop.time()
         self._world.start(self.post)
         if self._stood_still_s:
-            self._tick()
+            self._check_stall_periodically()
 
     def post(self, event: Event) -> None:
         """Handle `event` in the next turn. Must be called in the loop's thread."""
         self._events.append(event)
         if not self._is_armed:
             self._is_armed = True
-            self._loop.call_soon(self._run)
+            self._loop.call_soon(self._run_pending_turns)
 
     def stop(self) -> None:
         """Run no more turns. The caller stops the loop itself."""
@@ -109,16 +110,16 @@ class TurnDriver:
             self._tick_handle.cancel()
 
     @staticmethod
-    def freeze() -> None:
+    def freeze_gc() -> None:
         """Exclude all current objects from garbage collection. Called after start and recovery.
         With 450,000 containers, this removes pauses of 16 ms."""
         gc.collect()
         gc.freeze()
 
-    def _run(self) -> None:
+    def _run_pending_turns(self) -> None:
         now = self._loop.time()
         if now - self._alive_at > self._stood_still_s:
-            self._look_for_gap()
+            self._detect_stall()
         else:
             self._alive_at = now
         events = self._events
@@ -136,39 +137,41 @@ class TurnDriver:
         except Exception as error:
             self._on_bug(error)
 
-    def _run_begin(self, begin: Callable[[Turn], None]) -> None:
-        run_turn(_Begin(self._core, begin), [Timer()], self._turn, self._world)
+    def _run_first_turn(self, begin: Callable[[Turn], None]) -> None:
+        run_turn(_FirstTurnCore(self._core, begin), [Timer()], self._turn, self._world)
         if self._after_turn is not None:
             self._after_turn()
 
-    def _guard(self, call: Callable[[], None]) -> None:
+    def _call_catching_bugs(self, call: Callable[[], None]) -> None:
         try:
             call()
         except Exception as error:
             self._on_bug(error)
 
-    def _tick(self) -> None:
+    def _check_stall_periodically(self) -> None:
         interval_s = self._stood_still_s / TICKS_PER_GAP
         if self._loop.time() >= self._alive_at + interval_s:
-            self._look_for_gap()
-        self._tick_handle = self._loop.call_at(self._alive_at + interval_s, self._tick)
+            self._detect_stall()
+        self._tick_handle = self._loop.call_at(
+            self._alive_at + interval_s, self._check_stall_periodically
+        )
 
-    def _look_for_gap(self) -> None:
+    def _detect_stall(self) -> None:
         now = self._loop.time()
         gap = now - self._alive_at
         self._alive_at = now
         if self._stood_still_s and gap > self._stood_still_s:
-            self._events.insert(0, StoodStill(int(gap * 1000)))
+            self._events.insert(0, ProcessStalled(int(gap * 1000)))
             if not self._is_armed:
                 self._is_armed = True
-                self._loop.call_soon(self._run)
+                self._loop.call_soon(self._run_pending_turns)
 
-    def _bug_in_callback(self, loop: Loop, context: dict[str, Any]) -> None:
+    def _on_callback_error(self, loop: Loop, context: dict[str, Any]) -> None:
         error = context.get("exception")
         self._on_bug(error if error is not None else RuntimeError(str(context.get("message"))))
 
 
-class _Begin:
+class _FirstTurnCore:
     """Wraps a state machine for its first turn, which calls `begin` in place of `handle`."""
 
     def __init__(self, core: Core, begin: Callable[[Turn], None]) -> None:
@@ -185,7 +188,7 @@ class _Begin:
         self._core.disk_failed(turn, operation, errno)
 
 
-class Timers:
+class TimerHeap:
     """The timers of a state machine. Only the first deadline is scheduled on the loop."""
 
     def __init__(self, loop: Loop) -> None:
@@ -204,9 +207,9 @@ class Timers:
         for due_ms, timer in timers:
             self._count += 1
             heapq.heappush(self._heap, (due_ms, self._count, timer))
-        self._arm()
+        self._schedule_earliest()
 
-    def _arm(self) -> None:
+    def _schedule_earliest(self) -> None:
         if not self._heap:
             return
         due_ms = self._heap[0][0]
@@ -215,9 +218,9 @@ class Timers:
                 return
             self._handle.cancel()
         self._armed_for = due_ms
-        self._handle = self._loop.call_at(due_ms / 1000, self._fire)
+        self._handle = self._loop.call_at(due_ms / 1000, self._fire_due_timers)
 
-    def _fire(self) -> None:
+    def _fire_due_timers(self) -> None:
         self._handle = None
         now_ms = monotonic_ms()
         heap = self._heap
@@ -225,7 +228,7 @@ class Timers:
         assert post is not None, "a timer fired before the world was started"
         while heap and heap[0][0] <= now_ms:
             post(heapq.heappop(heap)[2])
-        self._arm()
+        self._schedule_earliest()
 
 
 def monotonic_ms() -> int:

@@ -9,12 +9,12 @@ from typing import Any
 from kcluster.core.turn import DiskOperation, Event, Reply, Send, Timer, Volume
 from kcluster.world import platform
 from kcluster.world.bus import Bus
-from kcluster.world.descriptors import shares
+from kcluster.world.descriptors import divide_descriptors
 from kcluster.world.disk import RealDisk
 from kcluster.world.epoll_loop import Loop
 from kcluster.world.tcp.kafka_server import KafkaServer
 from kcluster.world.trace_log import TraceLog
-from kcluster.world.turn_driver import Timers
+from kcluster.world.turn_driver import TimerHeap
 
 
 class RealWorld:
@@ -37,14 +37,14 @@ class RealWorld:
         self.disk = disk_type(
             root,
             call_in_loop=loop.call_soon_threadsafe,
-            open_files_max=shares(platform.file_limit()).files,
+            open_files_max=divide_descriptors(platform.file_limit()).files,
         )
         self.bus = bus
         self.server: KafkaServer | None = None
         self.log = log
         self.on_traces: Callable[[int, Sequence[Any]], None] = lambda wall_ms, traces: None
         """Called with the wall clock in ms and the traces of each turn."""
-        self.timers = Timers(loop)
+        self.timers = TimerHeap(loop)
 
     def start(self, post: Callable[[Event], None]) -> None:
         self.timers.post = post
@@ -102,4 +102,4 @@ class RealWorld:
         if server is not None and server.unhandled:
             server.release()
         if bus is not None and bus.may_have_missed:
-            bus.check()
+            bus.poll_for_missed()

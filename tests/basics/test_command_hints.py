@@ -17,10 +17,10 @@ SCRIPT = f'#!/bin/sh\nexec {sys.executable} -m kcluster.cli.main "$@"\n'
 
 @pytest.fixture(autouse=True)
 def _anew() -> Iterator[None]:
-    command_hints.program.cache_clear()
+    command_hints.program_name.cache_clear()
     yield
-    command_hints.program.cache_clear()
-    command_hints.remember([])
+    command_hints.program_name.cache_clear()
+    command_hints.remember_command_line([])
 
 
 @pytest.fixture
@@ -40,16 +40,16 @@ def venv(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_without_an_active_environment_the_path_is_needed(venv: Path) -> None:
-    assert command_hints.program() == ".venv/bin/kcluster"
+    assert command_hints.program_name() == ".venv/bin/kcluster"
     done = subprocess.run(
-        [command_hints.program(), "version"], capture_output=True, text=True, check=True
+        [command_hints.program_name(), "version"], capture_output=True, text=True, check=True
     )
     assert done.stdout.startswith("kcluster ")
 
 
 def test_an_active_environment_needs_no_path(venv: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", f"{venv}:/usr/bin")
-    assert command_hints.program() == "kcluster"
+    assert command_hints.program_name() == "kcluster"
 
 
 def test_with_another_kcluster_on_the_path_the_path_is_needed(
@@ -60,7 +60,7 @@ def test_with_another_kcluster_on_the_path_the_path_is_needed(
     (other / "kcluster").write_text(SCRIPT)
     (other / "kcluster").chmod(0o755)
     monkeypatch.setenv("PATH", f"{other}:{venv}:/usr/bin")
-    assert command_hints.program() == ".venv/bin/kcluster"
+    assert command_hints.program_name() == ".venv/bin/kcluster"
 
 
 def test_a_link_on_the_path_is_found(
@@ -70,7 +70,7 @@ def test_a_link_on_the_path_is_found(
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "kcluster").symlink_to(venv / "kcluster")
     monkeypatch.setenv("PATH", f"{tmp_path / 'bin'}:/usr/bin")
-    assert command_hints.program() == "kcluster"
+    assert command_hints.program_name() == "kcluster"
 
 
 def test_the_path_is_needed_under_uv_run_which_changes_the_variable_path(
@@ -78,17 +78,17 @@ def test_the_path_is_needed_under_uv_run_which_changes_the_variable_path(
 ) -> None:
     monkeypatch.setenv("PATH", f"{venv}:/usr/bin")
     monkeypatch.setenv("UV", "/usr/bin/uv")
-    assert command_hints.program() == ".venv/bin/kcluster"
+    assert command_hints.program_name() == ".venv/bin/kcluster"
 
 
 def test_without_a_script_python_runs_the_module(
     venv: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (venv / "kcluster").unlink()
-    assert command_hints.program() == ".venv/bin/python -m kcluster.cli.main"
-    command_hints.program.cache_clear()
+    assert command_hints.program_name() == ".venv/bin/python -m kcluster.cli.main"
+    command_hints.program_name.cache_clear()
     monkeypatch.setenv("PATH", f"{venv}:/usr/bin")
-    assert command_hints.program() == "python -m kcluster.cli.main"
+    assert command_hints.program_name() == "python -m kcluster.cli.main"
 
 
 def test_from_another_directory_the_path_is_absolute_and_quoted(
@@ -98,7 +98,7 @@ def test_from_another_directory_the_path_is_absolute_and_quoted(
     os.rename(venv, place)  # noqa: PTH104
     monkeypatch.setattr(sys, "executable", str(place / "python"))
     monkeypatch.chdir("/")
-    assert command_hints.program() == f"'{place}/kcluster'"
+    assert command_hints.program_name() == f"'{place}/kcluster'"
 
 
 @pytest.mark.parametrize(
@@ -123,29 +123,30 @@ def test_from_another_directory_the_path_is_absolute_and_quoted(
     ],
 )
 def test_hints_name_the_cluster_of_the_command_line(line: str, text: str, printed: str) -> None:
-    command_hints.remember(line.split())
-    assert command_hints.typed(text) == printed
+    command_hints.remember_command_line(line.split())
+    assert command_hints.rewrite_commands(text) == printed
 
 
 def test_hints_repeat_how_this_command_connects(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(command_hints, "program", lambda: "kcluster")
-    command_hints.remember(
+    monkeypatch.setattr(command_hints, "program_name", lambda: "kcluster")
+    command_hints.remember_command_line(
         ["topic", "describe", "a", "-b", "h:1", "--tls", "--user", "al ice", "--ca=x"]
     )
     options = "--tls --user 'al ice' --ca=x"
-    assert command_hints.typed("try: kcluster topic ls, which") == (
+    assert command_hints.rewrite_commands("try: kcluster topic ls, which") == (
         f"try: kcluster topic ls -b h:1 {options}, which"
     )
     assert (
-        command_hints.typed("kcluster consume a -b h:1") == f"kcluster consume {options} a -b h:1"
+        command_hints.rewrite_commands("kcluster consume a -b h:1")
+        == f"kcluster consume {options} a -b h:1"
     )
-    assert command_hints.typed("kcluster events") == "kcluster events"
-    command_hints.remember(["produce", "a", "-c", "x", "--user", "alice"])
-    assert command_hints.typed("kcluster acl ls") == "kcluster acl ls -c x"
-    command_hints.remember(["topic", "ls", "--client-config", "f"])
-    assert command_hints.typed("kcluster acl ls") == "kcluster acl ls --client-config f"
-    command_hints.remember(["up", "--tls"])
-    assert command_hints.typed("kcluster topic ls") == "kcluster topic ls"
+    assert command_hints.rewrite_commands("kcluster events") == "kcluster events"
+    command_hints.remember_command_line(["produce", "a", "-c", "x", "--user", "alice"])
+    assert command_hints.rewrite_commands("kcluster acl ls") == "kcluster acl ls -c x"
+    command_hints.remember_command_line(["topic", "ls", "--client-config", "f"])
+    assert command_hints.rewrite_commands("kcluster acl ls") == "kcluster acl ls --client-config f"
+    command_hints.remember_command_line(["up", "--tls"])
+    assert command_hints.rewrite_commands("kcluster topic ls") == "kcluster topic ls"
 
 
 @pytest.mark.parametrize(
@@ -154,13 +155,16 @@ def test_hints_repeat_how_this_command_connects(monkeypatch: pytest.MonkeyPatch)
 def test_a_shell_passes_on_the_name_and_the_cluster_of_a_hint(
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(command_hints, "program", lambda: r"printf '%s\0'")
+    monkeypatch.setattr(command_hints, "program_name", lambda: r"printf '%s\0'")
     monkeypatch.setattr(command_hints, "_target", ("-c", "other"))
-    line = command_hints.typed(command_hints.naming("group members", name))
+    line = command_hints.rewrite_commands(command_hints.command_with_name("group members", name))
     assert line.isprintable()
     words = subprocess.check_output(["bash", "-c", line]).decode().split("\0")[:-1]
     assert words == ["group", "members", "-c", "other", *["--"] * name.startswith("-"), name]
 
 
 def test_no_hint_has_a_name_that_a_shell_would_cut() -> None:
-    assert command_hints.naming("transaction abort", "a\0b") == "kcluster transaction abort --help"
+    assert (
+        command_hints.command_with_name("transaction abort", "a\0b")
+        == "kcluster transaction abort --help"
+    )

@@ -14,7 +14,7 @@ import pytest
 from kcluster.basics import extras
 from kcluster.errors import UsageError
 from kcluster.processes.check_machine import OK, WARNING, check_dependencies, check_extra
-from kcluster.registry.formats.schema import SchemaType, imported
+from kcluster.registry.formats.schema import SchemaType, import_format_module
 
 ROOT = Path(__file__).parents[2]
 UV_CONFIG = "home = /usr/bin\nuv = 0.9.0\n"
@@ -51,7 +51,7 @@ def environment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Environment:
 
 def advice(extra: str = "web") -> str:
     with pytest.raises(UsageError, match=f"^this needs the extra `{extra}`") as refused:
-        extras.require(extra, "this")
+        extras.require_extra(extra, "this")
     return refused.value.hint
 
 
@@ -136,7 +136,7 @@ def test_schemas_give_the_same_advice(
     environment.absent.add("jsonschema")
     monkeypatch.setitem(sys.modules, "kcluster.registry.formats.json_validation", None)
     with pytest.raises(UsageError) as schema:
-        imported(SchemaType.JSON, "json_validation")
+        import_format_module(SchemaType.JSON, "json_validation")
     assert schema.value.hint == advice("registry")
 
 

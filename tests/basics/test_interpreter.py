@@ -23,7 +23,8 @@ def test_a_new_process_has_the_standard_library_and_the_same_kcluster(
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     monkeypatch.setattr(sys, "path", ["", tmp_path, *sys.path])  # Python ignores the Path
     done = subprocess.run(
-        interpreter.command("show", "--all"), env=interpreter.environment(), capture_output=True,
+        interpreter.python_command("show", "--all"), env=interpreter.child_environment(),
+        capture_output=True,
         text=True, check=False,
     )  # fmt: skip
     found = Path(interpreter.__file__).parents[1] / "__init__.py"
@@ -37,7 +38,7 @@ def test_the_search_path_needs_no_working_directory(
     monkeypatch.setattr(sys, "path", ["", "/packages"])
     tmp_path.rmdir()
     assert repr([str(Path(interpreter.__file__).parents[2]), "/packages"]) in str(
-        interpreter.command("show")
+        interpreter.python_command("show")
     )
 
 
@@ -50,7 +51,7 @@ def test_tools_that_measure_the_tests_do_not_measure_the_servers(
         "PYTHONPATH", "PYTHONOPTIMIZE", "PYDEVD_USE_FRAME_EVAL", "LD_PRELOAD", "HTTPS_PROXY",
     )  # fmt: skip
     monkeypatch.setattr(os, "environ", needed | dict.fromkeys(others, "1"))
-    assert interpreter.environment() == needed
+    assert interpreter.child_environment() == needed
 
 
 @pytest.mark.extended

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 
 
 @pytest.mark.parametrize(
@@ -15,4 +15,4 @@ from kcluster.basics.model import counted
     ],
 )
 def test_only_one_of_a_thing_is_in_the_singular(count: int, noun: str, text: str) -> None:
-    assert counted(count, noun) == text
+    assert pluralize(count, noun) == text

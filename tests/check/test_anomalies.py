@@ -3,35 +3,35 @@
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.anomalies import find
-from kcluster.check.history import FAIL, OK, UNKNOWN, History, Sent
+from kcluster.check.anomalies import find_anomalies
+from kcluster.check.history import FAIL, OK, UNKNOWN, ClientHistory, SentRecord
 
 TP = TopicPartition("orders", 0)
 
 
 def good():
-    history = History()
+    history = ClientHistory()
     for index, value in enumerate([b"a", b"b", b"c"]):
-        sent = Sent("p", TP, value, -1)
+        sent = SentRecord("p", TP, value, -1)
         history.sends.append(sent)
         sent.outcome, sent.offset = OK, index
     log = [(0, b"a"), (1, b"b"), (2, b"c")]
     history.logs[TP] = {1: list(log), 2: list(log)}
-    history.poll("c", TP, log)
+    history.record_poll("c", TP, log)
     return history
 
 
 def test_a_correct_history_has_no_anomalies():
-    assert not find(good())
+    assert not find_anomalies(good())
 
 
 def test_a_record_with_an_unknown_outcome_may_be_in_the_log_or_not():
     history = good()
-    history.sends.append(Sent("p", TP, b"d", -1, outcome=UNKNOWN))
-    assert not find(history)
+    history.sends.append(SentRecord("p", TP, b"d", -1, outcome=UNKNOWN))
+    assert not find_anomalies(history)
     for log in history.logs[TP].values():
         log.append((3, b"d"))
-    assert not find(history)
+    assert not find_anomalies(history)
 
 
 def lose(history):
@@ -58,12 +58,12 @@ def strange(history):
 
 
 def go_back(history):
-    history.poll("c", TP, [(1, b"b")])
+    history.record_poll("c", TP, [(1, b"b")])
 
 
 def skip(history):
     history.polls.clear()
-    history.poll("c", TP, [(0, b"a"), (2, b"c")])
+    history.record_poll("c", TP, [(0, b"a"), (2, b"c")])
 
 
 @pytest.mark.parametrize(
@@ -83,14 +83,14 @@ def skip(history):
 def test_an_anomaly_is_found_by_its_name(damage, name):
     history = good()
     damage(history)
-    assert name in find(history).counts
+    assert name in find_anomalies(history).counts
 
 
 def test_a_group_may_skip_records_below_an_attempted_deletion():
     history, place = good(), ("g", TP)
     history.groups.give(place, 2)
-    commit = history.groups.committing(place, "m", 1, 3)
+    commit = history.groups.record_commit(place, "m", 1, 3)
     commit.acknowledged = history.groups.moment()
-    assert set(find(history).counts) == {"skipped-record"}
+    assert set(find_anomalies(history).counts) == {"skipped-record"}
     history.deleted[TP] = 2
-    assert not find(history)
+    assert not find_anomalies(history)

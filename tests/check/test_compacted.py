@@ -5,22 +5,24 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.anomalies import find
-from kcluster.check.compacted import CompactedTruth
-from kcluster.check.history import OK, History, Sent
-from kcluster.check.seen import BatchSeen, InvariantViolated, RecordSeen
+from kcluster.check.anomalies import find_anomalies
+from kcluster.check.compacted import CommittedRecords
+from kcluster.check.history import OK, ClientHistory, SentRecord
+from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedRecord
 
 TP = TopicPartition("t", 0)
 
 
-def record(offset: int, key: bytes, *, is_tombstone: bool = False) -> RecordSeen:
-    return RecordSeen(offset, key, offset + 100, is_tombstone)
+def record(offset: int, key: bytes, *, is_tombstone: bool = False) -> ObservedRecord:
+    return ObservedRecord(offset, key, offset + 100, is_tombstone)
 
 
-def batch(*records: RecordSeen, base: int = -1, last: int = -1, epoch: int = 0) -> BatchSeen:
+def batch(
+    *records: ObservedRecord, base: int = -1, last: int = -1, epoch: int = 0
+) -> ObservedBatch:
     base = records[0].offset if base < 0 else base
     last = records[-1].offset if last < 0 else last
-    return BatchSeen(base, last, epoch, 0, records=records)
+    return ObservedBatch(base, last, epoch, 0, records=records)
 
 
 A0, B1, A2, B3 = (
@@ -32,19 +34,19 @@ A0, B1, A2, B3 = (
 
 
 @pytest.fixture
-def truth() -> CompactedTruth:
-    made = CompactedTruth()
-    made.commit(batch(A0, B1))
-    made.commit(batch(A2, B3, epoch=2))
+def truth() -> CommittedRecords:
+    made = CommittedRecords()
+    made.add_committed(batch(A0, B1))
+    made.add_committed(batch(A2, B3, epoch=2))
     return made
 
 
-def match(truth: CompactedTruth, seen: BatchSeen, start: int = 0) -> None:
-    truth.match(seen, start, 3, "LogMatching", "here")
+def match(truth: CommittedRecords, seen: ObservedBatch, start: int = 0) -> None:
+    truth.compare_batch(seen, start, 3, "LogMatching", "here")
 
 
 def test_only_records_with_a_newer_record_of_their_key_may_be_missing(
-    truth: CompactedTruth,
+    truth: CommittedRecords,
 ) -> None:
     match(truth, batch(base=0, last=1))
     match(truth, batch(A2, base=2, last=3, epoch=2), 2)
@@ -53,7 +55,7 @@ def test_only_records_with_a_newer_record_of_their_key_may_be_missing(
         match(truth, batch(B3, base=2, last=3, epoch=2), 2)
 
 
-def test_records_and_epochs_are_those_that_were_committed(truth: CompactedTruth) -> None:
+def test_records_and_epochs_are_those_that_were_committed(truth: CommittedRecords) -> None:
     with pytest.raises(InvariantViolated):
         match(truth, batch(record(0, b"z"), base=0, last=1))
     with pytest.raises(InvariantViolated):
@@ -66,30 +68,30 @@ def test_records_and_epochs_are_those_that_were_committed(truth: CompactedTruth)
 
 def test_a_batch_is_committed_with_all_its_records() -> None:
     with pytest.raises(InvariantViolated):
-        CompactedTruth().commit(batch(A0, base=0, last=1))
+        CommittedRecords().add_committed(batch(A0, base=0, last=1))
 
 
-def test_a_replica_keeps_the_last_value_of_each_key(truth: CompactedTruth) -> None:
-    truth.check_last([A2, B3], "here", is_strict=True)
-    truth.check_last([A0, A2], "here", is_strict=True)
-    truth.check_last([B1, A2], "here", is_strict=False)
+def test_a_replica_keeps_the_last_value_of_each_key(truth: CommittedRecords) -> None:
+    truth.check_last_values([A2, B3], "here", is_strict=True)
+    truth.check_last_values([A0, A2], "here", is_strict=True)
+    truth.check_last_values([B1, A2], "here", is_strict=False)
     with pytest.raises(InvariantViolated):
-        truth.check_last([B1, A2], "here", is_strict=True)
+        truth.check_last_values([B1, A2], "here", is_strict=True)
     with pytest.raises(InvariantViolated):
-        truth.check_last([A0, B3], "here", is_strict=False)
+        truth.check_last_values([A0, B3], "here", is_strict=False)
 
 
 def test_a_missing_record_is_lost_only_without_a_later_one_of_its_key() -> None:
-    history = History(compacted={TP: {0: b"a", 1: b"b", 2: b"a"}})
+    history = ClientHistory(compacted={TP: {0: b"a", 1: b"b", 2: b"a"}})
     for offset, key in enumerate((b"a", b"b", b"a")):
-        sent = Sent("p", TP, b"%d" % offset, -1, key=key)
+        sent = SentRecord("p", TP, b"%d" % offset, -1, key=key)
         history.sends.append(sent)
         sent.outcome, sent.offset = OK, offset
     history.logs[TP] = {1: [(1, b"1"), (2, b"2")], 2: [(0, b"0"), (1, b"1"), (2, b"2")]}
-    history.poll("c", TP, [(1, b"1")])
-    history.poll("c", TP, [(2, b"2")])
-    assert not find(history)
+    history.record_poll("c", TP, [(1, b"1")])
+    history.record_poll("c", TP, [(2, b"2")])
+    assert not find_anomalies(history)
     history.logs[TP][1] = [(2, b"2")]
-    assert find(history).counts == {"lost-write": 1}
-    history.poll("d", TP, [(0, b"0"), (2, b"2")])
-    assert find(history).counts == {"lost-write": 1, "poll-skip": 1}
+    assert find_anomalies(history).counts == {"lost-write": 1}
+    history.record_poll("d", TP, [(0, b"0"), (2, b"2")])
+    assert find_anomalies(history).counts == {"lost-write": 1, "poll-skip": 1}

@@ -5,86 +5,86 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.deletions import Deletions, passed
-from kcluster.check.seen import BatchSeen, InvariantViolated, ReplicaSeen
+from kcluster.check.deletions import DeletionChecker, segments_below_start
+from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedReplica
 
 TP = TopicPartition("orders", 0)
-BATCHES = [BatchSeen(at, at, 0, 0, max_timestamp=1_000 + at) for at in range(10)]
+BATCHES = [ObservedBatch(at, at, 0, 0, max_timestamp=1_000 + at) for at in range(10)]
 
 
-def seen(start: int, size_bytes: int = 0, *, is_leader: bool = True) -> ReplicaSeen:
-    return ReplicaSeen(1, 1, TP, b"id", is_leader, 0, start, 10, 10, size_bytes=size_bytes)
+def seen(start: int, size_bytes: int = 0, *, is_leader: bool = True) -> ObservedReplica:
+    return ObservedReplica(1, 1, TP, b"id", is_leader, 0, start, 10, 10, size_bytes=size_bytes)
 
 
 def test_no_record_is_deleted_without_a_reason() -> None:
     with pytest.raises(InvariantViolated, match="only retention or a request deletes records"):
-        Deletions().start_moved(seen(1), BATCHES, 1 << 50)
+        DeletionChecker().check_log_start(seen(1), BATCHES, 1 << 50)
 
 
 def test_a_request_deletes_the_records_below_its_offset_only() -> None:
-    deletions = Deletions()
-    deletions.ask(TP, 4)
-    deletions.start_moved(seen(4), BATCHES, 0)
-    assert deletions.start(b"id", 0) == 4
+    deletions = DeletionChecker()
+    deletions.allow_delete_records(TP, 4)
+    deletions.check_log_start(seen(4), BATCHES, 0)
+    assert deletions.log_start_offset(b"id", 0) == 4
     with pytest.raises(InvariantViolated):
-        deletions.start_moved(seen(5), BATCHES, 0)
+        deletions.check_log_start(seen(5), BATCHES, 0)
 
 
 def test_retention_deletes_old_records_only() -> None:
-    deletions = Deletions()
-    deletions.may_age("orders", 500)
-    deletions.start_moved(seen(3), BATCHES, 1_503)
+    deletions = DeletionChecker()
+    deletions.allow_retention_ms("orders", 500)
+    deletions.check_log_start(seen(3), BATCHES, 1_503)
     with pytest.raises(InvariantViolated):
-        deletions.start_moved(seen(4), BATCHES, 1_503)
+        deletions.check_log_start(seen(4), BATCHES, 1_503)
 
 
 def test_retention_by_size_leaves_at_least_retention_bytes() -> None:
-    deletions = Deletions()
-    deletions.may_outgrow("orders", 100)
-    deletions.start_moved(seen(3, 100), BATCHES, 0)
+    deletions = DeletionChecker()
+    deletions.allow_retention_bytes("orders", 100)
+    deletions.check_log_start(seen(3, 100), BATCHES, 0)
     with pytest.raises(InvariantViolated):
-        deletions.start_moved(seen(4, 99), BATCHES, 0)
+        deletions.check_log_start(seen(4, 99), BATCHES, 0)
 
 
 def test_only_committed_records_are_deleted() -> None:
-    deletions = Deletions()
-    deletions.ask(TP, -1)
+    deletions = DeletionChecker()
+    deletions.allow_delete_records(TP, -1)
     with pytest.raises(InvariantViolated, match="committed"):
-        deletions.start_moved(seen(11), BATCHES, 0)
+        deletions.check_log_start(seen(11), BATCHES, 0)
 
 
 def test_a_segment_is_passed_when_all_its_records_are_below_the_log_start() -> None:
-    assert [passed(start, 10, [0, 4, 7]) for start in (0, 3, 4, 9, 10)] == [
+    assert [segments_below_start(start, 10, [0, 4, 7]) for start in (0, 3, 4, 9, 10)] == [
         [], [], [0], [0, 4], [0, 4, 7],
     ]  # fmt: skip
-    assert passed(10, 10, [10]) == []
+    assert segments_below_start(10, 10, [10]) == []
 
 
 def test_no_replica_keeps_segments_below_its_log_start() -> None:
-    deletions = Deletions()
+    deletions = DeletionChecker()
     first, second = (TP, b"id", 0), (TP, b"id", 4)
-    deletions.looked(1, {first})
-    deletions.looked(2, {first})
-    deletions.looked(1, {second})
-    deletions.ended(1)
-    deletions.looked(1, {second})
+    deletions.check_old_segments(1, {first})
+    deletions.check_old_segments(2, {first})
+    deletions.check_old_segments(1, {second})
+    deletions.on_broker_exit(1)
+    deletions.check_old_segments(1, {second})
     with pytest.raises(InvariantViolated, match="has not deleted"):
-        deletions.looked(1, {first, second})
+        deletions.check_old_segments(1, {first, second})
 
 
 def test_a_replica_may_lack_its_first_records_after_a_power_failure_until_it_is_in_the_isr() -> (
     None
 ):
-    deletions = Deletions()
+    deletions = DeletionChecker()
     late = seen(4, is_leader=False)
-    deletions.start_moved(late, BATCHES, 0, is_counted_on=False, has_lost=True)
+    deletions.check_log_start(late, BATCHES, 0, is_counted_on=False, has_lost=True)
     # Its broker is killed before the replica has contacted its leader, and starts again.
-    deletions.start_moved(late, BATCHES, 0, is_counted_on=False)
-    assert deletions.start(b"id", 0) == 0
+    deletions.check_log_start(late, BATCHES, 0, is_counted_on=False)
+    assert deletions.log_start_offset(b"id", 0) == 0
     with pytest.raises(InvariantViolated, match="only retention or a request deletes records"):
-        deletions.start_moved(late, BATCHES, 0)
+        deletions.check_log_start(late, BATCHES, 0)
 
 
 def test_a_replica_outside_the_isr_that_lost_nothing_deletes_nothing() -> None:
     with pytest.raises(InvariantViolated, match="only retention or a request deletes records"):
-        Deletions().start_moved(seen(1, is_leader=False), BATCHES, 0, is_counted_on=False)
+        DeletionChecker().check_log_start(seen(1, is_leader=False), BATCHES, 0, is_counted_on=False)

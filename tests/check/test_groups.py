@@ -5,35 +5,35 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.groups import GroupHistory, find
+from kcluster.check.groups import MemberHistory, find_anomalies
 
 TP = TopicPartition("orders", 0)
 GROUP_PARTITION = ("g", TP)
 KNOWN = {TP: [0, 1, 2, 3, 5]}
 
 
-def commit(history: GroupHistory, generation: int, offset: int, member: str = "a") -> None:
-    made = history.committing(GROUP_PARTITION, member, generation, offset)
-    made.acknowledged = history.moment()
+def commit(history: MemberHistory, generation: int, offset: int, member: str = "a") -> None:
+    made = history.record_commit(GROUP_PARTITION, member, generation, offset)
+    made.acknowledged = history.next_moment()
 
 
-def read(history: GroupHistory, offset: int) -> None:
-    asked = history.moment()
-    history.read(GROUP_PARTITION, "b", offset, asked)
+def read(history: MemberHistory, offset: int) -> None:
+    asked = history.next_moment()
+    history.record_offset_fetch(GROUP_PARTITION, "b", offset, asked)
 
 
-def give(history: GroupHistory, *offsets: int) -> None:
+def give(history: MemberHistory, *offsets: int) -> None:
     for offset in offsets:
-        history.give(GROUP_PARTITION, offset)
+        history.record_delivery(GROUP_PARTITION, offset)
 
 
-def good() -> GroupHistory:
-    history = GroupHistory()
-    history.assigned("g", 1, "a", [TP])
+def good() -> MemberHistory:
+    history = MemberHistory()
+    history.record_assignment("g", 1, "a", [TP])
     read(history, -1)
     give(history, 0, 1, 2)
     commit(history, 1, 3)
-    history.assigned("g", 2, "b", [TP])
+    history.record_assignment("g", 2, "b", [TP])
     read(history, 3)
     give(history, 2, 3, 5)
     commit(history, 2, 6, "b")
@@ -41,8 +41,8 @@ def good() -> GroupHistory:
     return history
 
 
-def names(history: GroupHistory) -> set[str]:
-    return {name for name, _ in find(history, KNOWN)}
+def names(history: MemberHistory) -> set[str]:
+    return {name for name, _ in find_anomalies(history, KNOWN)}
 
 
 def test_a_correct_history_has_no_anomalies_and_counts_repeated_records() -> None:
@@ -51,32 +51,32 @@ def test_a_correct_history_has_no_anomalies_and_counts_repeated_records() -> Non
     assert history.repeated == 1
 
 
-def share(history: GroupHistory) -> None:
-    history.assigned("g", 2, "a", [TP])
+def share(history: MemberHistory) -> None:
+    history.record_assignment("g", 2, "a", [TP])
 
 
-def forget(history: GroupHistory) -> None:
+def forget(history: MemberHistory) -> None:
     read(history, -1)
 
 
-def go_back(history: GroupHistory) -> None:
+def go_back(history: MemberHistory) -> None:
     read(history, 3)
 
 
-def invent(history: GroupHistory) -> None:
+def invent(history: MemberHistory) -> None:
     read(history, 4)
 
 
-def commit_late(history: GroupHistory) -> None:
+def commit_late(history: MemberHistory) -> None:
     commit(history, 1, 6)
 
 
-def skip(history: GroupHistory) -> None:
+def skip(history: MemberHistory) -> None:
     del history.given[GROUP_PARTITION][1]
 
 
-def commit_ahead(history: GroupHistory) -> None:
-    history.given[GROUP_PARTITION][5] = history.moment()
+def commit_ahead(history: MemberHistory) -> None:
+    history.given[GROUP_PARTITION][5] = history.next_moment()
 
 
 @pytest.mark.parametrize(
@@ -98,36 +98,38 @@ def test_an_anomaly_is_found_by_its_name(damage, name: str) -> None:  # type: ig
 
 
 def test_a_group_that_was_deleted_uses_its_generations_again() -> None:
-    history = GroupHistory()
-    history.assigned("g", 1, "a", [TP])
-    history.deleted("g")
-    history.assigned("g", 1, "b", [TP])
+    history = MemberHistory()
+    history.record_assignment("g", 1, "a", [TP])
+    history.record_deletion("g")
+    history.record_assignment("g", 1, "b", [TP])
     assert names(history) == set()
-    history.assigned("g", 1, "c", [TP])
-    assert list(find(history, KNOWN)) == [("two-owners", "g generation 1: orders-0 of ['b', 'c']")]
+    history.record_assignment("g", 1, "c", [TP])
+    assert list(find_anomalies(history, KNOWN)) == [
+        ("two-owners", "g generation 1: orders-0 of ['b', 'c']")
+    ]
 
 
 def test_a_deletion_excuses_no_two_owners_before_it_or_in_another_group() -> None:
-    history = GroupHistory()
-    history.assigned("g", 1, "a", [TP])
-    history.deleted("other")
-    history.assigned("g", 1, "b", [TP])
-    history.deleted("g")
+    history = MemberHistory()
+    history.record_assignment("g", 1, "a", [TP])
+    history.record_deletion("other")
+    history.record_assignment("g", 1, "b", [TP])
+    history.record_deletion("g")
     assert names(history) == {"two-owners"}
 
 
 def test_a_paused_member_may_receive_its_assignment_after_the_group_was_deleted() -> None:
-    history = GroupHistory()
-    asked = history.moment()
-    history.deleted("g")
-    history.assigned("g", 1, "b", [TP])
-    history.assigned("g", 1, "a", [TP], asked)
+    history = MemberHistory()
+    asked = history.next_moment()
+    history.record_deletion("g")
+    history.record_assignment("g", 1, "b", [TP])
+    history.record_assignment("g", 1, "a", [TP], asked)
     assert names(history) == set()
 
 
 def test_offset_fetch_may_return_a_commit_without_a_reply_or_not() -> None:
     history = good()
-    history.committing(GROUP_PARTITION, "b", 2, 5)
+    history.record_commit(GROUP_PARTITION, "b", 2, 5)
     read(history, 6)
     read(history, 5)
     assert names(history) == set()
@@ -135,7 +137,7 @@ def test_offset_fetch_may_return_a_commit_without_a_reply_or_not() -> None:
 
 def test_an_offset_that_was_returned_once_is_committed() -> None:
     history = good()
-    history.committing(GROUP_PARTITION, "b", 2, 5)
+    history.record_commit(GROUP_PARTITION, "b", 2, 5)
     read(history, 5)
     read(history, 6)
     assert names(history) == {"lost-commit"}
@@ -143,7 +145,7 @@ def test_an_offset_that_was_returned_once_is_committed() -> None:
 
 def test_a_commit_without_a_reply_is_replaced_by_a_later_generation() -> None:
     history = good()
-    history.committing(GROUP_PARTITION, "b", 2, 5)
+    history.record_commit(GROUP_PARTITION, "b", 2, 5)
     commit(history, 3, 6, "c")
     read(history, 5)
     assert names(history) == {"lost-commit"}
@@ -151,7 +153,7 @@ def test_a_commit_without_a_reply_is_replaced_by_a_later_generation() -> None:
 
 def test_a_refused_commit_is_never_returned() -> None:
     history = good()
-    history.committing(GROUP_PARTITION, "b", 2, 5).is_refused = True
+    history.record_commit(GROUP_PARTITION, "b", 2, 5).is_refused = True
     read(history, 5)
     assert names(history) == {"lost-commit"}
 
@@ -165,34 +167,34 @@ def test_a_group_may_set_its_offset_back() -> None:
 
 def test_a_late_acknowledgement_does_not_make_a_commit_the_newest() -> None:
     history = good()
-    old = history.committing(GROUP_PARTITION, "a", 1, 4)
+    old = history.record_commit(GROUP_PARTITION, "a", 1, 4)
     commit(history, 3, 9, "b")
-    old.acknowledged = history.moment()
-    assert history.last_known(GROUP_PARTITION) == 9
+    old.acknowledged = history.next_moment()
+    assert history.last_known_commit(GROUP_PARTITION) == 9
 
 
 def test_a_commit_that_was_returned_is_known_without_its_acknowledgement() -> None:
     history = good()
-    history.committing(GROUP_PARTITION, "b", 2, 8)
-    assert history.last_known(GROUP_PARTITION) == 6
+    history.record_commit(GROUP_PARTITION, "b", 2, 8)
+    assert history.last_known_commit(GROUP_PARTITION) == 6
     read(history, 8)
-    assert history.last_known(GROUP_PARTITION) == 8
-    assert GroupHistory().last_known(GROUP_PARTITION) == -1
+    assert history.last_known_commit(GROUP_PARTITION) == 8
+    assert MemberHistory().last_known_commit(GROUP_PARTITION) == -1
 
 
 def test_a_returned_offset_may_be_the_older_of_two_commits_with_it() -> None:
     """The newer commit's generation may have been lost with the group coordinator."""
     history = good()
     commit(history, 1, 6, "a")
-    history.committing(GROUP_PARTITION, "a", 69, 6)
+    history.record_commit(GROUP_PARTITION, "a", 69, 6)
     read(history, 6)
     commit(history, 4, 9, "b")
-    assert history.last_known(GROUP_PARTITION) == 9
+    assert history.last_known_commit(GROUP_PARTITION) == 9
 
 
 def test_an_offset_that_is_returned_again_after_its_replacement_is_a_newer_commit() -> None:
     history = good()
     commit(history, 2, 9, "a")
-    history.committing(GROUP_PARTITION, "b", 3, 6)
+    history.record_commit(GROUP_PARTITION, "b", 3, 6)
     read(history, 6)
-    assert history.last_known(GROUP_PARTITION) == 6
+    assert history.last_known_commit(GROUP_PARTITION) == 6

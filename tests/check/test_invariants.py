@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.invariants import Ledger
-from kcluster.check.seen import BatchSeen, InvariantViolated, Position, ReplicaSeen
+from kcluster.check.invariants import InvariantChecker
+from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedPosition, ObservedReplica
 from kcluster.core.metadata.records import PartitionChanged
 
 TP = TopicPartition("orders", 0)
@@ -15,30 +15,30 @@ ALL = frozenset({1, 2, 3})
 
 
 def batch(offset, epoch=0, digest=None, sequence=-1, producer=-1):
-    return BatchSeen(offset, offset, epoch, digest or offset, producer, 0, sequence)
+    return ObservedBatch(offset, offset, epoch, digest or offset, producer, 0, sequence)
 
 
 class Partition:
     """A partition with three replicas. Each has a list of batches."""
 
     def __init__(self):
-        self.ledger = Ledger()
+        self.ledger = InvariantChecker()
         self.logs = {1: [], 2: [], 3: []}
         self.seen = {
-            id: ReplicaSeen(id, 10 + id, TP, ID, id == 1, 0, 0, 0, 0, ALL, ALL, 2)
+            id: ObservedReplica(id, 10 + id, TP, ID, id == 1, 0, 0, 0, 0, ALL, ALL, 2)
             for id in self.logs
         }
         self.ledger.running = {id: 10 + id for id in self.logs}
         self.ledger.registered = dict(self.ledger.running)
         self.state = PartitionChanged(ID, 0, [1, 2, 3], [1, 2, 3], 1, 0, 0)
         self.alive = ALL
-        self.ledger.partition_state(TP, self.state, self.alive)
+        self.ledger.check_partition_state(TP, self.state, self.alive)
         for id in self.logs:
             self.look(id)
 
     def look(self, id, **changes):
         self.seen[id] = replace(self.seen[id], log_end_offset=len(self.logs[id]), **changes)
-        self.ledger.replica(
+        self.ledger.check_replica(
             self.seen[id],
             lambda start, end: [b for b in self.logs[id] if start <= b.base_offset < end],
         )
@@ -52,7 +52,7 @@ class Partition:
         fields = {f: getattr(self.state, f) for f in self.state.__struct_fields__}
         fields["partition_epoch"] += 1
         self.state = PartitionChanged(**(fields | changes))
-        self.ledger.partition_state(TP, self.state, self.alive)
+        self.ledger.check_partition_state(TP, self.state, self.alive)
 
 
 def broken(rule, partition, action):
@@ -152,20 +152,20 @@ def test_a_batch_must_not_be_committed_twice():
 
 def test_only_committed_records_may_be_acknowledged():
     partition = committed()
-    partition.ledger.acknowledged(TP, 1, 1)
-    broken("INV-15", partition, lambda: partition.ledger.acknowledged(TP, 2, 1))
+    partition.ledger.check_produce_response(TP, 1, 1)
+    broken("INV-15", partition, lambda: partition.ledger.check_produce_response(TP, 2, 1))
 
 
 def test_consumers_must_not_read_above_the_high_watermark():
     partition = committed()
-    partition.ledger.consumed(TP, [batch(1)])
-    broken("INV-16", partition, lambda: partition.ledger.consumed(TP, [batch(2)]))
+    partition.ledger.check_fetch_response(TP, [batch(1)])
+    broken("INV-16", partition, lambda: partition.ledger.check_fetch_response(TP, [batch(2)]))
 
 
 def test_the_metadata_image_at_an_offset_must_be_the_same_everywhere():
     partition = Partition()
-    partition.ledger.image("broker 1", 5, 1)
-    broken("INV-17", partition, lambda: partition.ledger.image("broker 2", 5, 2))
+    partition.ledger.check_image("broker 1", 5, 1)
+    broken("INV-17", partition, lambda: partition.ledger.check_image("broker 2", 5, 2))
 
 
 def test_a_high_watermark_must_not_be_beyond_the_log():
@@ -177,7 +177,7 @@ def test_a_change_of_the_isr_must_move_the_high_watermark():
     partition = Partition()
     partition.write(batch(0))
     partition.decide(isr=[1, 2])
-    positions = tuple(Position(id, 10 + id, 1, has_stream=id < 3) for id in ALL)
+    positions = tuple(ObservedPosition(id, 10 + id, 1, has_stream=id < 3) for id in ALL)
     shrunk = frozenset({1, 2})
     broken(
         "INV-4",
@@ -191,7 +191,7 @@ def test_a_leader_that_died_during_its_turn_need_not_have_moved_the_high_waterma
     partition = Partition()
     partition.write(batch(0))
     partition.decide(isr=[1, 2])
-    positions = tuple(Position(id, 10 + id, 1, has_stream=id < 3) for id in ALL)
+    positions = tuple(ObservedPosition(id, 10 + id, 1, has_stream=id < 3) for id in ALL)
     shrunk = frozenset({1, 2})
     partition.look(1, isr=shrunk, maximal_isr=shrunk, positions=positions, is_settled=False)
 
@@ -199,15 +199,15 @@ def test_a_leader_that_died_during_its_turn_need_not_have_moved_the_high_waterma
 def test_a_follower_must_hold_all_records_below_its_position():
     partition = Partition()
     partition.write(batch(0), ids=(1,))
-    positions = (Position(2, 12, 1, has_stream=True),)
+    positions = (ObservedPosition(2, 12, 1, has_stream=True),)
     broken("INV-4", partition, lambda: partition.look(1, positions=positions))
     # The position of an incarnation that has ended is not checked.
-    partition.look(1, positions=(Position(2, 11, 1, has_stream=True),))
+    partition.look(1, positions=(ObservedPosition(2, 11, 1, has_stream=True),))
 
 
 def test_a_leader_must_not_push_records_that_it_has_not_written():
     partition = Partition()
-    partition.look(1, positions=(Position(2, 12, 0, has_stream=True),))
+    partition.look(1, positions=(ObservedPosition(2, 12, 0, has_stream=True),))
     partition.logs[2].append(batch(0))
     broken("REP-1", partition, lambda: partition.look(2))
 
@@ -244,13 +244,13 @@ def test_only_an_eligible_replica_may_be_elected():
 def test_another_replica_may_be_elected_when_all_eligible_ones_have_lost_data():
     partition = Partition()
     partition.decide(isr=[], elr=[1], leader=-1, leader_epoch=1)
-    partition.ledger.elections.registered(1, set(), {})
+    partition.ledger.elections.check_registration(1, set(), {})
     partition.decide(isr=[2], elr=[], leader=2, leader_epoch=2, recovering=True)
     assert partition.state.recovering
 
 
 def test_a_leader_must_not_learn_of_an_isr_before_it_is_durable():
     partition = Partition()
-    partition.ledger.elections.committed({(ID, 0): 4})
+    partition.ledger.elections.record_durable_epochs({(ID, 0): 4})
     partition.look(1, partition_epoch=4)
     broken("REP-7", partition, lambda: partition.look(1, partition_epoch=5))

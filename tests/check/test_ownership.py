@@ -4,7 +4,7 @@ it yet."""
 from __future__ import annotations
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.groups import GroupHistory, find
+from kcluster.check.groups import MemberHistory, find_anomalies
 
 TP = TopicPartition("orders", 0)
 GROUP_PARTITION = ("g", TP)
@@ -14,23 +14,23 @@ class Heartbeats:
     """A history of heartbeats. Each is answered before the next one is sent."""
 
     def __init__(self) -> None:
-        self.history = GroupHistory()
+        self.history = MemberHistory()
 
     def beat(self, member: str, *, gives: bool = False, claims: bool = False) -> Heartbeats:
-        asked, responded = self.history.moment(), self.history.moment()
+        asked, responded = self.history.next_moment(), self.history.next_moment()
         if claims:
-            self.history.ownership.claimed(GROUP_PARTITION, member, asked, responded)
+            self.history.ownership.record_claim(GROUP_PARTITION, member, asked, responded)
         if gives:
-            self.history.ownership.given(GROUP_PARTITION, member, asked, responded)
+            self.history.ownership.record_assignment(GROUP_PARTITION, member, asked, responded)
         return self
 
     def revoke(self, member: str) -> Heartbeats:
-        self.history.ownership.revoked(GROUP_PARTITION, member)
+        self.history.ownership.record_revocation(GROUP_PARTITION, member)
         return self
 
     @property
     def names(self) -> set[str]:
-        return {name for name, _ in find(self.history, {})}
+        return {name for name, _ in find_anomalies(self.history, {})}
 
 
 def owned_by_a() -> Heartbeats:

@@ -3,8 +3,8 @@
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.producers import batch_committed, log_opened, producers_of
-from kcluster.check.seen import BatchSeen, InvariantViolated, ProducerSeen, ReplicaSeen
+from kcluster.check.producers import check_loaded_producers, check_sequence, producer_states
+from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedProducer, ObservedReplica
 from kcluster.wire.records.batches import CONTROL, TRANSACTIONAL, Record, build_batch, read_header
 
 
@@ -17,8 +17,8 @@ def batch(offset, producer, epoch=0):
 
 
 def opened(known, *batches):
-    log_opened(
-        ReplicaSeen(
+    check_loaded_producers(
+        ObservedReplica(
             1,
             11,
             TopicPartition("orders", 0),
@@ -29,24 +29,24 @@ def opened(known, *batches):
             9,
             0,
             producers=known,
-            producers_in_log=producers_of(batches),
+            producers_in_log=producer_states(batches),
         )
     )
 
 
 def test_the_last_five_batches_of_the_newest_epoch_are_known():
     old, new = (batch(0, 7), batch(1, 7)), [batch(offset, 7, epoch=1) for offset in range(2, 9)]
-    assert producers_of([*old, batch(9, -1)]) == {7: ProducerSeen(0, (0, 1))}
-    assert producers_of([*old, *new]) == {7: ProducerSeen(1, (4, 5, 6, 7, 8))}
+    assert producer_states([*old, batch(9, -1)]) == {7: ObservedProducer(0, (0, 1))}
+    assert producer_states([*old, *new]) == {7: ObservedProducer(1, (4, 5, 6, 7, 8))}
 
 
 @pytest.mark.parametrize(
     "known",
     [
-        pytest.param({7: ProducerSeen(0, (3, 5))}, id="the same"),
-        pytest.param({7: ProducerSeen(0, (1, 3, 5)), 8: ProducerSeen(0, (0,))}, id="more"),
-        pytest.param({7: ProducerSeen(0, (4, 5, 6, 7, 8))}, id="five newer ones"),
-        pytest.param({7: ProducerSeen(1, (6,))}, id="a newer epoch"),
+        pytest.param({7: ObservedProducer(0, (3, 5))}, id="the same"),
+        pytest.param({7: ObservedProducer(0, (1, 3, 5)), 8: ObservedProducer(0, (0,))}, id="more"),
+        pytest.param({7: ObservedProducer(0, (4, 5, 6, 7, 8))}, id="five newer ones"),
+        pytest.param({7: ObservedProducer(1, (6,))}, id="a newer epoch"),
     ],
 )
 def test_a_log_may_know_more_than_its_batches_say(known):
@@ -57,9 +57,9 @@ def test_a_log_may_know_more_than_its_batches_say(known):
     "known",
     [
         pytest.param({}, id="nothing"),
-        pytest.param({8: ProducerSeen(1, (3, 5))}, id="another"),
-        pytest.param({7: ProducerSeen(1, (5,))}, id="the last one only"),
-        pytest.param({7: ProducerSeen(0, (3, 5))}, id="an older epoch"),
+        pytest.param({8: ObservedProducer(1, (3, 5))}, id="another"),
+        pytest.param({7: ObservedProducer(1, (5,))}, id="the last one only"),
+        pytest.param({7: ObservedProducer(0, (3, 5))}, id="an older epoch"),
     ],
 )
 def test_a_log_must_not_know_less_than_its_batches_say(known):
@@ -69,19 +69,19 @@ def test_a_log_must_not_know_less_than_its_batches_say(known):
 
 def test_a_marker_keeps_the_sequence_or_begins_a_new_epoch():
     def seen(offset, epoch, sequence, attributes=TRANSACTIONAL):
-        return BatchSeen(offset, offset, 0, 0, 7, epoch, sequence, attributes=attributes)
+        return ObservedBatch(offset, offset, 0, 0, 7, epoch, sequence, attributes=attributes)
 
     marker, known = TRANSACTIONAL | CONTROL, {}
     for batch in (
         seen(0, 0, 0), seen(1, 0, -1, marker), seen(2, 0, 1),
         seen(3, 1, -1, marker), seen(4, 1, 0),
     ):  # fmt: skip
-        batch_committed(known, batch, "here")
+        check_sequence(known, batch, "here")
     with pytest.raises(InvariantViolated, match="TXN-9"):
-        batch_committed(known, seen(5, 0, -1, marker), "here")
+        check_sequence(known, seen(5, 0, -1, marker), "here")
 
 
 @pytest.mark.parametrize("offsets", [(3, 3), (3, 9)])
 def test_a_log_knows_each_of_its_batches_once_and_no_others(offsets):
     with pytest.raises(InvariantViolated, match="INV-14"):
-        opened({7: ProducerSeen(0, offsets)}, batch(3, 7))
+        opened({7: ObservedProducer(0, offsets)}, batch(3, 7))

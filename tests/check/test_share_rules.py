@@ -5,30 +5,32 @@ import itertools
 import pytest
 
 from kcluster.basics.model import TopicId, TopicPartition
-from kcluster.check.deletions import Deletions
-from kcluster.check.partition import PartitionTruth
-from kcluster.check.seen import BatchSeen, InvariantViolated
-from kcluster.check.share_deliveries import Deliveries, Session
-from kcluster.check.share_states import ShareState, Terms
+from kcluster.check.deletions import DeletionChecker
+from kcluster.check.partition import TrackedPartition
+from kcluster.check.seen import InvariantViolated, ObservedBatch
+from kcluster.check.share_deliveries import DeliveryChecker, MemberSessions
+from kcluster.check.share_states import ShareGroupSettings, ShareState
 from kcluster.wire.bus.share_commands import ShareKey
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.records.share_state_records import ShareSnapshotValue, StateBatch
 
 KEY = ShareKey("g", TopicId(b"t" * 16), 0)
-TERMS = Terms(1000, delivery_limit=2, lock_limit=5, is_earliest=True, is_read_committed=False)
+TERMS = ShareGroupSettings(
+    1000, delivery_limit=2, lock_limit=5, is_earliest=True, is_read_committed=False
+)
 
 
 class Story:
     """A share-partition of ten records that begins at offset 0, with two members."""
 
     def __init__(self):
-        log = PartitionTruth(TopicPartition("t", 0))
-        log.commit(BatchSeen(0, 9, 0, 0), "")
-        self.deletions = Deletions()
+        log = TrackedPartition(TopicPartition("t", 0))
+        log.add_committed(ObservedBatch(0, 9, 0, 0), "")
+        self.deletions = DeletionChecker()
         self.state = ShareState(KEY, TERMS, log, self.deletions)
-        self.deliveries = Deliveries(self.state)
+        self.deliveries = DeliveryChecker(self.state)
         self.moment = itertools.count(1).__next__
-        self.a, self.b = Session("a"), Session("b")
+        self.a, self.b = MemberSessions("a"), MemberSessions("b")
         self.a.open(1, self.moment(), self.moment())
         self.store(0, epoch=-1)
 
@@ -37,16 +39,16 @@ class Story:
             leader_epoch=epoch, writer_epoch=epoch, start_offset=start, decision_offset=decision,
             create_timestamp=created, state_batches=[StateBatch(at, at, 4, 1) for at in archived],
         )  # fmt: skip
-        self.state.committed(snapshot, self.moment())
+        self.state.check_snapshot(snapshot, self.moment())
 
     def deliver(self, member, *offsets, at_ms=0, epoch=0, asked=None):
         counts = dict.fromkeys(offsets, 1)
-        self.deliveries.delivered(
+        self.deliveries.check_delivery(
             member, counts, epoch, asked or self.moment(), self.moment(), at_ms
         )
 
     def send(self, kind, offset):
-        self.deliveries.acknowledging(self.a, range(offset, offset + 1), kind)
+        self.deliveries.on_acknowledge_request(self.a, range(offset, offset + 1), kind)
 
 
 @pytest.fixture
@@ -69,7 +71,9 @@ def test_a_locked_record_goes_to_another_member_only_after_its_lock_or_its_leade
 
 def test_a_confirmed_renewal_extends_a_lock(story):
     story.send(AcknowledgeType.RENEW, 0)
-    story.deliveries.acknowledged(story.a, range(1), AcknowledgeType.RENEW, 0, (500, 501))
+    story.deliveries.on_acknowledge_response(
+        story.a, range(1), AcknowledgeType.RENEW, 0, (500, 501)
+    )
     with breaks("SHR-1"):
         story.deliver(story.b, 0, at_ms=1499)
 
@@ -77,7 +81,7 @@ def test_a_confirmed_renewal_extends_a_lock(story):
 def test_an_accepted_record_is_delivered_only_to_a_fetch_from_before_its_commit(story):
     story.send(AcknowledgeType.ACCEPT, 0)
     with breaks("SHR-2"):
-        story.state.finished(range(1), story.moment())
+        story.state.check_acknowledged(range(1), story.moment())
     early = story.moment()
     story.store(1)
     with breaks("SHR-2"):
@@ -134,15 +138,15 @@ def test_a_session_ends_with_the_connection_that_has_opened_it_last(story):
     story.a.open(2, story.moment(), story.moment())
     story.a.disconnected(1, story.moment(), 10)
     with breaks("SHR-9"):
-        story.a.was_not_found()
+        story.a.check_session_lost()
     story.a.disconnected(2, story.moment(), 10)
-    story.a.was_not_found()
+    story.a.check_session_lost()
     with breaks("SHR-9"):
         story.deliver(story.b, 2, at_ms=10)
 
 
 def test_a_group_is_finished_when_its_start_offset_is_the_end_of_the_log(story):
-    assert story.state.unfinished() == "g is at 0 of 10 in t-0"
+    assert story.state.describe_unfinished() == "g is at 0 of 10 in t-0"
     story.deletions.starts[KEY.topic_id, 0] = 10
     story.store(10)
-    assert not story.state.unfinished()
+    assert not story.state.describe_unfinished()

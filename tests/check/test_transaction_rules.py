@@ -7,15 +7,19 @@ from dataclasses import replace
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.seen import BatchSeen, InvariantViolated, RecordSeen, ReplicaSeen
+from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedRecord, ObservedReplica
 from kcluster.check.transaction_rules import (
-    Aborted,
+    AbortedFilter,
     CoordinatedTransactions,
+    EpochOwners,
     LogTransactions,
-    Owners,
 )
-from kcluster.core.coordinators.transactions.records import record, tombstone
-from kcluster.core.coordinators.transactions.transaction import Producer, State, Transaction
+from kcluster.core.coordinators.transactions.records import state_record, tombstone
+from kcluster.core.coordinators.transactions.transaction import (
+    ProducerIdAndEpoch,
+    State,
+    TransactionMetadata,
+)
 from kcluster.wire.records.batches import CONTROL, TRANSACTIONAL
 from kcluster.wire.records.markers import Marker
 
@@ -23,24 +27,24 @@ HERE, THERE = TopicPartition("payments", 0), TopicPartition("payments", 1)
 COMMIT, ABORT = Marker(True, 0), Marker(False, 0)
 
 
-def data(offset: int, producer: int = 7, epoch: int = 0) -> BatchSeen:
-    return BatchSeen(offset, offset, 0, 0, producer, epoch, 0, attributes=TRANSACTIONAL)
+def data(offset: int, producer: int = 7, epoch: int = 0) -> ObservedBatch:
+    return ObservedBatch(offset, offset, 0, 0, producer, epoch, 0, attributes=TRANSACTIONAL)
 
 
-def marker(offset: int, says: Marker, producer: int = 7, epoch: int = 0) -> BatchSeen:
+def marker(offset: int, says: Marker, producer: int = 7, epoch: int = 0) -> ObservedBatch:
     attributes = TRANSACTIONAL | CONTROL
-    return BatchSeen(offset, offset, 0, 0, producer, epoch, attributes=attributes, marker=says)
+    return ObservedBatch(offset, offset, 0, 0, producer, epoch, attributes=attributes, marker=says)
 
 
-def log_of(*batches: BatchSeen) -> LogTransactions:
+def log_of(*batches: ObservedBatch) -> LogTransactions:
     log = LogTransactions()
     for batch in batches:
-        log.commit(batch, "here")
+        log.add_committed(batch, "here")
     return log
 
 
-def replica(end: int, stable_end: int, open: dict[int, int]) -> ReplicaSeen:
-    return ReplicaSeen(
+def replica(end: int, stable_end: int, open: dict[int, int]) -> ObservedReplica:
+    return ObservedReplica(
         1, 1, HERE, bytes(16), False, 0, 0, end, end,
         last_stable_offset=stable_end, open_transactions=open,
     )  # fmt: skip
@@ -82,13 +86,13 @@ def test_a_replica_need_not_know_transactions_whose_records_are_deleted() -> Non
 def test_markers_of_earlier_coordinators_are_refused() -> None:
     log = log_of(marker(0, Marker(True, 3)), marker(1, Marker(True, 3)))
     with violates("TXN-9"):
-        log.commit(marker(2, Marker(True, 2)), "here")
+        log.add_committed(marker(2, Marker(True, 2)), "here")
 
 
-def read(log: LogTransactions, batches: list[BatchSeen], *aborted: tuple[int, int]) -> None:
-    skips = Aborted(aborted)
+def read(log: LogTransactions, batches: list[ObservedBatch], *aborted: tuple[int, int]) -> None:
+    skips = AbortedFilter(aborted)
     for batch in batches:
-        log.read(batch, skips, "here", is_empty=False)
+        log.check_fetched_batch(batch, skips, "here", is_empty=False)
 
 
 def test_a_response_names_aborted_transactions_and_no_others() -> None:
@@ -117,10 +121,13 @@ def store(
     transactions: CoordinatedTransactions, state: State, *partitions: TopicPartition, id: str = "a",
     producer: int = 7, epoch: int = 0,
 ) -> None:  # fmt: skip
-    stored = record(
-        id, Transaction(Producer(producer, epoch), 1_000, state, 0, frozenset(partitions))
+    stored = state_record(
+        id,
+        TransactionMetadata(
+            ProducerIdAndEpoch(producer, epoch), 1_000, state, 0, frozenset(partitions)
+        ),
     )
-    transactions.stored([RecordSeen(0, stored.key, 0, False, stored.value)])
+    transactions.check_state_records([ObservedRecord(0, stored.key, 0, False, stored.value)])
 
 
 @pytest.fixture
@@ -129,36 +136,36 @@ def ongoing() -> CoordinatedTransactions:
     made = CoordinatedTransactions()
     store(made, State.EMPTY)
     store(made, State.ONGOING, HERE, THERE)
-    made.committed(HERE, data(0), "here")
+    made.check_batch(HERE, data(0), "here")
     return made
 
 
 def test_a_transaction_is_decided_marked_and_completed(ongoing: CoordinatedTransactions) -> None:
     store(ongoing, State.PREPARE_COMMIT, HERE, THERE)
-    assert ongoing.open() == "a is in PrepareCommit"
-    ongoing.committed(HERE, marker(1, COMMIT), "here")
-    ongoing.committed(THERE, marker(1, COMMIT), "there")
+    assert ongoing.describe_open() == "a is in PrepareCommit"
+    ongoing.check_batch(HERE, marker(1, COMMIT), "here")
+    ongoing.check_batch(THERE, marker(1, COMMIT), "there")
     store(ongoing, State.COMPLETE_COMMIT)
-    assert not ongoing.open()
+    assert not ongoing.describe_open()
     gone = tombstone("a", 0)
-    ongoing.stored([RecordSeen(0, gone.key, 0, True, gone.value)])
+    ongoing.check_state_records([ObservedRecord(0, gone.key, 0, True, gone.value)])
 
 
 def test_a_complete_transaction_has_all_its_markers(ongoing: CoordinatedTransactions) -> None:
     store(ongoing, State.PREPARE_COMMIT, HERE, THERE)
-    ongoing.committed(HERE, marker(1, COMMIT), "here")
+    ongoing.check_batch(HERE, marker(1, COMMIT), "here")
     with violates("TXN-1"):
         store(ongoing, State.COMPLETE_COMMIT)
 
 
 def test_a_marker_says_what_was_decided(ongoing: CoordinatedTransactions) -> None:
     with violates("TXN-1"):
-        ongoing.committed(HERE, marker(1, ABORT), "here")
+        ongoing.check_batch(HERE, marker(1, ABORT), "here")
     store(ongoing, State.PREPARE_COMMIT, HERE, THERE)
     with violates("TXN-1"):
-        ongoing.committed(HERE, marker(1, ABORT), "here")
+        ongoing.check_batch(HERE, marker(1, ABORT), "here")
     with violates("TXN-1"):
-        ongoing.committed(HERE, marker(1, COMMIT, epoch=1), "here")
+        ongoing.check_batch(HERE, marker(1, COMMIT, epoch=1), "here")
 
 
 def test_a_transaction_loses_no_partition(ongoing: CoordinatedTransactions) -> None:
@@ -185,41 +192,41 @@ def test_epochs_belong_to_one_id_and_rise_by_one(ongoing: CoordinatedTransaction
 
 def test_a_decision_may_have_the_next_epoch(ongoing: CoordinatedTransactions) -> None:
     store(ongoing, State.PREPARE_COMMIT, HERE, THERE, epoch=1)
-    ongoing.committed(HERE, data(1), "here")
+    ongoing.check_batch(HERE, data(1), "here")
     with violates("TXN-6"):
-        ongoing.committed(HERE, data(2, epoch=1), "here")
-    ongoing.committed(HERE, marker(3, COMMIT, epoch=1), "here")
-    ongoing.committed(THERE, marker(1, COMMIT, epoch=1), "there")
+        ongoing.check_batch(HERE, data(2, epoch=1), "here")
+    ongoing.check_batch(HERE, marker(3, COMMIT, epoch=1), "here")
+    ongoing.check_batch(THERE, marker(1, COMMIT, epoch=1), "there")
     store(ongoing, State.COMPLETE_COMMIT, producer=9)
     with violates("TXN-1"):
-        ongoing.committed(HERE, marker(4, COMMIT, epoch=1), "here")
+        ongoing.check_batch(HERE, marker(4, COMMIT, epoch=1), "here")
 
 
 def test_records_enter_only_transactions_of_the_coordinator(
     ongoing: CoordinatedTransactions,
 ) -> None:
     store(ongoing, State.PREPARE_ABORT, HERE, THERE, epoch=1)
-    ongoing.committed(HERE, data(1), "here")
-    ongoing.committed(HERE, marker(2, ABORT, epoch=1), "here")
+    ongoing.check_batch(HERE, data(1), "here")
+    ongoing.check_batch(HERE, marker(2, ABORT, epoch=1), "here")
     with violates("TXN-6"):
-        ongoing.committed(HERE, data(3), "here")
+        ongoing.check_batch(HERE, data(3), "here")
     with violates("TXN-6"):
-        ongoing.committed(THERE, data(3, producer=9), "there")
+        ongoing.check_batch(THERE, data(3, producer=9), "there")
 
 
 def test_one_producer_has_an_epoch() -> None:
-    owners = Owners()
-    owners.given((7, 0), "first", 10)
-    owners.given((7, 0), "first", 20)
+    owners = EpochOwners()
+    owners.check_init_response((7, 0), "first", 10)
+    owners.check_init_response((7, 0), "first", 20)
     with violates("TXN-8"):
-        owners.given((7, 0), "second", 30)
+        owners.check_init_response((7, 0), "second", 30)
 
 
 def test_a_fenced_producer_ends_no_transaction() -> None:
-    owners = Owners()
-    owners.given((7, 0), "first", 10)
-    owners.given((7, 1), "second", 20)
-    owners.ended((7, 0), 20)
-    owners.ended((7, 1), 30)
+    owners = EpochOwners()
+    owners.check_init_response((7, 0), "first", 10)
+    owners.check_init_response((7, 1), "second", 20)
+    owners.check_not_fenced((7, 0), 20)
+    owners.check_not_fenced((7, 1), 30)
     with violates("TXN-5"):
-        owners.ended((7, 0), 21)
+        owners.check_not_fenced((7, 0), 21)

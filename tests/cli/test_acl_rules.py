@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.basics.limits import LIMITS
 from kcluster.cli.commands import acl, acl_rules
-from kcluster.cli.commands.acl_rules import Chosen, principal, resource_of
+from kcluster.cli.commands.acl_rules import AclOptions, parse_principal, parse_resource
 from kcluster.core.controller.apis import create_acls
 from kcluster.errors import UsageError
 from kcluster.wire.acl import Acl, AclFilter, Operation, Pattern, Permission, Resource
@@ -26,7 +26,7 @@ def short(rules: list[Acl]) -> set[tuple[str, str, str]]:
 
 
 def test_a_producer_gets_what_kafka_acls_gives_it() -> None:
-    chosen = Chosen(["orders"], transactional_ids=["t"], allowed=[ALICE])
+    chosen = AclOptions(["orders"], transactional_ids=["t"], allowed=[ALICE])
     assert short(acl_rules.producer_rules(chosen, is_idempotent=True)) == {
         ("TOPIC", "orders", "WRITE"),
         ("TOPIC", "orders", "DESCRIBE"),
@@ -38,7 +38,7 @@ def test_a_producer_gets_what_kafka_acls_gives_it() -> None:
 
 
 def test_a_consumer_gets_what_kafka_acls_gives_it() -> None:
-    assert short(acl_rules.consumer_rules(Chosen(["orders"], ["g"], allowed=[ALICE]))) == {
+    assert short(acl_rules.consumer_rules(AclOptions(["orders"], ["g"], allowed=[ALICE]))) == {
         ("TOPIC", "orders", "READ"),
         ("TOPIC", "orders", "DESCRIBE"),
         ("GROUP", "g", "READ"),
@@ -46,12 +46,12 @@ def test_a_consumer_gets_what_kafka_acls_gives_it() -> None:
 
 
 def test_without_an_operation_all_are_meant() -> None:
-    chosen = Chosen(["a"], pattern=Pattern.PREFIXED, denied=["bob"], denied_hosts=["::1"])
+    chosen = AclOptions(["a"], pattern=Pattern.PREFIXED, denied=["bob"], denied_hosts=["::1"])
     expected = Acl(
         Resource.TOPIC, Pattern.PREFIXED, "a", "User:bob", "::1", Operation.ALL, Permission.DENY
     )
-    assert acl_rules.rules(chosen) == [expected]
-    assert acl_rules.filters(chosen) == [
+    assert acl_rules.acls_to_add(chosen) == [expected]
+    assert acl_rules.acl_filters(chosen) == [
         AclFilter(
             Resource.TOPIC, Pattern.PREFIXED, "a", "User:bob", "::1", permission=Permission.DENY
         )
@@ -59,7 +59,9 @@ def test_without_an_operation_all_are_meant() -> None:
 
 
 def test_a_filter_without_a_resource_is_about_all() -> None:
-    found = acl_rules.filters(Chosen(allowed=["alice"], operations=["Describe-Configs, read"]))
+    found = acl_rules.acl_filters(
+        AclOptions(allowed=["alice"], operations=["Describe-Configs, read"])
+    )
     assert found == [
         AclFilter(principal=ALICE, operation=operation, permission=Permission.ALLOW)
         for operation in (Operation.DESCRIBE_CONFIGS, Operation.READ)
@@ -68,14 +70,14 @@ def test_a_filter_without_a_resource_is_about_all() -> None:
 
 @pytest.mark.parametrize("text", ["alice", " User:alice ", "user: alice", "USER:alice"])
 def test_a_principal_is_understood_as_people_type_it(text: str) -> None:
-    assert principal(text) == ALICE
+    assert parse_principal(text) == ALICE
 
 
 def test_a_resource_is_a_topic_unless_its_type_is_named() -> None:
-    assert resource_of("orders") == (Resource.TOPIC, "orders")
-    assert resource_of("Cluster") == (Resource.CLUSTER, "kafka-cluster")
-    assert resource_of("topic:cluster") == (Resource.TOPIC, "cluster")
-    assert resource_of("Transactional-Id:a:b") == (Resource.TRANSACTIONAL_ID, "a:b")
+    assert parse_resource("orders") == (Resource.TOPIC, "orders")
+    assert parse_resource("Cluster") == (Resource.CLUSTER, "kafka-cluster")
+    assert parse_resource("topic:cluster") == (Resource.TOPIC, "cluster")
+    assert parse_resource("Transactional-Id:a:b") == (Resource.TRANSACTIONAL_ID, "a:b")
 
 
 @pytest.mark.parametrize(
@@ -93,7 +95,7 @@ def test_a_resource_is_a_topic_unless_its_type_is_named() -> None:
 )
 def test_what_is_missing_or_wrong_is_named(fields: dict[str, Any], says: str) -> None:
     with pytest.raises(UsageError, match=says):
-        acl_rules.rules(Chosen(**fields))
+        acl_rules.acls_to_add(AclOptions(**fields))
 
 
 @pytest.mark.parametrize(
@@ -112,7 +114,7 @@ def test_a_cluster_with_the_most_acls_suggests_to_remove_some(
     admin: Any = SimpleNamespace(do=do, describe_acls=lambda: context.image.acls)
     rule = Acl(Resource.TOPIC, Pattern.LITERAL, "a", user, "*", Operation.READ, Permission.ALLOW)
     with pytest.raises(UsageError) as refused:
-        acl._create(admin, [rule], "")
+        acl._create_acls(admin, [rule], "")
     assert refused.value.hint.startswith(f"kcluster {command}")
 
 
@@ -131,5 +133,5 @@ def test_hosts_that_kafka_never_matches_get_a_warning(host: str, matches: bool) 
 )
 def test_the_advice_for_a_prefix_with_a_star_can_be_typed(topic: str, hint: str) -> None:
     with pytest.raises(UsageError) as refused:
-        acl_rules.rules(Chosen(topics=[topic], allowed=["u"], pattern=Pattern.PREFIXED))
+        acl_rules.acls_to_add(AclOptions(topics=[topic], allowed=["u"], pattern=Pattern.PREFIXED))
     assert refused.value.hint == hint

@@ -9,27 +9,27 @@ import xml.etree.ElementTree as ET
 
 import pytest
 
-from kcluster.cli.reports.verdict import VerdictFormat, exit_code, show
+from kcluster.cli.reports.verdict import VerdictFormat, exit_code, print_verdict
 from kcluster.tools.chaos.reports import html_page, junit
-from kcluster.tools.chaos.reports.report import Report, with_faults
-from kcluster.tools.chaos.scenarios.run import with_program
+from kcluster.tools.chaos.reports.report import LoadReport, with_fault_count
+from kcluster.tools.chaos.scenarios.run import with_program_result
 from tests.support.chaos.reports import lost, small
 
 
-def failed_cases(report: Report) -> list[str | None]:
-    [suite] = ET.fromstring(junit.document(report))
+def failed_cases(report: LoadReport) -> list[str | None]:
+    [suite] = ET.fromstring(junit.render_junit(report))
     return [case.get("name") for case in suite if len(case)]
 
 
 def test_each_format_has_the_exit_code_of_the_program_when_records_were_lost(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    report = with_program(lost(is_promised=False), 3, [], [])
+    report = with_program_result(lost(is_promised=False), 3, [], [])
     assert (exit_code(report), report.program_exit_code) == (11, 3)
     assert report.notes == ["the program ended with exit code 3"]
     assert failed_cases(report) == ["no acknowledged record is lost", junit.PROGRAM]
-    assert 'exit code of the program</dt><dd class="bad">3' in html_page.document(report)
-    show(report, VerdictFormat.TABLE)
+    assert 'exit code of the program</dt><dd class="bad">3' in html_page.render_html(report)
+    print_verdict(report, VerdictFormat.TABLE)
     assert "ended with exit code 3" in capsys.readouterr().out, "--quiet would hide a note"
 
 
@@ -44,11 +44,11 @@ def test_each_format_has_the_exit_code_of_the_program_when_records_were_lost(
 def test_each_format_says_first_how_many_faults_struck(
     struck: int, least: int, text: str, outcome: str, code: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    report = with_faults(small(), struck, least, has_program=True)
+    report = with_fault_count(small(), struck, least, has_program=True)
     warning = "" if outcome == "system-out" else "warning: "
 
     def shown(output_format: VerdictFormat) -> str:
-        show(report, output_format)
+        print_verdict(report, output_format)
         return capsys.readouterr().out
 
     assert (exit_code(report), report.verdict) == (code, "untested" if code else "ok")
@@ -66,21 +66,21 @@ def test_each_format_says_first_how_many_faults_struck(
 
 
 def test_too_few_faults_do_not_hide_lost_records() -> None:
-    report = with_faults(lost(), 0, 1, has_program=False)
+    report = with_fault_count(lost(), 0, 1, has_program=False)
     assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert failed_cases(report) == [junit.FAULTS, "no acknowledged record is lost"]
 
 
 def test_a_program_that_was_stopped_has_not_failed() -> None:
-    report = with_program(small(), None, [], [])
+    report = with_program_result(small(), None, [], [])
     assert report.notes == ["the program still ran at the end, and was stopped"]
     assert failed_cases(report) == []
-    [suite] = ET.fromstring(junit.document(with_faults(report, 1, 0, has_program=True)))
+    [suite] = ET.fromstring(junit.render_junit(with_fault_count(report, 1, 0, has_program=True)))
     assert (suite[-1].get("name"), suite[-1][0].tag) == (junit.PROGRAM, "skipped")
 
 
 def test_damage_in_a_topic_of_the_program_is_part_of_the_verdict() -> None:
-    report = with_program(small(), 0, ["theirs"], ["theirs-0 on broker 2: bad CRC"])
+    report = with_program_result(small(), 0, ["theirs"], ["theirs-0 on broker 2: bad CRC"])
     assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert failed_cases(report) == ["replicas do not differ"]
-    assert "theirs-0 on broker 2: bad CRC" in html_page.document(report)
+    assert "theirs-0 on broker 2: bad CRC" in html_page.render_html(report)

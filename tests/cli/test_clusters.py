@@ -20,7 +20,7 @@ Output = pytest.CaptureFixture[str]
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
     # These tests open no ports, so ports that other programs use must not make them fail.
-    monkeypatch.setattr(ports, "claim_name", lambda port: f"{tmp_path}-{port}")
+    monkeypatch.setattr(ports, "port_lock_name", lambda port: f"{tmp_path}-{port}")
     monkeypatch.setattr(broker_ports, "broker_port_problem", lambda cluster, port: None)
     monkeypatch.setattr(broker_ports, "port_problem", lambda host, port: None)
     return tmp_path / "home"
@@ -30,7 +30,7 @@ def stopped(name: str, directory: Path | None = None) -> Path:
     """Create the directory of a stopped cluster, and return its path."""
     workdir = Workdir.claim(name, directory)
     workdir.set_up_brokers(1, None)
-    workdir.settle()
+    workdir.commit_start()
     workdir.data_dir(1).mkdir(exist_ok=True)
     workdir.release()
     return workdir.directory

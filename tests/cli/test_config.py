@@ -13,7 +13,7 @@ import pytest
 from kcluster.cli import main
 from kcluster.cli.commands import up
 from kcluster.cli.framework import defaults, loader, prestart
-from kcluster.cluster.description import Description
+from kcluster.cluster.description import ClusterSpec
 
 Requests = list[dict[str, Any]]
 
@@ -34,16 +34,16 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> Requests:
     requests: Requests = []
 
     class Recorded:
-        def __init__(self, description: Description, *_: object) -> None:
+        def __init__(self, description: ClusterSpec, *_: object) -> None:
             content = {"topics": description.topics, "schemas": description.schemas}
-            requests.append(description.request() | content)
+            requests.append(description.up_request() | content)
 
         def run(self) -> int:
             return 0
 
-    monkeypatch.setattr(prestart, "launch", lambda: None)
-    monkeypatch.setattr(prestart, "take", lambda: None)
-    monkeypatch.setattr(up, "_Up", Recorded)
+    monkeypatch.setattr(prestart, "launch_supervisor", lambda: None)
+    monkeypatch.setattr(prestart, "take_supervisor", lambda: None)
+    monkeypatch.setattr(up, "_UpCommand", Recorded)
     return requests
 
 
@@ -149,8 +149,8 @@ def test_cluster_at_the_top_of_the_file_applies_to_every_command(
 def test_a_nested_table_sets_options_of_a_command_in_a_group(project: Path) -> None:
     (project / "kcluster.toml").write_text("[topic.create]\npartitions = 6\n[group.ls]\n")
 
-    root: Any = loader.commands("topic")
-    values = defaults.read(defaults.files())
+    root: Any = loader.load_commands("topic")
+    values = defaults.read_values(defaults.existing_files())
     assert defaults.default_map(root, "topic", values)["topic"]["create"] == {"partitions": "6"}
 
 

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kcluster.cli.reports.settings import alter_configs, corrected
+from kcluster.cli.reports.settings import alter_configs, corrected_options
 from kcluster.client import Config
 from kcluster.config.topics import check_topic_config
 from kcluster.errors import ApiError, ErrorCode
@@ -35,12 +35,15 @@ def test_a_setting_is_corrected_only_if_its_meaning_is_clear(given: str, meant: 
     key, value = given.split("=")
     with pytest.raises(ApiError) as refused:
         check_topic_config(key, value)
-    assert corrected("topic", {key: value}, [], refused.value) == (meant and f" -X {meant}")
+    assert corrected_options("topic", {key: value}, [], refused.value) == (meant and f" -X {meant}")
 
 
 def test_a_valid_setting_is_not_corrected_when_the_broker_refuses_another() -> None:
     pairs = {"cleanup.policy": "compact, delete", "confluent.placement": "x"}
-    assert corrected("topic", pairs, [], ApiError(ErrorCode.INVALID_CONFIG, "cleanup.policy")) == ""
+    assert (
+        corrected_options("topic", pairs, [], ApiError(ErrorCode.INVALID_CONFIG, "cleanup.policy"))
+        == ""
+    )
 
 
 @pytest.mark.parametrize("kind", ["topic", "group"])

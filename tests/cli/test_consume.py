@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.cli.commands.consume import _line_format
-from kcluster.cli.records.reading import Isolation, Reading
+from kcluster.cli.commands.consume import _record_formatter
+from kcluster.cli.records.reading import ConsumeSession, Isolation
 from kcluster.client_core.consumer import ConsumerRecord, From
 from kcluster.observe.files import record_template
 from kcluster.wire.records.batches import Record
@@ -46,7 +46,7 @@ def test_a_slow_reader_keeps_its_rate_after_a_long_wait_for_records(
 ) -> None:
     clock = Clock()
     monkeypatch.setattr("kcluster.cli.records.reading.time", clock)
-    reading = Reading(
+    reading = ConsumeSession(
         ["orders"], From(), "", lambda taken: None, None, rate,
         exits_at_end=False, isolation=Isolation.READ_UNCOMMITTED,
     )  # fmt: skip
@@ -100,7 +100,7 @@ def test_records_are_text_on_a_terminal_and_unchanged_in_a_pipe(
             (record_template.parse_template(r"\x1b[1m%k %h %s"), False),
             (None, True),
         ]
-        return [_line_format(each, None, is_json=is_json)(consumed) for each, is_json in forms]
+        return [_record_formatter(each, None, is_json=is_json)(consumed) for each, is_json in forms]
 
     *texts, line = printed(is_terminal=False)
     assert texts == [value + b"\n", b"\x1b[1m\x9b \x1b=\x08 " + value]

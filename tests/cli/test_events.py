@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from kcluster.cli.commands import events
-from kcluster.observe.local_time import clock
+from kcluster.observe.local_time import format_local_time
 from kcluster.processes.datadir.journal import Journal
 from tests.support.processes.events import event, of_partition
 
 GONE = (
-    f"the journal is full: events before {clock(1_090)} are gone,"
+    f"the journal is full: events before {format_local_time(1_090)} are gone,"
     " except for those of the types broker, chaos, process\n"
 )
 
@@ -29,5 +29,5 @@ def test_lost_events_are_noted_only_when_they_were_asked_for(
     for each in (event(1), of_partition(2), of_partition(90), of_partition(91)):
         journal.append([each])
     journal.close()
-    events._note_loss(tmp_path, events._filter(None, types, [], None), since_ms)
+    events._warn_of_lost_events(tmp_path, events._parse_filter(None, types, [], None), since_ms)
     assert capsys.readouterr().err == note

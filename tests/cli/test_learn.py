@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.cli import main
 from kcluster.tools.learn import progress
-from kcluster.tools.learn.progress import Progress
+from kcluster.tools.learn.progress import CourseProgress
 
 
 @pytest.fixture(autouse=True)
@@ -17,7 +17,7 @@ def _own_state(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 
 
 def test_the_list_says_which_lessons_are_done(capsys: pytest.CaptureFixture[str]) -> None:
-    assert progress.save(Progress(["07-isr"]), progress.path_of()) == ""
+    assert progress.save_progress(CourseProgress(["07-isr"]), progress.progress_path()) == ""
     assert main.run(["learn", "--list"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert len(lines) == 19

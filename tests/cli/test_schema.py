@@ -15,7 +15,7 @@ from kcluster.cli.framework import output
 from kcluster.client_core.places import Consumed
 from kcluster.errors import UsageError
 from kcluster.observe.files import jsonl
-from kcluster.registry.schema_records import Decoder, encoding_parser
+from kcluster.registry.schema_records import RecordFormatter, encoding_parser
 from kcluster.wire.records.batches import Record
 from tests.support.cli.prompts import answer
 from tests.support.client.secure_broker import SecureBroker
@@ -223,10 +223,10 @@ def test_a_saved_name_has_the_registry_but_no_secret(registry: Registry, run: Ru
 def test_json_lines_add_what_is_decoded_and_can_be_written_back(
     registry: Registry, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    decoder, tp = Decoder(registry.client, output.note), TopicPartition("orders", 0)
+    decoder, tp = RecordFormatter(registry.client, output.note), TopicPartition("orders", 0)
     line = decoder.json_line(Consumed(tp, Record(TEA, b"\0\0\0\0\2\x02k")))
     assert (json.loads(line)["decoded"], json.loads(line)["key_decoded"]) == ({"item": "tea"}, "k")
-    assert jsonl.parsed(line, 1)[1:3] == (TEA, b"\0\0\0\0\2\x02k")
+    assert jsonl.parse_record(line, 1)[1:3] == (TEA, b"\0\0\0\0\2\x02k")
     assert decoder.text(Consumed(tp, Record(TEA))) == b'{"item":"tea"}\n'
     for stored in (b"plain", b"\0\0\0\0\x09", b"\0\0\0\0\x0a", TEA + b"more"):
         assert decoder.text(Consumed(tp, Record(stored))) == stored + b"\n"
@@ -235,7 +235,7 @@ def test_json_lines_add_what_is_decoded_and_can_be_written_back(
 
 def test_produce_encodes_lines_and_names_the_one_that_does_not_fit(registry: Registry) -> None:
     schemas = {"key": ("orders-key", None), "value": ("orders-value", None)}
-    lines = produce._parser(produce.InputFormat.JSONL, None)
+    lines = produce._make_line_parser(produce.InputFormat.JSONL, None)
     parse = encoding_parser(registry.client, "orders", schemas, lines, None, output.note)
     for line, value in [
         (b'{"key": "7", "value": {"item": "tea"}}', TEA),
@@ -253,14 +253,14 @@ def test_produce_encodes_lines_and_names_the_one_that_does_not_fit(registry: Reg
 def test_produce_keeps_all_digits_of_a_decimal(registry: Registry, given: bytes) -> None:
     money = {"type": "bytes", "logicalType": "decimal", "precision": 20, "scale": 2}
     entry = registry.add("prices-value", record("Price", sum=money))
-    lines = produce._parser(produce.InputFormat.JSONL, None)
+    lines = produce._make_line_parser(produce.InputFormat.JSONL, None)
     parse = encoding_parser(
         registry.client, "p", {"value": ("prices-value", None)}, lines, None, output.note
     )
     found = parse(b'{"value": {"sum": %b}}' % given, 1)
     assert found is not None
     assert found.value is not None
-    schema, _ = registry.client.parsed(entry)
+    schema, _ = registry.client.parse_with_references(entry)
     assert schema.decode(found.value[5:]) == {"sum": "98765432109876543.21"}
 
 

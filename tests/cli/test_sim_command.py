@@ -16,7 +16,7 @@ import pytest
 
 from kcluster.cli import main
 from kcluster.sim.mutants.catalog import ALL_MUTANTS
-from kcluster.sim.trial import Trial, TrialOutcome, run
+from kcluster.sim.trial import SimTrial, TrialOutcome, run
 from tests.support.waiting import wait_until
 
 SHORT = ["--fault-ms", "500"]
@@ -63,11 +63,11 @@ def test_a_seed_in_json_has_a_schema(capsys: pytest.CaptureFixture[str]) -> None
 # --- mutants ----------------------------------------------------------------------------------
 
 
-def caught() -> tuple[Trial, TrialOutcome]:
+def caught() -> tuple[SimTrial, TrialOutcome]:
     """A trial of a mutant that fails after more than 3 faults, and its outcome."""
     for name in ALL_MUTANTS:
         for seed in range(2, 5):
-            trial = Trial(seed, 4000, mutant=name)
+            trial = SimTrial(seed, 4000, mutant=name)
             outcome = run(trial)
             if outcome.failure is not None and len(outcome.fault_reports) > 3:
                 return trial, outcome

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from kcluster.cli.framework import loader
-from kcluster.cli.reports.verdict import command_of
+from kcluster.cli.reports.verdict import rebuild_command_line
 
-ROOT: Any = loader.commands()
+ROOT: Any = loader.load_commands()
 
 
 def context(line: str) -> Any:
@@ -41,9 +41,9 @@ def context(line: str) -> Any:
     ],
 )
 def test_the_command_is_repeated_without_its_output_format(given: str, repeated: str) -> None:
-    assert command_of(context(given)) == repeated
+    assert rebuild_command_line(context(given)) == repeated
 
 
 def test_a_seed_that_was_chosen_at_random_is_added() -> None:
     line = "kcluster kill-broker --random --check"
-    assert command_of(context(line), seed=7) == f"{line} --seed 7"
+    assert rebuild_command_line(context(line), seed=7) == f"{line} --seed 7"

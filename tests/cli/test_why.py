@@ -11,7 +11,7 @@ from kcluster.cli import main
 from kcluster.cli.commands import why
 from kcluster.core import traces as t
 from kcluster.processes.datadir.workdir import Workdir
-from kcluster.wire.bus.events import to_line
+from kcluster.wire.bus.events import to_journal_line
 from tests.support.observe.fake_journal import FakeJournal
 from tests.support.observe.histories import history
 from tests.support.observe.rebalances import two_members
@@ -25,7 +25,7 @@ def test_a_crash_is_named_although_its_elections_are_gone(
     journal.killed(100, 3)
     journal.missing(90_000)
     journal.coordinator(9_000, t.IsrExpanded("orders", 0, [1, 2], [1, 2, 3]))
-    why._print(history(journal), 0)
+    why._print_history(history(journal), 0)
     state, end, note, _ = capsys.readouterr().out.splitlines()
     assert state == "orders-0: the stored events do not name its leader, ISR {1,2,3}"
     assert end.endswith("  broker 3 ended: SIGKILL by kill-broker")
@@ -40,7 +40,7 @@ def stopped_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, journal: Fa
     workdir.save()
     workdir.release()
     (tmp_path / "dev/logs").mkdir(exist_ok=True)
-    lines = b"".join(to_line(event, 1) for event in journal.events)
+    lines = b"".join(to_journal_line(event, 1) for event in journal.events)
     (tmp_path / "dev/logs/events.jsonl").write_bytes(lines)
 
 

@@ -20,10 +20,10 @@ ROOT = Path(__file__).parents[2]
 PREFIX = "_waiting_"
 
 CLIENTS = {
-    "Producer": ("producer_calls", "ProducerCalls", "BlockingRunner"),
-    "Consumer": ("consumer_calls", "ConsumerCalls", "OneThreadRunner"),
-    "ShareConsumer": ("share_calls", "ShareCalls", "OneThreadRunner"),
-    "Admin": ("admin_calls", "AdminCalls", "BlockingRunner"),
+    "Producer": ("producer_calls", "ProducerBase", "BlockingRunner"),
+    "Consumer": ("consumer_calls", "ConsumerBase", "OneThreadRunner"),
+    "ShareConsumer": ("share_calls", "ShareConsumerBase", "OneThreadRunner"),
+    "Admin": ("admin_calls", "AdminBase", "BlockingRunner"),
 }
 """The module and the class with the generators of each client, and its runner for threads."""
 

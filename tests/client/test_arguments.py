@@ -26,9 +26,9 @@ from kcluster.client import (
     ProducerSettings,
     TopicPartition,
 )
-from kcluster.client.arguments import Arguments
+from kcluster.client.arguments import ArgumentChecker
 from kcluster.client_core import group_operations, operations
-from kcluster.client_core.topic_view import Leader
+from kcluster.client_core.topic_view import PartitionLeader
 from kcluster.errors import ArgumentError, UsageError
 from kcluster.wire.acl import Acl, AclFilter, Operation, Permission
 from tests.support.client.no_broker import NoBroker
@@ -106,7 +106,7 @@ def test_public_methods_finds_all_methods() -> None:
 
 
 def taken(function: Callable[..., Any], *args: Any, **given: Any) -> Any:
-    return Arguments(function, function.__name__, has_self=False).taken(args, given)
+    return ArgumentChecker(function, function.__name__, has_self=False).convert_all(args, given)
 
 
 TP = TopicPartition("orders", 1)
@@ -166,17 +166,17 @@ def test_threads_may_make_the_first_call_at_the_same_time(
 ) -> None:
     def method(first: int, second: str) -> None: ...
 
-    arguments = Arguments(method, "method", has_self=False)
+    arguments = ArgumentChecker(method, "method", has_self=False)
     read = inspect.signature
 
     def while_another_thread_reads(function: Callable[..., Any]) -> inspect.Signature:
         monkeypatch.setattr(inspect, "signature", read)
-        assert arguments.taken((1, "a"), {}) == ((1, "a"), {})
+        assert arguments.convert_all((1, "a"), {}) == ((1, "a"), {})
         return read(function)
 
     monkeypatch.setattr(inspect, "signature", while_another_thread_reads)
-    assert arguments.taken((1, "a"), {}) == ((1, "a"), {})
-    assert arguments.taken((2, "b"), {}) == ((2, "b"), {})
+    assert arguments.convert_all((1, "a"), {}) == ((1, "a"), {})
+    assert arguments.convert_all((2, "b"), {}) == ((2, "b"), {})
 
 
 def test_a_record_of_text_is_written_as_utf8() -> None:
@@ -199,7 +199,7 @@ def test_a_consumer_accepts_short_forms_of_positions_and_partitions() -> None:
     reader = consumer._core.reader
     consumer.resume()
     for partition in (0, 1):
-        reader.exchange.topics["orders"].leaders[partition] = Leader(1, 0)
+        reader.exchange.topics["orders"].leaders[partition] = PartitionLeader(1, 0)
     consumer.assign("orders")
     first, second = TopicPartition("orders", 0), TopicPartition("orders", 1)
     consumer.pause(first)

@@ -48,14 +48,14 @@ def test_kafka_2_8_returns_the_offsets_of_many_groups() -> None:
     cluster.types = {f"g{number}": "classic" for number in range(150)}
     cluster.offsets = {f"g{number}": {ORDERS_0: (number, "")} for number in range(150)}
     with cluster.admin() as admin:
-        found = admin.do(group_operations.committed_by_listed(admin.groups()))
+        found = admin.do(group_operations.committed_offsets_by_group(admin.groups()))
         assert admin.committed("none") == {}
     assert found == {f"g{number}": {ORDERS_0: number} for number in range(150)}
 
 
 def test_kafka_2_8_has_offsets_but_no_newest_record(monkeypatch: pytest.MonkeyPatch) -> None:
     with FakeKafkaRelease(**KAFKA_2_8).admin() as admin:
-        monkeypatch.setattr(kafka, "admin_of", lambda *_: nullcontext(admin))
+        monkeypatch.setattr(kafka, "open_admin", lambda *_: nullcontext(admin))
         done = CliRunner().invoke(offsets.app, ["offsets", "orders", "-o", "json"])
     [row] = json.loads(done.stdout)["partitions"]
     assert (row["latest"], row["max_timestamp_offset"]) == (3, None)

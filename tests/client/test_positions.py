@@ -7,7 +7,7 @@ from datetime import datetime
 
 import pytest
 
-from kcluster.client.positions import position
+from kcluster.client.positions import parse_position
 from kcluster.client_core.places import From, Place
 from kcluster.errors import UsageError
 
@@ -24,16 +24,16 @@ from kcluster.errors import UsageError
     ],
 )
 def test_a_position_is_read(text: str, found: From) -> None:
-    assert position(text) == found
+    assert parse_position(text) == found
 
 
 def test_a_time_without_a_date_is_one_of_today() -> None:
     today = datetime.now().astimezone().replace(hour=12, minute=4, second=31, microsecond=207_000)
-    assert position("@12:04:31.207").value == int(today.timestamp() * 1000)
-    assert position("@-5m").value == pytest.approx((time.time() - 300) * 1000, abs=5_000)
+    assert parse_position("@12:04:31.207").value == int(today.timestamp() * 1000)
+    assert parse_position("@-5m").value == pytest.approx((time.time() - 300) * 1000, abs=5_000)
 
 
 @pytest.mark.parametrize("text", ["soon", "@soon", "@25:00", "1.5", ""])
 def test_other_texts_are_refused_with_examples(text: str) -> None:
     with pytest.raises(UsageError, match="is not a position"):
-        position(text)
+        parse_position(text)

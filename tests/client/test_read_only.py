@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.client.read_only import refuse_change
+from kcluster.client.read_only import require_read_only
 from kcluster.errors import UsageError
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.delete_topics import DeleteTopicsRequest
@@ -26,9 +26,9 @@ TOPICS = [MetadataRequestTopic(name="orders")]
 )
 def test_a_request_that_may_change_something_is_refused(change: Message) -> None:
     with pytest.raises(UsageError, match="read-only"):
-        refuse_change(change)
+        require_read_only(change)
 
 
 def test_metadata_that_creates_no_topic_is_allowed() -> None:
-    refuse_change(MetadataRequest(topics=TOPICS, allow_auto_topic_creation=False))
-    refuse_change(MetadataRequest(topics=[], allow_auto_topic_creation=True))
+    require_read_only(MetadataRequest(topics=TOPICS, allow_auto_topic_creation=False))
+    require_read_only(MetadataRequest(topics=[], allow_auto_topic_creation=True))

@@ -6,7 +6,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import AdminCore, Operation, Pause
 from kcluster.client_core.exchange import Exchange
-from kcluster.client_core.side_by_side import Semaphore, together
+from kcluster.client_core.side_by_side import Semaphore, run_concurrently
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages import metadata
 from kcluster.wire.records.batches import Record
@@ -40,7 +40,7 @@ def test_the_address_of_a_silent_broker_is_looked_up() -> None:
     cluster = FakeAdminCluster()
     cluster.down.add(2)
     with pytest.raises(ApiError):
-        run(cluster, operations.answered(2, metadata.MetadataRequest(topics=[]), 12))
+        run(cluster, operations.send_once(2, metadata.MetadataRequest(topics=[]), 12))
     assert {each.broker_id for each in cluster.asked} == {1, 2}
 
 
@@ -81,7 +81,7 @@ def test_a_forgotten_operation_has_no_deadline() -> None:
     cluster = FakeAdminCluster()
     core = AdminCore(Exchange(list(BROKERS)))
     running = core.start(operations.cluster(), 0)
-    core.forget(running)
+    core.cancel(running)
     assert running.is_done
     cluster.step(core)
     assert core.next_deadline() is None
@@ -91,11 +91,11 @@ def test_a_forgotten_operation_has_no_deadline() -> None:
 def test_operations_run_side_by_side_and_pass_on_their_errors() -> None:
     cluster = FakeAdminCluster()
     cluster.create("orders", 3)
-    found = run(cluster, together(operations.offsets([tp]) for tp in ORDERS))
+    found = run(cluster, run_concurrently(operations.offsets([tp]) for tp in ORDERS))
     assert [list(offsets) for offsets in found] == [[tp] for tp in ORDERS]
     assert all(isinstance(each.request, metadata.MetadataRequest) for each in cluster.asked[:3])
     with pytest.raises(ApiError, match="there is no topic other"):
-        run(cluster, together(operations.topics([name]) for name in ("orders", "other")))
+        run(cluster, run_concurrently(operations.topics([name]) for name in ("orders", "other")))
 
 
 def test_thousands_of_operations_take_turns_without_nested_calls() -> None:
@@ -105,5 +105,5 @@ def test_thousands_of_operations_take_turns_without_nested_calls() -> None:
         return number
 
     turns = Semaphore(1)
-    all_of_them = together(turns.run(numbered(number)) for number in range(3000))
+    all_of_them = run_concurrently(turns.run(numbered(number)) for number in range(3000))
     assert run(FakeAdminCluster(), all_of_them) == list(range(3000))

@@ -15,7 +15,7 @@ from kcluster.client_core.batch_reader import (
 from kcluster.client_core.fetched_batch import OLD_FORMAT
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.fetch import AbortedTransaction, PartitionData
-from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch, patch
+from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch, patch_header
 from kcluster.wire.records.markers import Marker, build_marker
 from tests.support.client_core.fake_admin_cluster import run
 from tests.support.client_core.fake_cluster import FakeCluster, old_message
@@ -67,13 +67,13 @@ def test_aborted_batches_markers_damage_and_old_formats_are_told_apart() -> None
         build_batch([Record(b"b")], producer_id=7, producer_epoch=0, attributes=TRANSACTIONAL),
     ]
     for offset, batch in enumerate(batches):
-        patch(batch, 0, offset, 0)
+        patch_header(batch, 0, offset, 0)
     batches[0][-2] ^= 1
     data = PartitionData(
         records=b"".join(batches) + old_message(3, b"c"),
         aborted_transactions=[AbortedTransaction(producer_id=7, first_offset=0)],
     )
-    fetched = Fetched.of(data, 0)
+    fetched = Fetched.from_partition_data(data, 0)
     assert [batch.has_records for batch in fetched.batches] == [False, False, True]
     assert [batch.is_intact for batch in fetched.batches] == [False, True, True]
     assert fetched.unreadable is OLD_FORMAT

@@ -13,7 +13,7 @@ from kcluster.client_core.places import Progress
 from kcluster.errors import ErrorCode
 from kcluster.wire.records.batches import Record, build_batch, crc_of
 from kcluster.wire.records.compression import Compression
-from kcluster.wire.records.search import Search
+from kcluster.wire.records.search import RecordSearch
 from tests.support.client_core.consuming import consumer, filled, read
 from tests.support.client_core.fake_cluster import FakeCluster, old_message
 
@@ -42,7 +42,7 @@ def test_reading_begins_at_the_given_position(start: From, first: int) -> None:
 
 def test_a_search_goes_on_after_a_kill_and_a_deletion_and_knows_how_far_it_is() -> None:
     cluster, core = filled(), consumer()
-    core.buffer.search = Search(["1"])
+    core.buffer.search = RecordSearch(["1"])
     core.assign("orders", None, From(Place.OFFSET, 2), 0)
     while not (first := core.take(1)):
         cluster.step(core)
@@ -56,7 +56,7 @@ def test_a_search_goes_on_after_a_kill_and_a_deletion_and_knows_how_far_it_is() 
 def test_a_search_does_not_wait_for_a_partition_that_is_at_its_end() -> None:
     cluster, core = filled(), consumer(buffer_records=2)
     cluster.create("orders", 4)
-    core.buffer.search = Search(["29"])
+    core.buffer.search = RecordSearch(["29"])
     core.assign("orders", [0, 3], From(), 0)
     assert read(cluster, core) == [29]
     assert cluster.now_ms < core.settings.max_wait_ms
@@ -123,7 +123,7 @@ def test_partitions_that_are_added_to_a_whole_topic_are_read_from_their_start(st
     for log in list(cluster.logs.values())[1:]:
         log.add(Record(b"0"), Record(b"1"))
     for core, expected in ((whole, {1: [0, 1], 2: [0, 1]}), (one, {})):
-        core.exchange.refresh(cluster.now_ms)
+        core.exchange.refresh_metadata(cluster.now_ms)
         got: dict[int, list[int]] = {}
         for _ in range(30):
             cluster.step(core)

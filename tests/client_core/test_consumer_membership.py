@@ -8,10 +8,10 @@ import pytest
 
 from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.client_core.consumer_membership import ConsumerMembership
-from kcluster.client_core.coordination import Coordination
+from kcluster.client_core.coordination import CoordinatorConnection
 from kcluster.client_core.exchange import Exchange, Patience
-from kcluster.client_core.membership import MembershipSettings, State
-from kcluster.client_core.topic_view import Leader, TopicView
+from kcluster.client_core.membership import MembershipSettings, MemberState
+from kcluster.client_core.topic_view import PartitionLeader, TopicView
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import consumer_group_heartbeat as h
 
@@ -45,10 +45,10 @@ class Stage:
 
     def __init__(self, **settings: object) -> None:
         self.exchange = Exchange([1], Patience(backoff_ms=20))
-        view = self.exchange.follow("orders", 0)
-        view.topic_id, view.leaders = ORDERS, {index: Leader(1, 0) for index in range(4)}
+        view = self.exchange.track_topic("orders", 0)
+        view.topic_id, view.leaders = ORDERS, {index: PartitionLeader(1, 0) for index in range(4)}
         self.exchange.outgoing.clear()
-        coordination = Coordination(self.exchange, "billing")
+        coordination = CoordinatorConnection(self.exchange, "billing")
         coordination.broker = 1
         self.owner = RecordingOwner()
         self.member = ConsumerMembership(
@@ -79,7 +79,7 @@ class Stage:
         assignment = h.Assignment(
             topic_partitions=[h.TopicPartitions(topic_id=ORDERS, partitions=list(has))]
         )
-        self.exchange.arrived(
+        self.exchange.on_response(
             self._correlation,
             h.ConsumerGroupHeartbeatResponse(
                 error_code=error,
@@ -131,7 +131,7 @@ def test_after_a_standstill_the_member_is_sure_again_with_the_next_response() ->
     stage.now_ms = 3_000
     stage.heartbeat()  # its response arrives after the standstill
     stage.now_ms = 60_000
-    stage.member.runs(stage.now_ms)
+    stage.member.check_for_stall(stage.now_ms)
     assert not stage.member.presence.is_sure
     stage.answer(1)
     assert not stage.member.presence.is_sure
@@ -159,7 +159,7 @@ def test_revoked_partitions_are_given_up_before_new_ones_are_taken() -> None:
     stage.heartbeat()
     stage.answer(2, 1, 2)
     assert stage.owner.news[1:] == [("revoke", [0])]
-    assert stage.member.state is State.GIVING_UP
+    assert stage.member.state is MemberState.GIVING_UP
     stage.now_ms = 6_000  # heartbeats continue in the meantime
     assert owned(stage.heartbeat()) is None
     stage.answer(2)
@@ -194,7 +194,7 @@ def test_a_join_refused_by_a_classic_group_ends_the_membership() -> None:
     stage.member.join(0)
     stage.heartbeat()
     stage.answer(error=ErrorCode.GROUP_ID_NOT_FOUND)
-    assert stage.member.state is State.OUT
+    assert stage.member.state is MemberState.OUT
     assert stage.member.problem is not None
     assert stage.member.problem.code is ErrorCode.GROUP_ID_NOT_FOUND
 
@@ -204,7 +204,7 @@ def test_after_a_lost_response_the_heartbeat_has_all_fields_again() -> None:
     stage.joined(0, 1)
     stage.now_ms = 3_000
     stage.heartbeat()
-    stage.exchange.arrived(stage._correlation, None, stage.now_ms)
+    stage.exchange.on_response(stage._correlation, None, stage.now_ms)
     stage.member.coordination.broker = 2
     stage.exchange.outgoing.clear()
     whole = stage.heartbeat()
@@ -216,11 +216,11 @@ def test_after_a_lost_response_the_heartbeat_has_all_fields_again() -> None:
 def test_a_commit_with_a_stale_epoch_causes_an_immediate_heartbeat() -> None:
     stage = Stage()
     stage.joined(0)
-    stage.member.refused(ErrorCode.STALE_MEMBER_EPOCH, 100)
+    stage.member.on_commit_error(ErrorCode.STALE_MEMBER_EPOCH, 100)
     stage.now_ms = 100
     stage.heartbeat()
     stage.answer(7)
-    assert (stage.member.generation, stage.member.state) == (7, State.STABLE)
+    assert (stage.member.generation, stage.member.state) == (7, MemberState.STABLE)
     assert stage.member.owned == {TPS[0]}
 
 
@@ -236,10 +236,10 @@ def test_a_leaving_member_first_gives_up_its_partitions_and_then_sends_its_kind_
         [outgoing] = stage.exchange.outgoing
         assert isinstance(outgoing.request, h.ConsumerGroupHeartbeatRequest)
         assert (outgoing.request.member_epoch, outgoing.request.instance_id) == (epoch, instance_id)
-        stage.exchange.arrived(
+        stage.exchange.on_response(
             outgoing.correlation, h.ConsumerGroupHeartbeatResponse(member_epoch=epoch), 30
         )
-        assert stage.member.state is State.OUT
+        assert stage.member.state is MemberState.OUT
 
 
 def test_a_member_that_goes_away_sends_one_heartbeat_until_it_comes_back() -> None:
@@ -247,14 +247,14 @@ def test_a_member_that_goes_away_sends_one_heartbeat_until_it_comes_back() -> No
         stage = Stage(instance_id=instance_id)
         stage.joined(0, 1)
         stage.now_ms = 10
-        stage.member.go_away(10)
+        stage.member.leave_until_next_poll(10)
         assert stage.owner.news[1:] == [("lost", [0, 1])]
         assert stage.heartbeat().member_epoch == epoch
         stage.answer(epoch)
         stage.now_ms = 50_000
         assert stage.is_silent()
         assert stage.member.next_deadline() is None
-        stage.member.come_back(stage.now_ms)
+        stage.member.rejoin_if_away(stage.now_ms)
         joins = stage.heartbeat()
         assert (joins.member_epoch, joins.subscribed_topic_names) == (0, ["orders"])
 
@@ -264,7 +264,7 @@ def test_a_permanent_error_ends_the_membership() -> None:
     stage.member.join(0)
     stage.heartbeat()
     stage.answer(error=ErrorCode.UNSUPPORTED_ASSIGNOR)
-    assert stage.member.state is State.OUT
+    assert stage.member.state is MemberState.OUT
     assert stage.member.problem is not None
     assert stage.member.problem.code is ErrorCode.UNSUPPORTED_ASSIGNOR
 
@@ -293,7 +293,7 @@ def test_an_unknown_topic_id_does_not_hold_up_the_other_topics() -> None:
     response = h.ConsumerGroupHeartbeatResponse(
         member_id="me", member_epoch=1, heartbeat_interval_ms=3_000, assignment=assignment
     )
-    stage.exchange.arrived(stage._correlation, response, 0)
+    stage.exchange.on_response(stage._correlation, response, 0)
     assert stage.owner.news == [("assigned", [1])]
     assert owned(stage.heartbeat()) == [1]
     stage.answer(1)

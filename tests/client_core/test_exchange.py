@@ -16,7 +16,7 @@ from kcluster.wire.messages.metadata import (
 
 
 def ask(exchange: Exchange, broker_id: int, now_ms: int, answers: list[Any]) -> None:
-    exchange.ask(
+    exchange.send_request(
         broker_id, MetadataRequest(), 12, MetadataResponse,
         lambda response, _: answers.append(response), now_ms=now_ms,
     )  # fmt: skip
@@ -31,7 +31,7 @@ def throttled(exchange: Exchange, ms: int) -> None:
     """Broker 1 answers with this throttle time, at 0 ms."""
     ask(exchange, 1, 0, [])
     correlation = exchange.outgoing[-1].correlation
-    exchange.arrived(correlation, MetadataResponse(throttle_time_ms=ms), 0)
+    exchange.on_response(correlation, MetadataResponse(throttle_time_ms=ms), 0)
     exchange.outgoing.clear()
 
 
@@ -47,7 +47,7 @@ def test_requests_to_a_throttling_broker_wait_and_those_to_others_do_not() -> No
     assert sent_to(exchange) == []
     exchange.tick(500)
     (late,) = exchange.outgoing
-    exchange.arrived(late.correlation, MetadataResponse(), 501)
+    exchange.on_response(late.correlation, MetadataResponse(), 501)
     assert len(answers) == 1
 
 
@@ -62,7 +62,7 @@ def test_a_throttle_time_is_limited_to_the_request_timeout() -> None:
 def test_a_lost_connection_ends_the_throttling() -> None:
     exchange = Exchange([1])
     throttled(exchange, 500)
-    exchange.lost(1, 10)
+    exchange.on_connection_lost(1, 10)
     ask(exchange, 1, 10, [])
     assert sent_to(exchange) == [1]
 
@@ -73,11 +73,15 @@ def test_a_broker_that_does_not_respond_in_time_is_reported_once() -> None:
     ask(exchange, 1, 0, answers)
     ask(exchange, 1, 500, answers)
     exchange.tick(999)
-    assert exchange.take_silent() == []
+    assert exchange.take_timed_out_connections() == []
     exchange.tick(1000)
-    assert (answers, exchange.take_silent(), exchange.take_silent()) == ([None], [1], [])
+    assert (
+        answers,
+        exchange.take_timed_out_connections(),
+        exchange.take_timed_out_connections(),
+    ) == ([None], [1], [])
     # The driver closes the connection, so the other outstanding responses are lost too.
-    exchange.lost(1, 1000)
+    exchange.on_connection_lost(1, 1000)
     assert answers == [None, None]
 
 
@@ -90,12 +94,12 @@ def described(exchange: Exchange, now_ms: int, *leaders: int) -> None:
     topics = [MetadataResponseTopic(name="orders", partitions=partitions)]
     brokers = [MetadataResponseBroker(node_id=id) for id in (1, 2)]
     response = MetadataResponse(brokers=brokers, topics=topics)
-    exchange.arrived(exchange.outgoing.pop().correlation, response, now_ms)
+    exchange.on_response(exchange.outgoing.pop().correlation, response, now_ms)
 
 
 def test_metadata_is_refreshed_without_an_error() -> None:
     exchange = Exchange([1, 2], Patience(metadata_ms=300_000))
-    view = exchange.follow("orders", 0)
+    view = exchange.track_topic("orders", 0)
     described(exchange, 10, 1)
     assert exchange.next_deadline() == 300_010
     exchange.tick(300_009)
@@ -108,9 +112,9 @@ def test_metadata_is_refreshed_without_an_error() -> None:
 
 def test_an_election_is_watched_closely_and_a_long_outage_is_not() -> None:
     exchange = Exchange([1, 2])
-    exchange.follow("orders", 0)
+    exchange.track_topic("orders", 0)
     described(exchange, 0, 1)
-    exchange.refresh(1_000)
+    exchange.refresh_metadata(1_000)
     pauses = []
     now_ms = 1_000
     while now_ms < 60_000:
@@ -128,17 +132,17 @@ def test_an_election_is_watched_closely_and_a_long_outage_is_not() -> None:
 def test_the_first_brokers_are_asked_again_when_no_known_one_answers() -> None:
     """KIP-899: the brokers may have moved to other addresses."""
     exchange = Exchange([-1, -2])
-    exchange.follow("orders", 0)
+    exchange.track_topic("orders", 0)
     described(exchange, 0, 1)
     assert exchange.brokers == [1, 2]
-    exchange.refresh(0)
+    exchange.refresh_metadata(0)
     asked = []
     for now_ms in range(0, 1_000, 100):
         exchange.tick(now_ms)
         (broker,) = sent_to(exchange)
         asked.append(broker)
-        exchange.try_another()  # as the senders of other requests do
-        exchange.lost(broker, now_ms)
+        exchange.try_another_broker()  # as the senders of other requests do
+        exchange.on_connection_lost(broker, now_ms)
     assert asked[:6] == [1, 2, -1, -2, 1, 2]
     exchange.tick(2_000)
     described(exchange, 2_000, 1)
@@ -151,28 +155,28 @@ def test_a_client_without_topics_finds_brokers_that_have_moved() -> None:
     for broker in (1, 2):
         exchange.tick(broker * 100)
         assert not exchange.outgoing
-        exchange.lost(broker, broker * 100)
+        exchange.on_connection_lost(broker, broker * 100)
     for now_ms in (1_000, 2_000, 3_000):
         exchange.tick(now_ms)
         (broker,) = sent_to(exchange)
         if broker == -1:
             return
-        exchange.lost(broker, now_ms)
+        exchange.on_connection_lost(broker, now_ms)
     raise AssertionError("the broker at the bootstrap address was not asked")
 
 
 def test_only_a_topic_that_is_not_known_may_be_created() -> None:
     exchange = Exchange([1], creates_topics=True)
-    exchange.follow("orders", 0)
+    exchange.track_topic("orders", 0)
     assert exchange.outgoing[0].request.allow_auto_topic_creation
     described(exchange, 0, 1)
-    exchange.refresh(0)
+    exchange.refresh_metadata(0)
     assert not exchange.outgoing[0].request.allow_auto_topic_creation
 
 
 def test_another_broker_is_asked_when_one_does_not_respond_soon() -> None:
     exchange = Exchange([1, 2, 3], Patience(another_ms=500))
-    view = exchange.follow("orders", 0)
+    view = exchange.track_topic("orders", 0)
     exchange.tick(499)
     assert sent_to(exchange) == [1]
     assert exchange.next_deadline() == 500
@@ -186,23 +190,23 @@ def test_another_broker_is_asked_when_one_does_not_respond_soon() -> None:
 def test_a_question_has_failed_when_no_broker_has_answered_in_time() -> None:
     exchange = Exchange([1, 2, 3], Patience(request_ms=1_200, another_ms=500))
     answers: list[tuple[Any, int]] = []
-    exchange.ask_any(MetadataRequest(), 12, lambda *answer: answers.append(answer), now_ms=0)
+    exchange.send_to_any(MetadataRequest(), 12, lambda *answer: answers.append(answer), now_ms=0)
     while not answers:
         now_ms = exchange.next_deadline()
         assert now_ms is not None
         exchange.tick(now_ms)
     assert answers == [(None, 1_200)]
     assert sent_to(exchange) == [1, 2, 3]
-    assert exchange.take_silent() == [1, 2, 3]
+    assert exchange.take_timed_out_connections() == [1, 2, 3]
 
 
 def test_a_lost_connection_leaves_the_question_to_the_other_brokers() -> None:
     exchange = Exchange([1, 2, 3])
     answers: list[Any] = []
-    exchange.ask_any(MetadataRequest(), 12, lambda answer, _: answers.append(answer), now_ms=0)
+    exchange.send_to_any(MetadataRequest(), 12, lambda answer, _: answers.append(answer), now_ms=0)
     exchange.tick(500)
-    exchange.lost(2, 510)
+    exchange.on_connection_lost(2, 510)
     assert sent_to(exchange) == [1, 2, 3]
-    exchange.lost(1, 520)
-    exchange.lost(3, 530)
+    exchange.on_connection_lost(1, 520)
+    exchange.on_connection_lost(3, 530)
     assert answers == [None]

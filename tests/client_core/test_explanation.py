@@ -12,7 +12,7 @@ from kcluster.client_core import operations
 from kcluster.client_core.admin import AdminCore
 from kcluster.client_core.consumer import ConsumerCore, From, Place
 from kcluster.client_core.exchange import Exchange, Patience
-from kcluster.client_core.explanation import Explanation
+from kcluster.client_core.explanation import WaitExplainer
 from kcluster.client_core.producer import ProducerCore, ProducerSettings
 from kcluster.errors import ErrorCode
 from kcluster.wire.codec.message import Message
@@ -41,7 +41,7 @@ class Brokers:
 
     def __init__(self, core: Any, **answers: Message | None) -> None:
         self.core = core
-        self.explanation = Explanation(core.exchange)
+        self.explanation = WaitExplainer(core.exchange)
         self.answers = answers
         self.now_ms = 0
         self.reasons: dict[str, int] = {}
@@ -56,10 +56,12 @@ class Brokers:
             for each in asked:
                 name = type(each.request).__name__.removesuffix("Request")
                 if name not in self.answers:
-                    exchange.lost(each.broker_id, self.now_ms, "b:1 refused the connection")
+                    exchange.on_connection_lost(
+                        each.broker_id, self.now_ms, "b:1 refused the connection"
+                    )
                 elif (answer := self.answers[name]) is not None:
-                    exchange.arrived(each.correlation, answer, self.now_ms)
-            if reason := self.explanation.reason(self.now_ms):
+                    exchange.on_response(each.correlation, answer, self.now_ms)
+            if reason := self.explanation.wait_reason(self.now_ms):
                 self.reasons.setdefault(reason, self.now_ms)
         return self.reasons
 
@@ -151,10 +153,12 @@ def test_short_waits_and_fetches_without_records_have_no_reason() -> None:
     brokers.answers["ListOffsets"] = None
     assert brokers.run(3000) == {}
     exchange = Exchange([1])
-    exchange.ask(
+    exchange.send_request(
         1, FindCoordinatorRequest(), 4, m.MetadataResponse, lambda *_: None, now_ms=0
     )  # fmt: skip
-    assert Explanation(exchange).reason(2000) == "broker 1 has not responded to FindCoordinator"
+    assert (
+        WaitExplainer(exchange).wait_reason(2000) == "broker 1 has not responded to FindCoordinator"
+    )
 
 
 def test_a_topic_that_is_created_later_is_read_from_its_start() -> None:
@@ -181,6 +185,6 @@ def test_the_reason_distinguishes_a_paused_broker_from_a_missing_controller() ->
         "broker 1 has not responded to CreateTopics: it waits for the controller"
     ]
     admin.exchange.state_of = lambda broker_id: "paused"
-    assert Explanation(admin.exchange).reason(3000) == (
+    assert WaitExplainer(admin.exchange).wait_reason(3000) == (
         "broker 1 has not responded to CreateTopics: it is paused"
     )

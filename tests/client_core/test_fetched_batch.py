@@ -25,9 +25,9 @@ def test_records_are_taken_in_order_and_up_to_the_limit() -> None:
     )
     assert fetched.next_offset == 42
     assert [record.offset for record in fetched.take(2)] == [42, 43]
-    assert (fetched.left, fetched.next_offset) == (3, 44)
+    assert (fetched.records_left, fetched.next_offset) == (3, 44)
     assert [record.offset for record in fetched.take(None)] == [44, 45, 46]
-    assert fetched.left == 0
+    assert fetched.records_left == 0
 
 
 @pytest.mark.extended
@@ -39,7 +39,7 @@ def test_a_large_compressed_batch_is_decoded_in_parts(codec: Compression) -> Non
     tracemalloc.start()
     try:
         fetched = fetched_batch(batch, wanted=3)
-        while fetched.left:
+        while fetched.records_left:
             found += [(record.offset, record.key) for record in fetched.take(None)]
         assert tracemalloc.get_traced_memory()[1] < 24 << 20
     finally:
@@ -52,12 +52,12 @@ def test_a_damaged_part_is_reported_after_the_records_before_it() -> None:
     packed[-3000:] = bytes(3000)
     fetched = fetched_batch(packed)
     count = 0
-    while fetched.left:
+    while fetched.records_left:
         count += len(fetched.take(None))
     assert 0 < count < 20
     assert fetched.problem
     plain = build_batch([Record(b"x")])
     plain[HEADER_BYTES] = 0xFF
     fetched = fetched_batch(plain)
-    assert (fetched.take(None), fetched.left) == ([], 0)
+    assert (fetched.take(None), fetched.records_left) == ([], 0)
     assert fetched.problem

@@ -12,11 +12,11 @@ from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From, Place
 from kcluster.client_core.exchange import Exchange, Patience
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore, Revoked
-from kcluster.client_core.membership import MembershipSettings, State
+from kcluster.client_core.membership import MembershipSettings, MemberState
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
 from kcluster.wire.messages.leave_group import LeaveGroupRequest
-from kcluster.wire.records.batches import patch
+from kcluster.wire.records.batches import patch_header
 from kcluster.wire.records.markers import Marker, build_marker
 from tests.support.client_core.fake_group_coordinator import EMPTY, PREPARING, FakeGroupCoordinator
 from tests.support.client_core.group_members import group, member, step_until, write
@@ -29,7 +29,7 @@ def is_shared(cluster: FakeGroupCoordinator, cores: list[GroupConsumerCore]) -> 
     """Whether all members are in one generation, and each partition has one owner."""
     owned = [tp for core in cores for tp in core.membership.owned]
     return (
-        all(core.membership.state is State.STABLE for core in cores)
+        all(core.membership.state is MemberState.STABLE for core in cores)
         and {core.membership.generation for core in cores} == {cluster.generation}
         and sorted(owned) == sorted(cluster.logs)
     )
@@ -65,7 +65,7 @@ def test_settings_with_which_no_member_can_work_are_refused(
 def test_a_member_sends_its_requests_in_the_order_of_the_protocol() -> None:
     cluster, core = group(), member()
     core.join(0)
-    step_until(cluster, [core], lambda: core.membership.state is State.STABLE)
+    step_until(cluster, [core], lambda: core.membership.state is MemberState.STABLE)
     step_until(cluster, [core], lambda: committed(cluster))
     heard = [name for name in cluster.requests if name != "Heartbeat"]
     assert heard[:5] == ["FindCoordinator", "JoinGroup", "JoinGroup", "SyncGroup", "OffsetFetch"]
@@ -88,7 +88,7 @@ def test_members_share_the_partitions_and_read_each_record_once(
     cluster, cores, got = group(), [member(assignor) for _ in range(3)], []
     for core in cores:
         core.join(cluster.now_ms)
-        step_until(cluster, cores, lambda: core.membership.state is State.STABLE, got)  # noqa: B023
+        step_until(cluster, cores, lambda: core.membership.state is MemberState.STABLE, got)  # noqa: B023
     step_until(cluster, cores, lambda: is_shared(cluster, cores) and committed(cluster), got)
     write(cluster, 10)
     step_until(cluster, cores, lambda: committed(cluster), got)
@@ -131,10 +131,10 @@ def test_a_cooperative_member_that_leaves_during_a_rebalance_commits_all_partiti
     write(cluster, 5)
     second.join(cluster.now_ms)
     taken: list[ConsumerRecord] = []
-    while first.membership.state is not State.GIVING_UP:
+    while first.membership.state is not MemberState.GIVING_UP:
         cluster.step_all([first, second])
         taken += first.take()
-        first.done(taken)
+        first.mark_processed(taken)
         # Delay the commit, so that the member is still giving up partitions when it has to leave.
         cluster.errors["OffsetCommit"] = [ErrorCode.COORDINATOR_LOAD_IN_PROGRESS] * 2
     first.leave(cluster.now_ms)
@@ -171,7 +171,7 @@ def test_a_slow_program_keeps_its_partitions_until_its_next_poll(assignor: str) 
     revoking = slow.revoking
     assert slow.membership.owned >= set(revoking)
     assert not other.membership.owned
-    slow.done(taken)
+    slow.mark_processed(taken)
     slow.revoke_now(cluster.now_ms, revoking)
     step_until(cluster, [slow], lambda: all(cluster.offsets[tp] >= 20 for tp in revoking))
     slow.asks_before_revoking = False
@@ -183,7 +183,7 @@ def test_revoke_now_does_not_give_up_partitions_that_the_program_has_not_seen() 
     cluster, core, other = group(), member(), member()
     core.asks_before_revoking = True
     core.join(0)
-    while core.membership.state is not State.STABLE:
+    while core.membership.state is not MemberState.STABLE:
         cluster.step_all([core])
     other.join(cluster.now_ms)
     while not core.revoking:
@@ -200,9 +200,9 @@ def test_a_member_that_is_not_polled_leaves_the_group_until_the_next_poll(
     cluster = group()
     core = member(rebalance_ms=30_000, instance_id=instance_id)
     core.join(0)
-    while core.membership.state is not State.STABLE:
+    while core.membership.state is not MemberState.STABLE:
         cluster.step_all([core])
-    core.polled(1_000)
+    core.record_poll(1_000)
     while core.membership.owned:
         cluster.step_all([core])
     assert 31_000 <= cluster.now_ms <= 31_100
@@ -214,7 +214,7 @@ def test_a_member_that_is_not_polled_leaves_the_group_until_the_next_poll(
     while cluster.now_ms < 100_000:
         cluster.step_all([core])
     assert not cluster.requests
-    step_until(cluster, [core], lambda: core.membership.state is State.STABLE)
+    step_until(cluster, [core], lambda: core.membership.state is MemberState.STABLE)
     assert core.problem is None
 
 
@@ -232,7 +232,7 @@ def test_a_member_that_was_removed_while_it_stood_still_returns_no_records(assig
     cluster, core = group(), member(assignor)
     stand_still(cluster, core, 13_000)
     cluster.put_out(core.membership.member_id)
-    core.polled(cluster.now_ms)
+    core.record_poll(cluster.now_ms)
     assert core.take() == []
     while core.membership.owned:
         core.tick(cluster.now_ms)
@@ -264,7 +264,7 @@ def test_a_response_from_before_a_standstill_proves_nothing() -> None:
     assert core.take(1)
     core.tick(cluster.now_ms + 1_000)
     cluster.now_ms += 13_000
-    core.polled(cluster.now_ms)
+    core.record_poll(cluster.now_ms)
     cluster.carry(core.exchange)
     assert core.take() == []
 
@@ -272,7 +272,7 @@ def test_a_response_from_before_a_standstill_proves_nothing() -> None:
 def test_a_member_that_works_for_a_while_gets_its_next_records_at_once() -> None:
     cluster, core = group(), member()
     stand_still(cluster, core, 5_000)
-    core.polled(cluster.now_ms)
+    core.record_poll(cluster.now_ms)
     assert core.take()
 
 
@@ -310,7 +310,7 @@ def test_records_not_marked_as_processed_are_delivered_to_the_next_owner() -> No
     while len(taken) < 20:
         cluster.step_all([core])
         taken += core.take()
-    core.done(taken[:7])
+    core.mark_processed(taken[:7])
     core.leave(cluster.now_ms)
     step_until(cluster, [core], lambda: core.is_out)
     assert cluster.offsets == {TopicPartition("orders", 0): 7}
@@ -403,7 +403,7 @@ def test_a_member_leaves_although_its_last_commit_has_an_old_generation() -> Non
     write(cluster, 3)
     while not (taken := core.take()):
         cluster.step_all([core])
-    core.done(taken)
+    core.mark_processed(taken)
     cluster.errors["OffsetCommit"] = [ErrorCode.ILLEGAL_GENERATION]
     core.leave(cluster.now_ms)
     step_until(cluster, [core], lambda: core.is_out)
@@ -451,7 +451,7 @@ def test_a_removed_member_loses_its_partitions_and_commits_nothing() -> None:
     while not (taken := core.take()):
         cluster.step_all([core])
     cluster.put_out(core.membership.member_id)
-    core.done(taken)
+    core.mark_processed(taken)
     step_until(
         cluster, [core], lambda: Revoked(tuple(sorted(cluster.logs)), is_lost=True) in core.events
     )
@@ -475,7 +475,7 @@ def test_a_static_member_that_comes_back_with_another_topic_reads_that_one(assig
     before = member(assignor, instance_id="one")
     for core in (other, before):
         core.join(cluster.now_ms)
-        step_until(cluster, [other, before], lambda: core.membership.state is State.STABLE)  # noqa: B023
+        step_until(cluster, [other, before], lambda: core.membership.state is MemberState.STABLE)  # noqa: B023
     step_until(cluster, [other, before], lambda: is_shared(cluster, [other, before]))
     cluster.create("payments", 2)
     write(cluster, 3)
@@ -539,7 +539,7 @@ def test_members_with_different_assignors_share_a_group() -> None:
     got: list[ConsumerRecord] = []
     for core in cores:
         core.join(cluster.now_ms)
-        step_until(cluster, cores, lambda: core.membership.state is State.STABLE, got)  # noqa: B023
+        step_until(cluster, cores, lambda: core.membership.state is MemberState.STABLE, got)  # noqa: B023
     step_until(cluster, cores, lambda: is_shared(cluster, cores) and committed(cluster), got)
     assert sorted(values(got)) == sorted(everything(cluster))
 
@@ -594,7 +594,7 @@ def test_a_member_that_waits_for_others_finds_a_new_coordinator() -> None:
     """The coordinator hangs with a JoinGroup that has no response. Another one takes its place."""
     cluster, core, other = group(), member(), member()
     other.join(0)
-    step_until(cluster, [other], lambda: other.membership.state is State.STABLE)
+    step_until(cluster, [other], lambda: other.membership.state is MemberState.STABLE)
     core.join(cluster.now_ms)
     while cluster.state != PREPARING:
         cluster.step_all([core])  # `other` stands still, so that the rebalance does not end.
@@ -611,7 +611,7 @@ def test_leaving_does_not_wait_for_the_end_of_a_rebalance() -> None:
     """Brokers answer the requests of a connection in order, and JoinGroup may take minutes."""
     cluster, core, other = group(), member(), member()
     other.join(0)
-    step_until(cluster, [other], lambda: other.membership.state is State.STABLE)
+    step_until(cluster, [other], lambda: other.membership.state is MemberState.STABLE)
     core.join(cluster.now_ms)
     while cluster.state != PREPARING:
         cluster.step_all([core])
@@ -626,7 +626,7 @@ def test_leaving_does_not_wait_for_the_end_of_a_rebalance() -> None:
 def test_leaving_ends_in_time_without_a_coordinator() -> None:
     cluster, core = group(), member()
     core.join(0)
-    step_until(cluster, [core], lambda: core.membership.state is State.STABLE)
+    step_until(cluster, [core], lambda: core.membership.state is MemberState.STABLE)
     cluster.down = {1, 2, 3}
     began = cluster.now_ms
     core.leave(began)
@@ -665,13 +665,13 @@ def test_every_record_is_read_while_members_come_and_go_and_coordinators_move(
                 core.leave(cluster.now_ms)
         cluster.step_all(cores)
         for core in cores:
-            core.polled(cluster.now_ms)
+            core.record_poll(cluster.now_ms)
             taken = core.take(5)
             # A removed member may have read a record. It is enough that any member has read it
             # before its offset is committed.
             got += taken
             read.update(values(taken))
-            core.done(taken)
+            core.mark_processed(taken)
         for tp, offset in cluster.offsets.items():
             for below in range(checked.get(tp, 0), offset):
                 assert (tp, below) in read
@@ -696,14 +696,14 @@ def test_a_member_that_leaves_commits_past_a_marker_at_the_end_of_the_log() -> N
     cluster = group(partitions=1, records=3)
     [log] = cluster.logs.values()
     marker = build_marker(Marker(is_commit=True, coordinator_epoch=0), 7, 0, timestamp=0)
-    patch(marker, 0, log.end_offset, log.leader_epoch)
+    patch_header(marker, 0, log.end_offset, log.leader_epoch)
     log.batches.append(marker)
     log.end_offset += 1
     core = member()
     core.join(0)
     while not core.consumer.is_at_end():
         cluster.step_all([core])
-    core.done(core.take())
+    core.mark_processed(core.take())
     core.leave(cluster.now_ms)
     step_until(cluster, [core], lambda: core.is_out)
     assert committed(cluster)
@@ -722,7 +722,7 @@ def test_a_transactional_member_learns_that_uncommitted_records_were_taken_away(
         cluster.step_all([first])
         taken += first.take()
     if is_committed:
-        first.committed_elsewhere(dict.fromkeys(cluster.logs, 20))
+        first.on_transaction_commit(dict.fromkeys(cluster.logs, 20))
     second.join(cluster.now_ms)
     step_until(cluster, [second, first], lambda: is_shared(cluster, [first, second]))
     assert first.taken_away == (set() if is_committed else set(cluster.logs))

@@ -49,7 +49,7 @@ def test_many_groups_need_one_request_for_each_coordinator_and_protocol() -> Non
     cluster.asked.clear()
     found = run(cluster, group_operations.describe_listed([*listed, gone]))
     assert {each.group: each.type for each in found} == cluster.types
-    offsets = run(cluster, group_operations.committed_by_listed(listed))
+    offsets = run(cluster, group_operations.committed_offsets_by_group(listed))
     assert offsets == {group: {ORDERS_0: 1, CLICKS_0: 1} for group in cluster.types}
     assert [type(each.request).__name__ for each in cluster.asked] == [
         "DescribeGroupsRequest", "ConsumerGroupDescribeRequest", "OffsetFetchRequest"

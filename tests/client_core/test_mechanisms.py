@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.client_core.credentials import Credentials
-from kcluster.client_core.mechanisms import Refused, tokens
+from kcluster.client_core.mechanisms import SaslRefused, sasl_tokens
 
 CLIENT_NONCE = "rOprNGfwEbeRWgbNEkqO"
 CHALLENGE = (
@@ -21,7 +21,7 @@ USER = Credentials("SCRAM-SHA-256", "user", "pencil")
 
 
 def test_the_example_of_rfc_7677() -> None:
-    exchange = tokens(USER, CLIENT_NONCE)
+    exchange = sasl_tokens(USER, CLIENT_NONCE)
     assert next(exchange) == b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO"
     assert exchange.send(CHALLENGE) == PROOF
     with pytest.raises(StopIteration):
@@ -30,10 +30,10 @@ def test_the_example_of_rfc_7677() -> None:
 
 @pytest.mark.parametrize("answer", [b"", b"v=", b"v=AAAA", b"v=!", SIGNATURE[:-5] + b"AAAA="])
 def test_a_server_has_to_prove_that_it_knows_the_user(answer: bytes) -> None:
-    exchange = tokens(USER, CLIENT_NONCE)
+    exchange = sasl_tokens(USER, CLIENT_NONCE)
     next(exchange)
     exchange.send(CHALLENGE)
-    with pytest.raises(Refused):
+    with pytest.raises(SaslRefused):
         exchange.send(answer)
 
 
@@ -51,22 +51,22 @@ def test_a_server_has_to_prove_that_it_knows_the_user(answer: bytes) -> None:
     ],
 )
 def test_no_proof_is_sent_for_an_invalid_challenge(challenge: bytes) -> None:
-    exchange = tokens(USER, CLIENT_NONCE)
+    exchange = sasl_tokens(USER, CLIENT_NONCE)
     next(exchange)
-    with pytest.raises(Refused):
+    with pytest.raises(SaslRefused):
         exchange.send(challenge)
 
 
 def test_names_with_commas_and_equals_signs_are_escaped() -> None:
-    exchange = tokens(Credentials("SCRAM-SHA-512", "a=b,c", "p"), "n0")
+    exchange = sasl_tokens(Credentials("SCRAM-SHA-512", "a=b,c", "p"), "n0")
     assert next(exchange) == b"n,,n=a=3Db=2Cc,r=n0"
 
 
 def test_a_refused_token_is_acknowledged_before_the_error() -> None:
-    exchange = tokens(Credentials("OAUTHBEARER", token="t", extensions=(("a", "b"),)), "")
+    exchange = sasl_tokens(Credentials("OAUTHBEARER", token="t", extensions=(("a", "b"),)), "")
     assert next(exchange) == b"n,,\1auth=Bearer t\1a=b\1\1"
     assert exchange.send(b'{"status":"invalid_token"}') == b"\1"
-    with pytest.raises(Refused, match="invalid_token"):
+    with pytest.raises(SaslRefused, match="invalid_token"):
         exchange.send(b"")
 
 

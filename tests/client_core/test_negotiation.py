@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.client_core.exchange import Outgoing
-from kcluster.client_core.negotiation import CORRELATION, Negotiation
-from kcluster.client_core.offsets import fetch_request
+from kcluster.client_core.exchange import OutgoingRequest
+from kcluster.client_core.negotiation import CORRELATION, VersionNegotiator
+from kcluster.client_core.offsets import offset_fetch_request
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.apis import APIS, api_of
 from kcluster.wire.codec.message import Message, encode
@@ -24,8 +24,8 @@ from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
 
 
-def fetch(broker: int = 1, correlation: int = 1) -> Outgoing:
-    return Outgoing(broker, correlation, FetchRequest(), 12, FetchResponse)
+def fetch(broker: int = 1, correlation: int = 1) -> OutgoingRequest:
+    return OutgoingRequest(broker, correlation, FetchRequest(), 12, FetchResponse)
 
 
 def answer(version: int = 3, error: ErrorCode = ErrorCode.NONE, **served: str) -> memoryview:
@@ -42,38 +42,38 @@ def answer(version: int = 3, error: ErrorCode = ErrorCode.NONE, **served: str) -
 
 
 def test_requests_wait_until_the_supported_versions_are_known() -> None:
-    negotiation = Negotiation()
-    [question] = negotiation.admit(fetch(correlation=1))
+    negotiation = VersionNegotiator()
+    [question] = negotiation.prepare(fetch(correlation=1))
     assert (question.correlation, question.version) == (CORRELATION, 3)
-    assert negotiation.admit(fetch(correlation=2)) == []
+    assert negotiation.prepare(fetch(correlation=2)) == []
     released = negotiation.on_response(1, answer(fetch="4-11"))
     assert [(each.correlation, each.version) for each in released] == [(1, 11), (2, 11)]
-    [third] = negotiation.admit(fetch(correlation=3))
+    [third] = negotiation.prepare(fetch(correlation=3))
     assert third.version == 11
 
 
 def test_the_version_is_never_raised() -> None:
-    negotiation = Negotiation()
-    negotiation.admit(fetch())
+    negotiation = VersionNegotiator()
+    negotiation.prepare(fetch())
     [released] = negotiation.on_response(1, answer(fetch="4-18"))
     assert released.version == 12
 
 
 def test_each_new_connection_begins_with_api_versions() -> None:
-    negotiation = Negotiation()
-    negotiation.admit(fetch(1))
+    negotiation = VersionNegotiator()
+    negotiation.prepare(fetch(1))
     negotiation.on_response(1, answer(fetch="4-18"))
-    [question] = negotiation.admit(fetch(2))
+    [question] = negotiation.prepare(fetch(2))
     assert (question.broker_id, question.correlation) == (2, CORRELATION)
-    negotiation.lost(1)
-    [question] = negotiation.admit(fetch(1))
+    negotiation.forget_broker(1)
+    [question] = negotiation.prepare(fetch(1))
     assert question.correlation == CORRELATION
     assert negotiation.on_response(2, answer(fetch="4-5"))[0].version == 5
 
 
 def test_api_versions_is_repeated_in_a_version_that_the_broker_supports() -> None:
-    negotiation = Negotiation()
-    negotiation.admit(fetch())
+    negotiation = VersionNegotiator()
+    negotiation.prepare(fetch())
     refusal = answer(0, ErrorCode.UNSUPPORTED_VERSION, api_versions="0-1")
     [question] = negotiation.on_response(1, refusal)
     assert (question.correlation, question.version) == (CORRELATION, 1)
@@ -84,28 +84,28 @@ def test_api_versions_is_repeated_in_a_version_that_the_broker_supports() -> Non
 
 @pytest.mark.parametrize("served", ["0-3", "13-18"])
 def test_a_request_without_a_common_version_is_refused(served: str) -> None:
-    negotiation = Negotiation()
-    negotiation.admit(fetch())
+    negotiation = VersionNegotiator()
+    negotiation.prepare(fetch())
     with pytest.raises(ApiError, match=f"supports Fetch only in versions {served}$"):
         negotiation.on_response(1, answer(fetch=served))
 
 
 def test_unsupported_apis_are_refused_and_metadata_that_creates_topics() -> None:
-    negotiation = Negotiation()
-    negotiation.admit(fetch())
+    negotiation = VersionNegotiator()
+    negotiation.prepare(fetch())
     negotiation.on_response(1, answer(fetch="4-12", metadata="0-3"))
     with pytest.raises(ApiError, match="supports Metadata only in versions 0-3"):
-        negotiation.admit(Outgoing(1, 5, MetadataRequest(), 12, MetadataResponse))
-    negotiation.lost(1)
-    negotiation.admit(fetch())
+        negotiation.prepare(OutgoingRequest(1, 5, MetadataRequest(), 12, MetadataResponse))
+    negotiation.forget_broker(1)
+    negotiation.prepare(fetch())
     with pytest.raises(ApiError, match="does not support Fetch"):
         negotiation.on_response(1, answer(metadata="0-12"))
 
 
 def lowered(request: Message, highest: int) -> int:
     """The version in which a request is sent to a broker that has none above `highest`."""
-    api, negotiation = api_of(request), Negotiation()
-    negotiation.admit(Outgoing(1, 1, request, api.versions.high, api.response))
+    api, negotiation = api_of(request), VersionNegotiator()
+    negotiation.prepare(OutgoingRequest(1, 1, request, api.versions.high, api.response))
     [released] = negotiation.on_response(1, answer(**{api.module: f"0-{highest}"}))
     return released.version
 
@@ -146,7 +146,7 @@ def test_a_request_is_not_lowered_to_a_version_that_would_ask_something_else(
     ("asked", "version"),
     [
         (lookup(-2), 1),
-        (fetch_request("a", None), 7),
+        (offset_fetch_request("a", None), 7),
         (FindCoordinatorRequest(key="a", coordinator_keys=["a"]), 3),
         (dt.DeleteTopicsRequest(topics=[dt.DeleteTopicState(name="a")], topic_names=["a"]), 5),
         (ElectLeadersRequest(), 0),

@@ -9,7 +9,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.producer import ProducerSettings
-from kcluster.client_core.producer_transactions import State
+from kcluster.client_core.producer_transactions import TransactionPhase
 from kcluster.errors import (
     ApiError,
     ErrorCode,
@@ -398,7 +398,7 @@ def test_a_read_committed_consumer_gets_exactly_the_committed_records(seed: int)
 
     for number in range(80):
         producer = cluster.chance.choice(producers)
-        if producer.transactions.state is not State.OPEN:
+        if producer.transactions.state is not TransactionPhase.OPEN:
             producer.begin()
         producer.send(b"%d" % number, number % 2)
         producer.flush()
@@ -410,7 +410,7 @@ def test_a_read_committed_consumer_gets_exactly_the_committed_records(seed: int)
             case 2:
                 read()
     for producer in producers:
-        if producer.transactions.state is State.OPEN:
+        if producer.transactions.state is TransactionPhase.OPEN:
             producer.commit()
     ends = {tp: log.end_offset for tp, log in cluster.logs.items()}
     while consumer.positions() != ends:

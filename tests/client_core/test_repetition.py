@@ -14,7 +14,7 @@ from kcluster.client_core import operations as ops
 from kcluster.client_core import security_operations as security
 from kcluster.client_core.admin import OPERATION_MS, AdminCore, Operation
 from kcluster.client_core.exchange import Exchange, Patience
-from kcluster.client_core.explanation import Explanation
+from kcluster.client_core.explanation import WaitExplainer
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
 from kcluster.wire.messages import alter_client_quotas as aq
 from kcluster.wire.messages import alter_partition_reassignments as ar
@@ -116,7 +116,7 @@ class Limited(FakeCluster):
 def validation(*names: str) -> Operation[Any]:
     topics = [ct.CreatableTopic(name=name) for name in names]
     request = ct.CreateTopicsRequest(topics=topics, validate_only=True)
-    return ops.ordered(request)
+    return ops.send_to_controller(request)
 
 
 @pytest.mark.parametrize(
@@ -183,7 +183,7 @@ def test_a_client_says_that_it_waits_for_the_quota() -> None:
     core.start(ops.create_topic("a"), 0)
     cluster.step(core)
     for now_ms in (2_000, 80_000):
-        assert "is used up for 90 s" in (Explanation(core.exchange).reason(now_ms) or "")
+        assert "is used up for 90 s" in (WaitExplainer(core.exchange).wait_reason(now_ms) or "")
 
 
 @pytest.mark.parametrize(
@@ -199,7 +199,7 @@ def test_a_client_says_that_it_waits_for_the_quota() -> None:
         ("AlterQuotas", lambda: security.alter_client_quotas({"user": "a"}, removed=["rate"])),
         ("AlterUser", lambda: security.upsert_user_scram_credentials("a", "secret", bytes)),
         ("Reassign", lambda: replica_operations.alter_partition_reassignments({ORDERS_0: [1]})),
-        ("AlterShare", lambda: share_operations.alter("jobs", {ORDERS_0: 0})),
+        ("AlterShare", lambda: share_operations.alter_start_offsets("jobs", {ORDERS_0: 0})),
     ],
 )
 def test_an_operation_outlasts_each_retriable_error(name: str, operation: Any) -> None:

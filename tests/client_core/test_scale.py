@@ -118,10 +118,10 @@ def lines_of_a_member(partitions: int) -> dict[str, int]:
 
     def poll() -> None:
         for _ in range(10):
-            core.polled(cluster.now_ms)
+            core.record_poll(cluster.now_ms)
             core.tick(cluster.now_ms)
             core.next_deadline()
-            core.done(core.take(1))
+            core.mark_processed(core.take(1))
             core.is_at_end()
 
     def close() -> None:

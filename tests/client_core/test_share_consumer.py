@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import TopicId, TopicPartition
-from kcluster.client_core.exchange import Exchange, Outgoing
-from kcluster.client_core.explanation import Explanation
+from kcluster.client_core.exchange import Exchange, OutgoingRequest
+from kcluster.client_core.explanation import WaitExplainer
 from kcluster.client_core.share_consumer import LINGER_MS, ShareConsumerCore, ShareSettings
 from kcluster.client_core.share_records import Acquired
-from kcluster.client_core.topic_view import Leader
+from kcluster.client_core.topic_view import PartitionLeader
 from kcluster.errors import ApiError, ErrorCode, UsageError
-from kcluster.wire.error_responses import refusal
+from kcluster.wire.error_responses import error_response
 from kcluster.wire.messages import share_acknowledge as sa
 from kcluster.wire.messages import share_fetch as sf
 from kcluster.wire.messages.consumer_group_heartbeat import Assignment, TopicPartitions
@@ -53,10 +53,10 @@ class Stage:
 
     def __init__(self, brokers: int = 1, *, joins: bool = True, **settings: Any) -> None:
         self.exchange = Exchange([1, 2, 3])
-        self.view = self.exchange.follow("jobs", 0)
+        self.view = self.exchange.track_topic("jobs", 0)
         self.view.topic_id = JOBS
-        self.view.leaders = {index: Leader(index + 1, 0) for index in range(brokers)}
-        self.exchange.arrived(self.exchange.outgoing.pop().correlation, None, 0)
+        self.view.leaders = {index: PartitionLeader(index + 1, 0) for index in range(brokers)}
+        self.exchange.on_response(self.exchange.outgoing.pop().correlation, None, 0)
         self.exchange.waits.open.clear()
         self.core = ShareConsumerCore(self.exchange, "g", ["jobs"], "me", ShareSettings(**settings))
         self.core.membership.coordination.broker = 1
@@ -82,15 +82,17 @@ class Stage:
                 found.append(outgoing)
         return found
 
-    def answer(self, outgoing: Outgoing, response: Any) -> None:
-        self.exchange.arrived(outgoing.correlation, response, self.now_ms)
+    def answer(self, outgoing: OutgoingRequest, response: Any) -> None:
+        self.exchange.on_response(outgoing.correlation, response, self.now_ms)
 
-    def confirm(self, outgoing: Outgoing, code: int = 0, *, as_whole: bool = False) -> None:
-        response: Any = refusal(outgoing.request.KEY, outgoing.request, code)
+    def confirm(self, outgoing: OutgoingRequest, code: int = 0, *, as_whole: bool = False) -> None:
+        response: Any = error_response(outgoing.request.KEY, outgoing.request, code)
         response.error_code = code if as_whole else 0
         self.answer(outgoing, response)
 
-    def deliver(self, fetch: Outgoing, records: bytearray, *acquired: tuple[int, int, int]) -> None:
+    def deliver(
+        self, fetch: OutgoingRequest, records: bytearray, *acquired: tuple[int, int, int]
+    ) -> None:
         data = sf.PartitionData(
             fetch.broker_id - 1,
             records=memoryview(records),
@@ -130,7 +132,7 @@ def test_only_a_poll_fetches_and_the_next_fetch_carries_the_acknowledgements() -
     assert stage.wait(1_000) == []
     stage.hold(3)
     assert stage.sent() == []
-    stage.core.acknowledge_rest(ACCEPT, stage.now_ms)
+    stage.core.acknowledge_remaining(ACCEPT, stage.now_ms)
     [fetch] = stage.fetches()
     assert (fetch.request.share_session_epoch, fetch.request.max_wait_ms) == (1, 0)
     assert acknowledged(fetch) == [(0, 2, ACCEPT)]
@@ -149,7 +151,7 @@ def test_only_acquired_records_are_returned_and_offsets_without_one_are_gaps() -
     assert [(each.offset, each.delivery_count) for each in taken] == [
         (1, 2), (2, 2), (4, 2), (7, 1), (8, 1),
     ]  # fmt: skip
-    stage.core.acknowledge_rest(ACCEPT, 0)
+    stage.core.acknowledge_remaining(ACCEPT, 0)
     assert acknowledged(*stage.commit()) == [
         (1, 2, ACCEPT), (3, 3, GAP), (4, 4, ACCEPT), (6, 6, GAP), (7, 8, ACCEPT), (9, 9, GAP),
     ]  # fmt: skip
@@ -201,14 +203,14 @@ def test_an_acknowledgement_that_fails_is_reported_and_not_repeated(
 ) -> None:
     stage = Stage()
     stage.hold(2)
-    stage.core.acknowledge_rest(ACCEPT, 0)
+    stage.core.acknowledge_remaining(ACCEPT, 0)
     [request] = stage.commit()
-    assert stage.core.unsettled == {TopicPartition("jobs", 0)}
+    assert stage.core.unconfirmed_partitions == {TopicPartition("jobs", 0)}
     if code is None:
-        stage.exchange.lost(1, 0)
+        stage.exchange.on_connection_lost(1, 0)
     else:
         stage.confirm(request, code, as_whole=as_whole)
-    assert (stage.results(), stage.core.unsettled) == ([(0, 1, outcome)], set())
+    assert (stage.results(), stage.core.unconfirmed_partitions) == ([(0, 1, outcome)], set())
     [fetch] = stage.fetches()
     assert (fetch.request.share_session_epoch, acknowledged(fetch)) == (epoch, [])
 
@@ -219,7 +221,7 @@ def test_the_records_of_a_session_that_has_ended_are_neither_returned_nor_acknow
     first, second, third = stage.poll(3)
     stage.core.acknowledge(first, ACCEPT, 0)
     stage.commit()
-    stage.exchange.lost(1, 0)
+    stage.exchange.on_connection_lost(1, 0)
     stage.core.acknowledge(second, ACCEPT, 0)
     stage.core.acknowledge(third, RENEW, 0)
     assert stage.commit() == []
@@ -303,11 +305,11 @@ def test_the_buffered_records_of_a_former_leader_are_not_returned() -> None:
 
 def test_a_partition_that_is_no_longer_assigned_is_acknowledged_and_forgotten() -> None:
     stage = Stage(2)
-    stage.view.leaders[1] = Leader(1, 1)
+    stage.view.leaders[1] = PartitionLeader(1, 1)
     stage.hold(1)
     stage.assigned = [1]
     stage.wait(5_000)
-    stage.core.acknowledge_rest(ACCEPT, stage.now_ms)
+    stage.core.acknowledge_remaining(ACCEPT, stage.now_ms)
     [request] = stage.fetches()
     assert isinstance(request.request, sa.ShareAcknowledgeRequest)
     stage.confirm(request)
@@ -328,7 +330,7 @@ def test_a_lasting_error_is_reported_once_and_the_wait_is_explained() -> None:
         assert stage.fetches() == []
     assert [each.code for each in stage.core.problems] == [ErrorCode.GROUP_AUTHORIZATION_FAILED]
     stage.exchange.waits.end("the cluster")
-    reason = Explanation(stage.exchange).reason(stage.now_ms)
+    reason = WaitExplainer(stage.exchange).wait_reason(stage.now_ms)
     assert reason == "jobs-0: broker 1 responds with GROUP_AUTHORIZATION_FAILED"
 
 

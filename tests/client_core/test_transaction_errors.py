@@ -5,54 +5,58 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.client_core.transaction_errors import Then
+from kcluster.client_core.transaction_errors import ErrorAction
 from kcluster.errors import ApiError, ErrorCode, ProducerFailed, ProducerFenced
 from tests.support.client_core.fake_transaction_coordinator import FakeTransactionCoordinator
 from tests.support.client_core.transactional import Producer
 
 COORDINATOR = {
-    Then.RETRY: "COORDINATOR_LOAD_IN_PROGRESS COORDINATOR_NOT_AVAILABLE NOT_COORDINATOR"
+    ErrorAction.RETRY: "COORDINATOR_LOAD_IN_PROGRESS COORDINATOR_NOT_AVAILABLE NOT_COORDINATOR"
     " CONCURRENT_TRANSACTIONS REQUEST_TIMED_OUT NOT_ENOUGH_REPLICAS",
-    Then.ABORT: "UNKNOWN_PRODUCER_ID TRANSACTION_ABORTABLE",
-    Then.STOP: "PRODUCER_FENCED INVALID_PRODUCER_EPOCH INVALID_PRODUCER_ID_MAPPING"
+    ErrorAction.ABORT: "UNKNOWN_PRODUCER_ID TRANSACTION_ABORTABLE",
+    ErrorAction.STOP: "PRODUCER_FENCED INVALID_PRODUCER_EPOCH INVALID_PRODUCER_ID_MAPPING"
     " INVALID_TXN_STATE TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
 }
 """What the requests to the transaction coordinator have in common."""
 
 JAVA = {
     "InitProducerId": {
-        Then.RETRY: COORDINATOR[Then.RETRY],
-        Then.STOP: COORDINATOR[Then.STOP] + " UNKNOWN_PRODUCER_ID INVALID_TRANSACTION_TIMEOUT",
+        ErrorAction.RETRY: COORDINATOR[ErrorAction.RETRY],
+        ErrorAction.STOP: COORDINATOR[ErrorAction.STOP]
+        + " UNKNOWN_PRODUCER_ID INVALID_TRANSACTION_TIMEOUT",
     },
     "AddPartitionsToTxn": {
-        Then.RETRY: COORDINATOR[Then.RETRY] + " UNKNOWN_TOPIC_OR_PARTITION",
-        Then.ABORT: COORDINATOR[Then.ABORT] + " TOPIC_AUTHORIZATION_FAILED UNKNOWN_SERVER_ERROR",
-        Then.STOP: COORDINATOR[Then.STOP],
+        ErrorAction.RETRY: COORDINATOR[ErrorAction.RETRY] + " UNKNOWN_TOPIC_OR_PARTITION",
+        ErrorAction.ABORT: COORDINATOR[ErrorAction.ABORT]
+        + " TOPIC_AUTHORIZATION_FAILED UNKNOWN_SERVER_ERROR",
+        ErrorAction.STOP: COORDINATOR[ErrorAction.STOP],
     },
     "AddOffsetsToTxn": {
-        Then.RETRY: COORDINATOR[Then.RETRY],
-        Then.ABORT: COORDINATOR[Then.ABORT] + " GROUP_AUTHORIZATION_FAILED",
-        Then.STOP: COORDINATOR[Then.STOP] + " UNKNOWN_SERVER_ERROR",
+        ErrorAction.RETRY: COORDINATOR[ErrorAction.RETRY],
+        ErrorAction.ABORT: COORDINATOR[ErrorAction.ABORT] + " GROUP_AUTHORIZATION_FAILED",
+        ErrorAction.STOP: COORDINATOR[ErrorAction.STOP] + " UNKNOWN_SERVER_ERROR",
     },
     "TxnOffsetCommit": {
-        Then.RETRY: COORDINATOR[Then.RETRY] + " UNKNOWN_TOPIC_OR_PARTITION",
-        Then.ABORT: "UNKNOWN_MEMBER_ID ILLEGAL_GENERATION FENCED_INSTANCE_ID TRANSACTION_ABORTABLE"
-        " GROUP_AUTHORIZATION_FAILED",
-        Then.STOP: COORDINATOR[Then.STOP] + " UNKNOWN_PRODUCER_ID UNKNOWN_SERVER_ERROR",
+        ErrorAction.RETRY: COORDINATOR[ErrorAction.RETRY] + " UNKNOWN_TOPIC_OR_PARTITION",
+        ErrorAction.ABORT: "UNKNOWN_MEMBER_ID ILLEGAL_GENERATION FENCED_INSTANCE_ID"
+        " TRANSACTION_ABORTABLE GROUP_AUTHORIZATION_FAILED",
+        ErrorAction.STOP: COORDINATOR[ErrorAction.STOP]
+        + " UNKNOWN_PRODUCER_ID UNKNOWN_SERVER_ERROR",
     },
     "Produce": {
-        Then.RETRY: "NOT_ENOUGH_REPLICAS NOT_ENOUGH_REPLICAS_AFTER_APPEND REQUEST_TIMED_OUT"
+        ErrorAction.RETRY: "NOT_ENOUGH_REPLICAS NOT_ENOUGH_REPLICAS_AFTER_APPEND REQUEST_TIMED_OUT"
         " CONCURRENT_TRANSACTIONS CORRUPT_MESSAGE KAFKA_STORAGE_ERROR",
-        Then.ABORT: "TRANSACTION_ABORTABLE INVALID_PRODUCER_EPOCH INVALID_TXN_STATE INVALID_RECORD"
+        ErrorAction.ABORT: "TRANSACTION_ABORTABLE INVALID_PRODUCER_EPOCH INVALID_TXN_STATE"
+        " INVALID_RECORD"
         " OUT_OF_ORDER_SEQUENCE_NUMBER UNKNOWN_PRODUCER_ID MESSAGE_TOO_LARGE INVALID_TIMESTAMP"
         " TOPIC_AUTHORIZATION_FAILED UNKNOWN_SERVER_ERROR",
-        Then.STOP: "PRODUCER_FENCED INVALID_PRODUCER_ID_MAPPING CLUSTER_AUTHORIZATION_FAILED"
+        ErrorAction.STOP: "PRODUCER_FENCED INVALID_PRODUCER_ID_MAPPING CLUSTER_AUTHORIZATION_FAILED"
         " TRANSACTIONAL_ID_AUTHORIZATION_FAILED UNSUPPORTED_VERSION",
     },
     "EndTxn": {
-        Then.RETRY: COORDINATOR[Then.RETRY],
-        Then.ABORT: COORDINATOR[Then.ABORT],
-        Then.STOP: COORDINATOR[Then.STOP] + " UNKNOWN_SERVER_ERROR",
+        ErrorAction.RETRY: COORDINATOR[ErrorAction.RETRY],
+        ErrorAction.ABORT: COORDINATOR[ErrorAction.ABORT],
+        ErrorAction.STOP: COORDINATOR[ErrorAction.STOP] + " UNKNOWN_SERVER_ERROR",
     },
 }
 
@@ -67,7 +71,7 @@ ROWS = [
 @pytest.mark.extended
 @pytest.mark.parametrize(("request_name", "code", "then"), ROWS)
 def test_an_error_has_the_same_consequence_as_in_java(
-    request_name: str, code: ErrorCode, then: Then
+    request_name: str, code: ErrorCode, then: ErrorAction
 ) -> None:
     cluster = FakeTransactionCoordinator()
     cluster.create("orders", 1)
@@ -86,21 +90,21 @@ def test_an_error_has_the_same_consequence_as_in_java(
         producer.commit()
 
     match then:
-        case Then.RETRY:
+        case ErrorAction.RETRY:
             run()
-        case Then.ABORT:
+        case ErrorAction.ABORT:
             with pytest.raises(ApiError, match="the transaction was aborted") as raised:
                 run()
             assert not isinstance(raised.value, ProducerFailed)
             run()
-        case Then.STOP:
+        case ErrorAction.STOP:
             fenced = code in (ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH)
             with pytest.raises(ProducerFenced if fenced else ProducerFailed):
                 run()
             with pytest.raises(ProducerFailed):
                 producer.begin()
     committed = [value for values in cluster.committed().values() for value in values]
-    assert (b"record" in committed) == (cluster.offsets != {}) == (then is not Then.STOP)
+    assert (b"record" in committed) == (cluster.offsets != {}) == (then is not ErrorAction.STOP)
 
 
 def test_an_abort_that_is_refused_stops_the_producer() -> None:

@@ -15,10 +15,10 @@ from kcluster import AsyncCluster, Cluster
 from kcluster.cli.framework import loader
 from kcluster.cluster.asynchronous import AsyncFaults
 from kcluster.cluster.breaking import KillOptions
-from kcluster.cluster.description import Description
+from kcluster.cluster.description import ClusterSpec
 from kcluster.cluster.faults import Faults
 from kcluster.errors import InvalidInput
-from kcluster.supervisor_client.find import list_recorded, recorded_cluster
+from kcluster.supervisor_client.find import list_recorded_clusters, recorded_cluster
 from tests.cluster.test_shared_projects import (
     NAME,
     RESET,
@@ -69,7 +69,7 @@ def test_up_and_python_obey_the_table_of_brokers_unless_an_option_says_otherwise
     assert (len(recorded.brokers), recorded.like_kafka, partitions()) == (2, "4.1", {"orders": 5})
     with Cluster() as cluster:
         assert (cluster.bootstrap.count(","), cluster.topic("orders").partitions) == (1, 5)
-    described = Description(name="a", warn=print, brokers=1, config={"num.partitions": 2})
+    described = ClusterSpec(name="a", warn=print, brokers=1, config={"num.partitions": 2})
     assert (described.brokers, described.config) == (1, {"num.partitions": "2"})
 
 
@@ -159,7 +159,7 @@ def test_a_dry_run_lists_what_up_then_does_and_changes_nothing() -> None:
         f"would start cluster {NAME} with 1 broker", "would create 1 topic: orders",
         "would write 1 record to orders", "would create 1 topic: extra",
     ]  # fmt: skip
-    assert NAME not in dict(list_recorded())
+    assert NAME not in dict(list_recorded_clusters())
     assert "created 1 topic: orders\nwrote 1 record to orders\n" in run(UP).stderr
     done = run(f"{UP} --dry-run", file=f"{SEEDED}partitions = 2")
     assert done.stdout.splitlines()[1:] == ["would set the partitions of topic orders from 1 to 2"]
@@ -228,7 +228,7 @@ RENAMED = {
     ],
 )
 def test_python_has_each_option_of_a_command(command: str, method, left_out: str) -> None:
-    found = loader.commands(command.split(maxsplit=1)[0])
+    found = loader.load_commands(command.split(maxsplit=1)[0])
     for word in command.split():
         found = found.commands[word]
     offered = {*inspect.signature(method).parameters, "name"}

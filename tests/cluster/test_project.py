@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kcluster import Cluster
-from kcluster.cluster.description import Description
+from kcluster.cluster.description import ClusterSpec
 from kcluster.errors import ApiError, Unhealthy, UsageError
 from tests.support.commands import kcluster
 
@@ -69,7 +69,7 @@ def describe(text: str) -> None:
 
 def applied(cluster: Cluster, text: str) -> None:
     describe(text)
-    Description(name=cluster.name, warn=pytest.fail).content.apply(cluster, pytest.fail)
+    ClusterSpec(name=cluster.name, warn=pytest.fail).content.apply(cluster, pytest.fail)
 
 
 def exported(cluster: Cluster) -> str:

@@ -9,7 +9,7 @@ import pytest
 from kcluster.basics.command_hints import COMMANDS, PROJECT_TABLES
 from kcluster.cli import main
 from kcluster.cli.framework import loader
-from kcluster.cluster.description import Description
+from kcluster.cluster.description import ClusterSpec
 from kcluster.cluster.project import tables
 from kcluster.cluster.project.file import TOPIC_COMMANDS, Project
 from kcluster.errors import UsageError
@@ -122,7 +122,7 @@ def test_the_numbers_of_the_option_topic_replace_those_of_the_file() -> None:
 
 def test_a_file_with_only_options_describes_nothing() -> None:
     assert not Project(written('cluster = "a"\n[topic.create]\npartitions = 6\n[up]\ntls = true'))
-    assert Description(name="a", warn=print, file=not written("[topics.a]")).content is None
+    assert ClusterSpec(name="a", warn=print, file=not written("[topics.a]")).content is None
 
 
 def test_config_show_checks_the_tables_and_prints_no_password(
@@ -139,4 +139,4 @@ def test_config_show_checks_the_tables_and_prints_no_password(
 def test_the_names_of_tables_are_not_those_of_commands() -> None:
     assert {*PROJECT_TABLES} == {"brokers", *tables.NAMED, *tables.LISTED}
     assert {*PROJECT_TABLES}.isdisjoint(COMMANDS)
-    assert {*loader.commands("topic").commands["topic"].commands} == TOPIC_COMMANDS
+    assert {*loader.load_commands("topic").commands["topic"].commands} == TOPIC_COMMANDS

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.cli.main import run
-from kcluster.supervisor_client.find import list_recorded
+from kcluster.supervisor_client.find import list_recorded_clusters
 from kcluster.world import process_table
 
 pytestmark = pytest.mark.live
@@ -24,7 +24,7 @@ KCLUSTER = (sys.executable, "-m", "kcluster.cli.main")
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     yield
-    assert list_recorded() == []
+    assert list_recorded_clusters() == []
 
 
 @pytest.mark.extended
@@ -91,7 +91,7 @@ def test_a_signal_ends_the_program_and_the_cluster(number: signal.Signals) -> No
     ) as started:
         assert started.stdout is not None
         program = int(started.stdout.readline())
-        [(_, directory)] = list_recorded()
+        [(_, directory)] = list_recorded_clusters()
         os.kill(started.pid, number)
         assert started.wait() == (9 if number == signal.SIGTERM else -9)
         while directory.exists() or process_table.is_alive(program):

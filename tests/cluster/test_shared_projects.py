@@ -13,7 +13,7 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.processes.network.broker_ports import FIRST_PORT
-from kcluster.processes.network.ports import KeptPorts
+from kcluster.processes.network.ports import PortReservations
 from tests.support.commands import kcluster
 
 pytestmark = pytest.mark.live
@@ -187,8 +187,8 @@ def test_variables_never_describe_two_clusters(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_a_new_cluster_says_when_it_cannot_have_the_usual_port() -> None:
-    with closing(KeptPorts()) as ports:
-        ports.keep(FIRST_PORT)  # Another cluster may have the port, and end meanwhile.
+    with closing(PortReservations()) as ports:
+        ports.reserve(FIRST_PORT)  # Another cluster may have the port, and end meanwhile.
         done = run(UP)
     port = int(done.stdout.rpartition(":")[2])
     assert (f"begin at {port}, not {FIRST_PORT}" in done.stderr) is (port != FIRST_PORT)

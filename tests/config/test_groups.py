@@ -7,12 +7,12 @@ import pytest
 from kcluster.config import Settings
 from kcluster.config.groups import (
     GROUP_SETTINGS,
-    bounds,
+    bound_settings,
+    check_group_bounds,
     check_group_config,
-    check_group_together,
     reset_duration_ms,
 )
-from kcluster.config.start import read_start
+from kcluster.config.start import parse_settings
 from kcluster.core.coordinators.groups.share.settings import settings_of
 from kcluster.errors import ApiError
 
@@ -21,7 +21,7 @@ def test_every_number_of_share_groups_has_both_bounds() -> None:
     names = [name for name, each in GROUP_SETTINGS.items() if each.low is not None]
     names = [name for name in names if name.startswith("share.")]
     assert len(names) == 6
-    assert all(all(bounds(name)) for name in names)
+    assert all(all(bound_settings(name)) for name in names)
 
 
 @pytest.mark.parametrize(
@@ -48,10 +48,10 @@ def test_what_is_no_duration_or_a_negative_one_is_refused(duration: str) -> None
 def test_the_refusal_of_a_short_lock_names_the_option_that_allows_it() -> None:
     short = {"share.record.lock.duration.ms": "2000"}
     with pytest.raises(ApiError, match="in the range 15000 to 60000") as refusal:
-        check_group_together(short, Settings().int)
+        check_group_bounds(short, Settings().int)
     option = str(refusal.value).partition("-X ")[2].partition("`")[0]
     name, _, value = option.partition("=")
-    check_group_together(short, Settings(read_start({name: value}).options).int)
+    check_group_bounds(short, Settings(parse_settings({name: value}).options).int)
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ def test_the_defaults_of_share_groups_may_lie_outside_the_bounds() -> None:
         "group.share.session.timeout.ms": "3000",
         "group.share.record.lock.duration.ms": "2000",
     }
-    start = read_start(given)
+    start = parse_settings(given)
     assert start.refused == []
     group = settings_of(Settings(start.options), {})
     assert (group.session_timeout_ms, group.heartbeat_interval_ms) == (3000, 1000)

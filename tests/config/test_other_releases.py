@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Settings, check_topic_config
-from kcluster.config.start import read_start
+from kcluster.config.start import parse_settings
 
 ROWS = [
     line.split()
@@ -19,7 +19,7 @@ ROWS = [
 def test_a_broker_setting_of_any_release_is_taken_or_reported() -> None:
     refused = []
     for name, value in ((name, value) for kind, name, _, value in ROWS if kind == "broker"):
-        start = read_start({name: "" if value == "-" else value})
+        start = parse_settings({name: "" if value == "-" else value})
         assert start.refused or start.options or start.no_effect[name]
         if start.refused:
             refused.append(f"{name}={value}")
@@ -46,7 +46,7 @@ def test_a_topic_setting_of_any_release_is_taken() -> None:
     ],
 )
 def test_brokers_do_not_get_what_is_only_reported(name: str, value: str, says: str) -> None:
-    start = read_start({name: value})
+    start = parse_settings({name: value})
     assert (start.refused, start.options) == ([], {})
     assert says in start.no_effect[name]
 
@@ -63,7 +63,7 @@ def test_brokers_do_not_get_what_is_only_reported(name: str, value: str, says: s
     ],
 )
 def test_mistakes_and_settings_of_security_are_refused(name: str, value: str, says: str) -> None:
-    [refusal] = read_start({name: value}).refused
+    [refusal] = parse_settings({name: value}).refused
     assert says in refusal.why
 
 
@@ -71,11 +71,11 @@ def test_assignors_may_be_named_by_their_classes() -> None:
     given = {
         "group.consumer.assignors": "org.apache.kafka.coordinator.group.assignor.RangeAssignor"
     }
-    assert read_start(given).options == {"group.consumer.assignors": "range"}
+    assert parse_settings(given).options == {"group.consumer.assignors": "range"}
 
 
 def test_the_timestamp_difference_sets_the_limits_that_are_not_given() -> None:
     of_topic = {"message.timestamp.after.max.ms": "1", "message.timestamp.difference.max.ms": "5"}
-    of_broker = read_start({f"log.{name}": value for name, value in of_topic.items()}).options
+    of_broker = parse_settings({f"log.{name}": value for name, value in of_topic.items()}).options
     for config in (Settings().log_config(of_topic), Settings(of_broker).log_config({})):
         assert (config.timestamp_before_max_ms, config.timestamp_after_max_ms) == (5, 1)

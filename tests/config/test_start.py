@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from kcluster.config import Settings
-from kcluster.config.start import kafka_name, read_start
-from kcluster.config.users import stored_warnings
+from kcluster.config.start import kafka_name, parse_settings
+from kcluster.config.users import stored_setting_warnings
 from tests.support.config.user_cases import SUPER_USERS
 
 
 def test_a_compose_file_of_a_single_broker_is_understood() -> None:
-    start = read_start(
+    start = parse_settings(
         {
             "KAFKA_NODE_ID": "0",
             "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": "1",
@@ -64,7 +64,7 @@ def test_a_compose_file_of_a_single_broker_is_understood() -> None:
     ],
 )
 def test_a_refusal_says_what_to_use_instead(name: str, value: str, says: str) -> None:
-    [refusal] = read_start({name: value}).refused
+    [refusal] = parse_settings({name: value}).refused
     assert refusal.given == f"{name}={value}"
     assert says in refusal.why
 
@@ -72,12 +72,12 @@ def test_a_refusal_says_what_to_use_instead(name: str, value: str, says: str) ->
 def test_a_setting_that_is_refused_is_accepted_with_its_default_value() -> None:
     """Many configuration files contain default values."""
     given = {"security.inter.broker.protocol": "PLAINTEXT", "authorizer.class.name": ""}
-    assert read_start(given).refused == []
+    assert parse_settings(given).refused == []
 
 
 @pytest.mark.parametrize("value", ["-1", "0"])
 def test_an_upper_bound_of_minus_1_or_0_means_no_limit(value: str) -> None:
-    assert read_start({"queued.max.request.bytes": value}).refused == []
+    assert parse_settings({"queued.max.request.bytes": value}).refused == []
 
 
 @pytest.mark.parametrize(
@@ -105,13 +105,15 @@ def test_names_of_environment_variables_are_converted() -> None:
 
 @pytest.mark.parametrize("name", ["super.users", "KAFKA_SUPER_USERS"])
 def test_super_users_need_a_type_as_in_kafka(name: str) -> None:
-    assert {value: not read_start({name: value}).refused for value in SUPER_USERS} == SUPER_USERS
+    assert {
+        value: not parse_settings({name: value}).refused for value in SUPER_USERS
+    } == SUPER_USERS
 
 
 def test_stored_values_that_would_be_refused_get_a_warning() -> None:
-    users, rules = stored_warnings(
+    users, rules = stored_setting_warnings(
         {"super.users": "alice", "ssl.principal.mapping.rules": r"RULE:[\w&&[^b]]/a/"}
     )
     assert "write User:alice" in users
     assert "does not support &&" in rules
-    assert stored_warnings({"super.users": "User:alice", "num.partitions": "2"}) == []
+    assert stored_setting_warnings({"super.users": "User:alice", "num.partitions": "2"}) == []

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.config import Kind
-from kcluster.config.values import normal
+from kcluster.config.values import normalize_value
 
 
 @pytest.mark.parametrize(
@@ -28,8 +28,8 @@ from kcluster.config.values import normal
     ],
 )
 def test_a_value_is_shown_as_by_kafka(kind: Kind, text: str, shown: str) -> None:
-    assert normal(kind, text) == shown
-    assert normal(kind, shown) == shown
+    assert normalize_value(kind, text) == shown
+    assert normalize_value(kind, shown) == shown
 
 
 @pytest.mark.parametrize(
@@ -47,4 +47,4 @@ def test_a_value_is_shown_as_by_kafka(kind: Kind, text: str, shown: str) -> None
 )
 def test_a_value_that_java_cannot_parse_is_refused(kind: Kind, text: str) -> None:
     with pytest.raises(ValueError, match=r"Not a number|true or false"):
-        normal(kind, text)
+        normalize_value(kind, text)

@@ -30,7 +30,7 @@ def ring(deadlines: Deadlines, turn: Turn, until_ms: int) -> int:
         turn.timers.remove(first)
         turn.now_ms, timer = first
         assert isinstance(timer, Expired)
-        deadlines.expired(timer, turn)
+        deadlines.expire_due(timer, turn)
         count += 1
     turn.now_ms = until_ms
     return count
@@ -115,7 +115,7 @@ def test_an_offset_decides_all_up_to_it_in_order() -> None:
     queue.add(9, waiter, 1)
     # A duplicate of the first comes late and is decided with it.
     queue.add(5, waiter, 2)
-    queue.reach(turn, 8)
+    queue.complete_up_to(turn, 8)
     assert told == ["0:NONE", "2:NONE"]
-    queue.fail(turn, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+    queue.fail_all(turn, ErrorCode.NOT_LEADER_OR_FOLLOWER)
     assert told[2:] == ["1:NOT_LEADER_OR_FOLLOWER"]

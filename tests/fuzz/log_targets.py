@@ -15,7 +15,7 @@ from kcluster.core.log.leader_epochs import FILE_NAME as EPOCHS_FILE
 from kcluster.core.log.leader_epochs import LeaderEpochs
 from kcluster.core.log.partition_log import PartitionLog, Restart
 from kcluster.core.log.partition_metadata import format_metadata, parse_metadata
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, file_name
 from kcluster.core.metadata import snapshot as snapshots
 from kcluster.core.metadata.image import ClusterImage
@@ -123,12 +123,22 @@ def _goes_on(bench: Bench) -> None:
     log.set_high_watermark(log.log_end_offset)
     log.apply_retention(bench.turn)
     bench.commit()
-    before = bench.content(), log.epochs.entries(), log.producers.view(), log.log_start_offset
+    before = (
+        bench.content(),
+        log.epochs.entries(),
+        log.producers.last_batches(),
+        log.log_start_offset,
+    )
     bench.log_start_offset = log.log_start_offset
     bench.recovery_point = 0
     again = bench.reopen(Restart.CRASH)
     stands(bench, again)
-    after = bench.content(), again.epochs.entries(), again.producers.view(), again.log_start_offset
+    after = (
+        bench.content(),
+        again.epochs.entries(),
+        again.producers.last_batches(),
+        again.log_start_offset,
+    )
     assert after == before
 
 
@@ -147,10 +157,10 @@ def pushed(data: bytes) -> None:
         return
     bench.commit()
     stands(bench, bench.log)
-    before = bench.content(), bench.log.producers.view()
+    before = bench.content(), bench.log.producers.last_batches()
     assert before[0] == batches
     stands(bench, bench.reopen(Restart.CRASH))
-    assert (bench.content(), bench.log.producers.view()) == before
+    assert (bench.content(), bench.log.producers.last_batches()) == before
 
 
 # --- small files --------------------------------------------------------------------------
@@ -176,8 +186,11 @@ def small_file(data: bytes) -> None:
                 topic_id = parse_metadata(content)
                 assert parse_metadata(format_metadata(topic_id)) == topic_id
             case _:
-                producers = Producers.decode(content)
-                assert Producers.decode(producers.encode()).view() == producers.view()
+                producers = ProducerStates.decode(content)
+                assert (
+                    ProducerStates.decode(producers.encode()).last_batches()
+                    == producers.last_batches()
+                )
     except CorruptLogError:
         return
 

@@ -54,14 +54,14 @@ def search(target: str, seconds: int, corpus: Path, crashes: Path) -> None:
             "try: make fuzz, or pip install atheris, which has wheels for Linux only"
         )
     with atheris.instrument_imports(include=["kcluster"], enable_loader_override=False):
-        from kcluster.wire.codec.source import Source
+        from kcluster.wire.codec.source import FunctionSource
 
-        plain = Source.function
+        plain = FunctionSource.compile_function
 
-        def instrumented(self: Source, signature: str, name: str) -> Any:
+        def instrumented(self: FunctionSource, signature: str, name: str) -> Any:
             return atheris.instrument_func(plain(self, signature, name))
 
-        Source.function = instrumented  # type: ignore[method-assign, assignment]
+        FunctionSource.compile_function = instrumented  # type: ignore[method-assign, assignment]
         from kcluster.wire.codec.message import warm
         from tests.fuzz.targets import INPUT_BYTES, TARGETS, run_target
         from tests.support.wire.samples import classes_and_versions

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.coordinators.groups.offsets import Committed
+from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata
 from kcluster.core.coordinators.groups.records import offset_record
 from kcluster.core.log.leader_epochs import FILE_NAME as EPOCHS_FILE
 from kcluster.core.log.leader_epochs import LeaderEpochs
@@ -168,8 +168,10 @@ def group_record() -> Seeds:
         yield (
             Writer().number(0).part(key).part(group_records.encode_value(value)[:2000]).rest(b"")
         )
-    committed = offset_record("g", ("orders", 1), Committed(5, 1, "m", WALL_MS, -1, 0), WALL_MS)
-    expiring = offset_record("g", ("orders", 1), Committed(6, 1, "", 1, 9, 0), WALL_MS)
+    committed = offset_record(
+        "g", ("orders", 1), OffsetAndMetadata(5, 1, "m", WALL_MS, -1, 0), WALL_MS
+    )
+    expiring = offset_record("g", ("orders", 1), OffsetAndMetadata(6, 1, "", 1, 9, 0), WALL_MS)
     writer = Writer().number(3)
     for record in (committed, expiring):
         writer.part(record.key or b"").part(record.value or b"")

@@ -11,10 +11,10 @@ from random import Random
 import msgspec
 
 from kcluster.config import LogConfig
-from kcluster.core.coordinators.groups.sessions import Sessions
+from kcluster.core.coordinators.groups.sessions import SessionDeadlines
 from kcluster.core.coordinators.groups.settings import GroupSettings
 from kcluster.core.coordinators.groups.shard import GroupShard
-from kcluster.core.log.validation import validate
+from kcluster.core.log.validation import validate_batch
 from kcluster.core.metadata import records as metadata_records
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Turn
@@ -30,14 +30,14 @@ from kcluster.wire.records.batch_header import Field
 from kcluster.wire.records.batches import (
     HEADER,
     Record,
-    batches,
     build_batch,
+    iter_batches,
     read_header,
     read_records,
 )
 from kcluster.wire.records.compression import Compression, decompress
-from kcluster.wire.records.piecewise import unpack
-from kcluster.wire.records.skim import skim
+from kcluster.wire.records.piecewise import decompress_pieces
+from kcluster.wire.records.skim import skim_records
 from tests.fuzz.inputs import Reader, mended
 from tests.support.core.coordinators.fake_log import FakeShardLog
 from tests.support.core.log.bench import TP, WALL_MS
@@ -52,7 +52,7 @@ def request_header(data: bytes) -> None:
         pass
     else:
         assert 8 < position <= len(data)
-        assert header.api.serves(header.api_version) or header.api_key == 18
+        assert header.api.supports_version(header.api_version) or header.api_key == 18
     reader = Reader(data)
     api = _ordered_apis()[reader.number() % len(APIS)]
     try:
@@ -103,12 +103,12 @@ def record_batch(data: bytes) -> None:
         # What is wrong in a header is put right in place.
         batch = bytearray(batch)
         try:
-            validate(memoryview(batch), config, turn, TP)
+            validate_batch(memoryview(batch), config, turn, TP)
             is_valid = True
         except ApiError:
             pass
     try:
-        for position, found in batches(batch):
+        for position, found in iter_batches(batch):
             assert position + found.size <= len(batch)
     except RemoteProtocolError:
         pass
@@ -127,7 +127,7 @@ def _read_again(batch: bytes, records: list[Record]) -> None:
     assert len(records) == header.record_count
     assert all(record.timestamp in LONG for record in records), "no answer could carry it"
     try:
-        skimmed = list(skim(HEADER.unpack_from(batch), batch))
+        skimmed = list(skim_records(HEADER.unpack_from(batch), batch))
     except RemoteProtocolError:
         return
     offsets = [record.offset - header.base_offset for record in records]
@@ -144,7 +144,7 @@ def _walk(batch: bytes, records: list[Record] | None, is_valid: bool) -> None:
         return
     header = HEADER.unpack_from(batch)
     try:
-        parts = list(walk.Walk(header, batch))
+        parts = list(walk.RecordWalker(header, batch))
     except RemoteProtocolError:
         return
     assert sum(len(walked) for _, walked in parts) == header[Field.RECORD_COUNT]
@@ -153,7 +153,7 @@ def _walk(batch: bytes, records: list[Record] | None, is_valid: bool) -> None:
     [(body, walked)] = parts
     for horizon_ms in (None, 0, WALL_MS):
         kept = walked[::2]
-        shorter = walk.with_records(header, [(body, kept)], horizon_ms)
+        shorter = walk.rebuild_batch(header, [(body, kept)], horizon_ms)
         if records is not None:
             expected = [(record.offset, record.key, record.value) for record in records[::2]]
             found = read_records(shorter)
@@ -173,7 +173,7 @@ def compressed(data: bytes) -> None:
         else:
             assert len(plain) <= limit
         try:
-            pieces = b"".join(unpack(packed, codec, limit))
+            pieces = b"".join(decompress_pieces(packed, codec, limit))
         except RemoteProtocolError:
             continue
         assert len(pieces) <= limit
@@ -190,7 +190,7 @@ def bus_message(data: bytes) -> None:
             except msgspec.DecodeError:
                 return
             assert bus.decode(bus.encode(envelope)) == envelope
-            bus.accepts(envelope, 1, 1, {1: 1})
+            bus.accepts_envelope(envelope, 1, 1, {1: 1})
         case 2:
             try:
                 asked = msgspec.msgpack.decode(frame, type=control.NumberedRequest)
@@ -223,7 +223,7 @@ def group_record(data: bytes) -> None:
     """Keys and values of `__consumer_offsets`, replayed into a shard. Every other record belongs to
     an open transaction."""
     reader = Reader(data)
-    shard = GroupShard(FakeShardLog(), Sessions(), Random(1), GroupSettings())
+    shard = GroupShard(FakeShardLog(), SessionDeadlines(), Random(1), GroupSettings())
     for offset in range(reader.number() % 8 + 1):
         key, value = reader.part(), reader.part()
         try:

@@ -18,7 +18,7 @@ from kcluster.client import (
     TopicPartition,
     UsageError,
 )
-from kcluster.client.admin import admin_for
+from kcluster.client.admin import connect_admin
 from kcluster.client.transport.connect import Target
 from kcluster.wire.bus.control import Heal, SetFault
 from kcluster.wire.bus.faults import LinkFault
@@ -55,12 +55,12 @@ def test_a_reassignment_is_started_listed_and_cancelled(cluster: LiveCluster, ad
     assert [each.broker for each in admin.describe_log_dirs()] == admin.ids()
 
     new = next(broker for broker in admin.ids() if broker != old)
-    cluster.control.command(SetFault(LinkFault([new], [old], drop=True)))
+    cluster.control.run_command(SetFault(LinkFault([new], [old], drop=True)))
     admin.alter_partition_reassignments({tp: [new]})
     moving = admin.list_partition_reassignments()[tp]
     assert (moving.adding, moving.removing) == ([new], [old])
     admin.alter_partition_reassignments({tp: None})
-    cluster.control.command(Heal())
+    cluster.control.run_command(Heal())
     assert tp not in admin.list_partition_reassignments()
     with pytest.raises(ApiError, match=f"^{tp}: ") as refused:
         admin.alter_partition_reassignments({tp: None})
@@ -108,7 +108,7 @@ def test_a_user_gets_its_password_for_both_mechanisms_and_is_deleted(
 
 
 def test_a_read_only_admin_reads_quotas_and_users_and_changes_nothing(cluster: LiveCluster) -> None:
-    with admin_for(Target(cluster.bootstrap, is_read_only=True)) as admin:
+    with connect_admin(Target(cluster.bootstrap, is_read_only=True)) as admin:
         assert "nobody" not in admin.describe_user_scram_credentials()
         assert not admin.describe_client_quotas({"user": "nobody"})
         for change in (

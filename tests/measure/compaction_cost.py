@@ -27,7 +27,7 @@ import psutil
 from kcluster.client import Admin, Producer
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.tools.bench import topic as topics
-from kcluster.tools.bench.produce import Connections, Load, Round
+from kcluster.tools.bench.produce import ProduceBenchmark, ProduceSettings, RoundResult
 from kcluster.wire.messages.incremental_alter_configs import (
     AlterableConfig,
     AlterConfigsResource,
@@ -58,7 +58,7 @@ REST_S = 1.5
 DEADLINE_S = 120.0
 REPLICAS = 3
 
-PRODUCER = Load(batch_bytes=1200, in_flight=1)
+PRODUCER = ProduceSettings(batch_bytes=1200, in_flight=1)
 
 
 def compactors() -> int:
@@ -91,13 +91,13 @@ def measure(bootstrap: str, options: argparse.Namespace) -> dict[str, Any]:
     with Admin(bootstrap) as admin:
         topics.create(admin, MEASURED, 1, REPLICAS, {})
         topics.create(admin, COMPACTED, 1, REPLICAS, COMPACTED_CONFIGS)
-        leaders = topics.leaders(admin, MEASURED, 1)
+        leaders = topics.wait_for_leaders(admin, MEASURED, 1)
     load = replace(PRODUCER, round_bytes=sys.maxsize)
-    producing = Connections(load, MEASURED, leaders)
+    producing = ProduceBenchmark(load, MEASURED, leaders)
     produce = producing.run
     produce(WARM_UP_S)
-    quiet: list[Round] = []
-    beside: list[Round] = []
+    quiet: list[RoundResult] = []
+    beside: list[RoundResult] = []
     for _ in range(options.rounds):
         fill(bootstrap, options.mb << 20)
         os.sync()
@@ -114,7 +114,7 @@ def measure(bootstrap: str, options: argparse.Namespace) -> dict[str, Any]:
     return {"schema": 1, "quiet": said(quiet), "compacting": said(beside)}
 
 
-def said(rounds: list[Round]) -> dict[str, Any]:
+def said(rounds: list[RoundResult]) -> dict[str, Any]:
     figures: dict[str, Any] = {"requests": sum(each.batches for each in rounds)}
     for name in ("latency_p50_us", "latency_p99_us"):
         values = [getattr(each, name) for each in rounds]

@@ -23,7 +23,7 @@ from typing import Any, cast
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.config import LogConfig
-from kcluster.core.coordinators.groups.offsets import Committed
+from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata
 from kcluster.core.coordinators.groups.records import offset_record
 from kcluster.core.log.compaction import job as files
 from kcluster.core.log.compaction import plan
@@ -50,7 +50,7 @@ def carry_out(disk: RealDisk, log: PartitionLog, turn: Turn) -> None:
         if isinstance(operation, Append):
             operation.owner.written(turn, operation)
         elif isinstance(operation, Sync):
-            log.syncs.ended(Synced(operation.path, operation.token))
+            log.syncs.on_synced(Synced(operation.path, operation.token))
 
 
 def write_job(root: str, records: int) -> None:
@@ -62,7 +62,7 @@ def write_job(root: str, records: int) -> None:
     log = PartitionLog(tp, f"{OFFSETS_TOPIC}-0", disk, config)
     log.open(turn, Restart.CLEAN)
     for number in range(records // OFFSETS_OF_A_COMMIT):
-        entry = Committed(number, 0, "", WALL_MS + number)
+        entry = OffsetAndMetadata(number, 0, "", WALL_MS + number)
         places = [("orders", (number + index) % PARTITIONS) for index in range(OFFSETS_OF_A_COMMIT)]
         group = f"group-{number % GROUPS}"
         batch = [offset_record(group, place, entry, entry.commit_ms) for place in places]
@@ -75,12 +75,12 @@ def write_job(root: str, records: int) -> None:
     found = None
     while found is None:
         # Each look asks for the sync of one more segment.
-        found = plan.plan(log, turn)
+        found = plan.plan_compaction(log, turn)
         if found is not None and found.segments[-1] is not log.chain.items[-2]:
             found = None
         carry_out(disk, log, turn)
     assert found.is_due
-    job = files.encode(found.job(1, WALL_MS, MAP_BYTES))
+    job = files.encode(found.make_job(1, WALL_MS, MAP_BYTES))
     Path(root, files.JOB_FILE).write_bytes(job)
     disk.close()
 

@@ -31,7 +31,7 @@ def measure(partitions: int, groups: int, seconds: int) -> dict[str, object]:
     snapshots = watch.snapshots(seconds * 1000)
     first = next(snapshots)
     assert first.external is not None and not first.external.unknown
-    watch.show([(each.topic, each.partition) for each in first.partitions[:40]])
+    watch.set_visible_partitions([(each.topic, each.partition) for each in first.partitions[:40]])
     found: dict[str, object] = {
         "partitions": partitions,
         "groups": groups,

@@ -21,10 +21,10 @@ import time
 from random import Random
 from typing import Any
 
-from kcluster.core.coordinators.groups.group import Group
-from kcluster.core.coordinators.groups.offsets import Committed
+from kcluster.core.coordinators.groups.group import ClassicGroup
+from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata
 from kcluster.core.coordinators.groups.records import group_record, offset_record
-from kcluster.core.coordinators.shard import Phase
+from kcluster.core.coordinators.shard import ShardPhase
 from kcluster.core.turn import Event
 from kcluster.wire.records.batches import TRANSACTIONAL, build_batch
 from kcluster.wire.records.markers import Marker, build_marker
@@ -50,13 +50,13 @@ def fill(groups: Groups, options: argparse.Namespace) -> None:
             offset_record(
                 name,
                 ("orders", (first + index) % PARTITIONS),
-                Committed(number, 0, "", wall_ms),
+                OffsetAndMetadata(number, 0, "", wall_ms),
                 wall_ms,
             )
             for index in range(options.batch)
         ]
         if number % GROUP_EVERY == 0:
-            records = [group_record(Group(name), {}, wall_ms)]
+            records = [group_record(ClassicGroup(name), {}, wall_ms)]
             log.append_own(member.turn, build_batch(records), groups.epoch - 1)
         elif options.transactions:
             batch = build_batch(
@@ -91,11 +91,11 @@ def load(groups: Groups) -> tuple[float, float]:
     member.run = timed  # type: ignore[method-assign]
     began = time.process_time()
     groups.lead(1)
-    while groups.shard().phase is Phase.LOADING:
+    while groups.shard().phase is ShardPhase.LOADING:
         groups.stage.wait(1)
     took = time.process_time() - began
     member.run = run  # type: ignore[method-assign]
-    assert groups.shard().phase is Phase.ACTIVE, groups.shard()
+    assert groups.shard().phase is ShardPhase.ACTIVE, groups.shard()
     return took, max(turns)
 
 

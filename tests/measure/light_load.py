@@ -55,7 +55,7 @@ class Reader(threading.Thread):
 
 
 def cpu_ms(pids: dict[tuple[str, int], int]) -> int:
-    return sum(server_cpu.read_ms(pids).values())
+    return sum(server_cpu.read_cpu_ms(pids).values())
 
 
 def share(
@@ -85,7 +85,9 @@ def measure(bootstrap: str, rate: float, seconds: float) -> list[float]:
         while not has_leaders(admin, topic):
             time.sleep(0.01)
         listed = confluent_kafka.Producer({"bootstrap.servers": bootstrap}).list_topics(topic)
-        pids = server_cpu.find((each.host, each.port) for each in listed.brokers.values())
+        pids = server_cpu.find_broker_pids(
+            (each.host, each.port) for each in listed.brokers.values()
+        )
         reader = Reader(bootstrap, topic)
         reader.start()
         time.sleep(SETTLED_S)

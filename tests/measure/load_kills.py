@@ -32,7 +32,7 @@ from kcluster.errors import UsageError
 from kcluster.processes.datadir.workdir import process_name
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
-from kcluster.tools.chaos.load.load import Load, LoadPlan
+from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.wire.bus import control as c
 from tests.measure.clusters import own_cluster
 from tests.support.live import killing
@@ -55,12 +55,12 @@ def pause_any(control: ControlClient, chance: random.Random) -> int | None:
     if not running:
         return None
     victim = chance.choice(running)
-    control.command(c.Pause([victim], chance.randint(*PAUSE_MS)))
+    control.run_command(c.Pause([victim], chance.randint(*PAUSE_MS)))
     return victim
 
 
 def break_it(
-    load: Load, control: ControlClient, bootstrap: str, fault: str, kills: int, seed: int
+    load: CheckedLoad, control: ControlClient, bootstrap: str, fault: str, kills: int, seed: int
 ) -> Counter[int]:
     """Kills by process."""
     chance = random.Random(seed)
@@ -123,7 +123,7 @@ def main() -> None:
         settle_s=120,
     )
     with _reach(options.cluster) as (control, bootstrap):
-        load = Load(plan, control.name, bootstrap=bootstrap if options.tcp else None)
+        load = CheckedLoad(plan, control.name, bootstrap=bootstrap if options.tcp else None)
         load.prepare()
         load.start()
         try:
@@ -133,7 +133,7 @@ def main() -> None:
             await_acknowledgements(load, 1000)
         finally:
             load.finish()
-        report = load.judge()
+        report = load.check_replicas()
     names = {id: process_name(id) for id in killed}
     print(
         json.dumps(

@@ -37,7 +37,7 @@ from kcluster.cli.reports.verdict import exit_code
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
-from kcluster.tools.chaos.load.load import Load, LoadPlan
+from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.wire.bus import control as c
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.messages.create_partitions import (
@@ -137,16 +137,16 @@ class Steps:
 
     def kill(self) -> None:
         """A broker, which leads a third of all partitions."""
-        self.control.command(c.Kill([1]))
+        self.control.run_command(c.Kill([1]))
         killing.await_leader(self.bootstrap, WIDE, lambda leader: leader > 1)
 
     def start(self) -> None:
         """That broker, until it is in sync again."""
-        self.control.command(c.Start([1]))
+        self.control.run_command(c.Start([1]))
         killing.await_in_sync(self.bootstrap, WIDE, 3, 120)
 
     def restart_coordinator(self) -> None:
-        self.control.command(c.Restart([COORDINATOR]))
+        self.control.run_command(c.Restart([COORDINATOR]))
         await_running(self.control)
 
     def _connection(self) -> Connection:
@@ -190,7 +190,7 @@ class Fences(threading.Thread):
 
     def run(self) -> None:
         with connect(self._cluster) as control:
-            for events in control.follow(-1, 100):
+            for events in control.follow_events(-1, 100):
                 self.causes += [event.text for event in events if event.event == "BrokerFenced"]
                 if self._ends.is_set() and not events:
                     return
@@ -200,7 +200,7 @@ class Fences(threading.Thread):
         self.join(60)
 
 
-def measure(load: Load, steps: Steps, name: str) -> dict[str, object]:
+def measure(load: CheckedLoad, steps: Steps, name: str) -> dict[str, object]:
     step: Callable[[], None] = getattr(steps, name)
     addresses = parse_bootstrap(steps.bootstrap)
     asking = [Asking(address) for address in addresses]
@@ -241,7 +241,7 @@ def main() -> None:
     figures = {}
     with own_cluster(3, []) as brokers:
         control: ControlClient = brokers.control  # type: ignore[attr-defined]
-        load = Load(plan, control.name)
+        load = CheckedLoad(plan, control.name)
         load.prepare()
         with busy_cores(2 if options.busy else 0):
             load.start()
@@ -252,7 +252,7 @@ def main() -> None:
                     figures[name] = measure(load, steps, name)
             finally:
                 load.finish()
-        report = load.judge()
+        report = load.check_replicas()
     figures["report"] = json.loads(msgspec.json.encode(report))
     print(json.dumps(figures))
     sys.exit(exit_code(report))

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from kcluster.client.producer import Producer
-from kcluster.client.transport.connect import over_tcp
+from kcluster.client.transport.connect import connect_over_tcp
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.core.log import checkpoints
 from tests.support.live.clusters import LiveCluster
@@ -32,7 +32,7 @@ VALUE = bytes(range(256)) * 250
 
 def fill(cluster: LiveCluster, topic: str, size: int) -> None:
     settings = ProducerSettings(batch_bytes=len(VALUE) + 1000)
-    with Producer(over_tcp(cluster.bootstrap), settings) as producer:
+    with Producer(connect_over_tcp(cluster.bootstrap), settings) as producer:
         for _ in range(size // len(VALUE)):
             producer.send(topic, VALUE, partition=0)
         assert producer.flush(600)

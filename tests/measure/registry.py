@@ -24,7 +24,7 @@ from typing import Any
 from kcluster import Cluster
 from kcluster.client import Admin, Producer
 from kcluster.registry import topic
-from kcluster.registry.records import Version, entry_of
+from kcluster.registry.records import SchemaVersion, encode_record
 
 CHILD = """
 import socket, sys
@@ -83,11 +83,13 @@ def text_of(number: int) -> str:
 def subjects(cluster: Cluster, count: int) -> dict[str, object]:
     cluster.reset()
     with Admin(cluster.bootstrap) as admin:
-        admin.do(topic.create())
+        admin.do(topic.create_schemas_topic())
     with Producer(cluster.bootstrap) as producer:
         for number in range(1, count + 1):
-            version = Version(subject=f"s{number}", version=1, id=number, schema=text_of(number))
-            key, value = entry_of(version)
+            version = SchemaVersion(
+                subject=f"s{number}", version=1, id=number, schema=text_of(number)
+            )
+            key, value = encode_record(version)
             producer.send(topic.TOPIC, value, key=key)
     registry = Registry(cluster.bootstrap)
     try:

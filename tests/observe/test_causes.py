@@ -1,4 +1,5 @@
-"""`explain` turns a journal into the history of a partition, with the cause of each change."""
+"""`explain_partition` turns a journal into the history of a partition, with the cause of each
+change."""
 
 from __future__ import annotations
 
@@ -8,7 +9,7 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR, TopicPartition
 from kcluster.core import traces as t
-from kcluster.observe.causes import explain
+from kcluster.observe.causes import explain_partition
 from kcluster.observe.process_history import UNKNOWN
 from kcluster.wire.bus.faults import DiskFault
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal, clock
@@ -426,8 +427,8 @@ def test_missing_heartbeats_without_a_pause_have_no_known_cause() -> None:
 def test_a_partition_that_never_existed_has_no_history(tp: TopicPartition) -> None:
     journal = FakeJournal()
     created(journal)
-    assert explain(journal.events, tp, clock) is None
-    assert explain([], tp, clock) is None
+    assert explain_partition(journal.events, tp, clock) is None
+    assert explain_partition([], tp, clock) is None
 
 
 def test_a_topic_that_is_created_again_starts_with_epoch_0() -> None:
@@ -464,7 +465,7 @@ def test_times_across_a_reboot_use_the_wall_clock() -> None:
         )
         for event in after_boot.events
     ]
-    found = explain([*journal.events, *later], ORDERS, clock)
+    found = explain_partition([*journal.events, *later], ORDERS, clock)
     assert found is not None
     assert "broker 2 was fenced 55 min after its process ended" in str(found.changes[-1])
 

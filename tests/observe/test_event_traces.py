@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from kcluster.core import traces as t
 from kcluster.observe.event_traces import trace_of
 from kcluster.processes.supervisor.event_texts import Fields
-from kcluster.wire.bus.events import ClusterEvent, from_line, to_line
+from kcluster.wire.bus.events import ClusterEvent, from_journal_line, to_journal_line
 from tests.support.observe.fake_journal import FakeJournal
 
 ELECTED = t.Elected("orders", 2, 1, 3, 5, "isr", "died")
@@ -17,7 +17,7 @@ ELECTED = t.Elected("orders", 2, 1, 3, 5, "isr", "died")
 def stored(trace: t.Trace) -> ClusterEvent:
     journal = FakeJournal()
     journal.coordinator(0, trace)
-    return from_line(to_line(journal.events[0], 1))
+    return from_journal_line(to_journal_line(journal.events[0], 1))
 
 
 def test_a_trace_is_read_back_from_its_line_in_the_journal() -> None:

@@ -32,7 +32,7 @@ class FakeSupervisor:
 
     def command(self, command: c.Kill) -> c.Done:
         moments = [
-            c.Moment(name, 1, 1, int((1_000_000 + at) * 1e6))
+            c.ProcessEvent(name, 1, 1, int((1_000_000 + at) * 1e6))
             for name, at in (("signalled", 1_000), ("died", 1_003))
         ]
         return c.Done(command.ids, moments)
@@ -83,7 +83,7 @@ def test_the_image_is_read_once_when_no_events_are_missing(
 ) -> None:
     images = Images(image())
     timeline = follow(monkeypatch, [[event] for event in journal.events], images)
-    assert (timeline.stage, timeline.ms("recovered"), images.looks) == ("recovered", 1120, 1)
+    assert (timeline.stage, timeline.ms_until("recovered"), images.looks) == ("recovered", 1120, 1)
 
 
 def test_the_image_is_read_again_when_events_are_missing(
@@ -114,7 +114,7 @@ def test_events_suffice_when_no_image_can_be_read(monkeypatch: pytest.MonkeyPatc
     journal.killed(1_000, 1)
     journal.coordinator(1_006, t.BrokerFenced(1, "died"))
     timeline = follow(monkeypatch, [journal.events], Images(None), until="elected")
-    assert timeline.ms("elected") == 6
+    assert timeline.ms_until("elected") == 6
 
 
 def test_a_kill_that_waits_for_nothing_reads_no_events(

@@ -12,7 +12,7 @@ from prometheus_client.exposition import generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
 from kcluster.client_core.results import Group, GroupOffset
-from kcluster.observe.metrics import families
+from kcluster.observe.metrics import metric_families
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
@@ -38,9 +38,10 @@ SNAPSHOT = ClusterSnapshot(
         BrokerStatus(
             1, 12, "running", "127.0.0.1", 19092, "/data/broker-1", False, 2, 3, 3000, 4500, 1,
             leads=1, replicas=1, max_lag=0,
-            counters=monitoring.Counters(
-                monitoring.Traffic(100, 50, 7), {"orders": monitoring.Traffic(100, 50, 7)},
-                [FETCH_TIMES], 3, monitoring.Throttled(2, 1500),
+            counters=monitoring.BrokerCounters(
+                monitoring.TrafficCounters(100, 50, 7),
+                {"orders": monitoring.TrafficCounters(100, 50, 7)},
+                [FETCH_TIMES], 3, monitoring.ThrottleCounters(2, 1500),
             ),
         ),
         BrokerStatus(2, None, "killed", "127.0.0.1", 19093, "/data/broker-2", True, replicas=1),
@@ -70,7 +71,7 @@ GROUPS = [
 
 class Fixed:
     def collect(self) -> list[Metric]:
-        return list(families(SNAPSHOT, GROUPS))
+        return list(metric_families(SNAPSHOT, GROUPS))
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,4 @@
-"""`Outages` finds what began each outage and what followed, and puts it into a sentence."""
+"""`OutageTracker` finds what began each outage and what followed, and puts it into a sentence."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.observe.outage_texts import WIDTH, facts, sentence
-from kcluster.observe.outages import EVENTS_MAX, OUTAGES_MAX, Outages
+from kcluster.observe.outage_texts import WIDTH, describe_outage, outage_effects
+from kcluster.observe.outages import EVENTS_MAX, OUTAGES_MAX, OutageTracker
 from kcluster.observe.snapshot import (
     ClusterSnapshot,
     CoordinatorStatus,
@@ -25,7 +25,7 @@ class Cluster:
 
     def __init__(self, partitions: int = 6, min_isr: int = 1) -> None:
         self.journal = FakeJournal()
-        self.outages = Outages()
+        self.outages = OutageTracker()
         self._partitions = partitions
         self._min_isr = min_isr
 
@@ -69,9 +69,9 @@ class Cluster:
     @property
     def lines(self) -> list[str]:
         for event in self.journal.events:
-            self.outages.apply(event)
+            self.outages.apply_event(event)
         self.journal.events.clear()
-        return [sentence(outage) for outage in self.outages.found]
+        return [describe_outage(outage) for outage in self.outages.found]
 
 
 def test_a_killed_broker_moves_leaders_stops_writes_and_returns() -> None:
@@ -144,10 +144,10 @@ def test_producers_that_wait_for_a_paused_leader_explain_the_time_after_the_elec
     cluster.writes(8_700, 0)
     cluster.sees(9_000)
     [outage] = cluster.outages.found
-    assert sentence(outage, 76) == (
+    assert describe_outage(outage, 76) == (
         "broker 1 paused: 1 leader moved after 2.2 s, producers moved 6.5 s later"
     )
-    assert facts(outage)[2:4] == [
+    assert outage_effects(outage)[2:4] == [
         "no writes for up to 8.7 s",
         "producers waited for the old leader until it was resumed",
     ]
@@ -158,7 +158,7 @@ def test_producers_that_move_during_the_pause_have_not_waited_for_its_end() -> N
     cluster.writes(8_700, 0)
     cluster.journal.resumed(8_800, 1)
     cluster.sees(9_000)
-    assert facts(cluster.outages.found[0])[1:] == [
+    assert outage_effects(cluster.outages.found[0])[1:] == [
         "producers moved 6.5 s later", "no writes for up to 8.7 s", "not in sync yet",
     ]  # fmt: skip
 
@@ -178,7 +178,9 @@ def test_producers_are_not_blamed_when_the_new_leader_waited_for_a_follower() ->
     cluster.removes(2_900, 3, "session expired", [2, 3])
     cluster.writes(2_910, 0)
     cluster.sees(3_000)
-    assert "910 ms of it until a follower had left the ISR" in facts(cluster.outages.found[0])
+    assert "910 ms of it until a follower had left the ISR" in outage_effects(
+        cluster.outages.found[0]
+    )
 
 
 def test_brokers_that_one_command_hits_have_one_outage() -> None:
@@ -344,7 +346,7 @@ def test_a_sentence_leaves_out_facts_rather_than_being_too_long(width: int) -> N
     cluster.journal.killed(1_000, 1)
     cluster.removes(1_005, 1, "died")
     cluster.lines  # noqa: B018 - reads the events
-    assert len(sentence(cluster.outages.found[0], width)) <= width
+    assert len(describe_outage(cluster.outages.found[0], width)) <= width
 
 
 def test_a_silent_kill_is_one_outage_that_includes_the_wait() -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from kcluster.observe.progress import RecoveryDeadline, distances_of
+from kcluster.observe.progress import RecoveryDeadline, distances_from_healthy
 from kcluster.observe.snapshot import ClusterSnapshot
 from tests.support.tui import examples
 
@@ -19,7 +19,7 @@ def gives_up_at(snapshots: Iterable[ClusterSnapshot], timeout_s: float | None = 
     """The snapshots are 20 s apart, and the last one stays."""
     deadline, found = RecoveryDeadline(0, timeout_s), list(snapshots)
     for now_s, each in zip(itertools.count(0, 20), [*found, *found[-1:] * 3]):
-        if deadline.has_passed(now_s, distances_of(each)):
+        if deadline.has_passed(now_s, distances_from_healthy(each)):
             return now_s
     raise AssertionError("the wait does not end")
 
@@ -48,7 +48,7 @@ def test_partitions_that_get_worse_first_still_show_their_progress() -> None:
 
     deadline = RecoveryDeadline(0, None)
     for step, count in enumerate((0, 8, 7, 6, 5, 4, 3)):
-        assert not deadline.has_passed(10 * step, distances_of(offline(count)))
+        assert not deadline.has_passed(10 * step, distances_from_healthy(offline(count)))
 
 
 def test_a_growing_lag_and_repeated_failures_are_no_progress() -> None:

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 from kcluster.basics.model import TopicPartition
 from kcluster.core import traces as t
 from kcluster.observe import shares
-from kcluster.observe.rebalances import explain_group, lines_of
-from kcluster.observe.redeliveries import returned_lines, returned_records
+from kcluster.observe.rebalances import entry_lines, explain_group
+from kcluster.observe.redeliveries import redelivery_lines, returned_records
 from kcluster.wire.bus.monitoring import ShareRange
 from tests.support.observe.fake_journal import FakeJournal, clock
 from tests.support.observe.shares import HELD, poisoned, returned, state
@@ -16,8 +16,10 @@ from tests.support.observe.shares import HELD, poisoned, returned, state
 
 def test_the_deliveries_of_a_record_are_followed_through_shrinking_ranges() -> None:
     history = explain_group(poisoned().events, "jobs", clock)
-    assert [line.text for line in lines_of(history.entries[0])] == ["epoch 1, 1 member: a joined"]
-    assert [text for _, _, text in returned_lines(history.returned)] == [
+    assert [line.text for line in entry_lines(history.entries[0])] == [
+        "epoch 1, 1 member: a joined"
+    ]
+    assert [text for _, _, text in redelivery_lines(history.returned)] == [
         "orders-0 offset 7 in group jobs: archived after delivery 3 of 3",
         "delivery 1: a closed or lost its connection",
         r"delivery 2: the lock of b\x1b expired",
@@ -39,32 +41,36 @@ def test_an_archived_record_is_followed_to_its_dead_letter() -> None:
     written = t.DeadLettersWritten("orders", 0, "jobs", 7, 7, "dlq.jobs", 1, 40, "")
     given_up = t.DeadLettersWritten("orders", 0, "jobs", 20, 20, "dlq.jobs", -1, -1, "no room")
     journal.by(6, 1, written, given_up)
-    texts = [text for _, _, text in returned_lines(returned_records(journal.events))]
+    texts = [text for _, _, text in redelivery_lines(returned_records(journal.events))]
     assert texts[4] == "offset 7 written to dlq.jobs-1 offset 40"
     assert texts[-1] == "offset 20 not written to dlq.jobs: no room"
     waiting = replace(state(ShareRange(7, 7, "archiving", 5)), dead_letter_topic="dlq.jobs")
-    assert shares.repeated_text([waiting]).endswith("and waiting for the write to dlq.jobs")
+    assert shares.describe_most_redelivered([waiting]).endswith(
+        "and waiting for the write to dlq.jobs"
+    )
 
 
 def test_of_many_ranges_the_rest_is_counted() -> None:
     journal = FakeJournal()
     journal.by(1, 1, *(returned(at, at, 1, t.Returned.RELEASED) for at in range(25)))
-    *_, (_, _, rest), (_, _, last) = returned_lines(returned_records(journal.events))
+    *_, (_, _, rest), (_, _, last) = redelivery_lines(returned_records(journal.events))
     assert rest.startswith("and 15 more ranges") and last.startswith("there may be more")
 
 
 def test_the_state_of_the_newest_leader_counts() -> None:
     leader = state(HELD)
-    found = shares.newest([leader, state(start=2), state(is_live=False)])
+    found = shares.newest_states([leader, state(start=2), state(is_live=False)])
     assert found == {"jobs": {TopicPartition("orders", 0): leader}}
 
 
 def test_only_a_record_that_has_come_back_is_named() -> None:
     first = ShareRange(8, 50, "acquired", 1, "member-123456", "worker", 900)
     archived = ShareRange(51, 106, "archived", 5)
-    assert not shares.repeated_text([state(first, archived)])
-    assert not shares.full_text([state(first, archived)])
-    assert shares.repeated_text([state(HELD, first, archived)]) == (
+    assert not shares.describe_most_redelivered([state(first, archived)])
+    assert not shares.describe_full_partition([state(first, archived)])
+    assert shares.describe_most_redelivered([state(HELD, first, archived)]) == (
         "orders-0 offset 7: delivery 3 of 5 is with worker …123456, whose lock ends in 12.0 s"
     )
-    assert "until offset 7 is accepted" in shares.full_text([state(HELD, first, archived)])
+    assert "until offset 7 is accepted" in shares.describe_full_partition(
+        [state(HELD, first, archived)]
+    )

@@ -6,20 +6,30 @@ import pytest
 
 from kcluster.observe.build_status import BrokerReport, build_snapshot
 from kcluster.observe.shortages import shortage_texts
-from kcluster.wire.bus.monitoring import Counters, Shortage, Traffic
+from kcluster.wire.bus.monitoring import BrokerCounters, ResourceShortage, TrafficCounters
 from tests.support.observe.descriptions import described, image_of
 
 
 @pytest.mark.parametrize(
     ("shortage", "what", "remedy"),
     [
-        (Shortage("connections", 10, 10), "has 10 of 10 connections", "-X max.connections=20"),
-        (Shortage("descriptors", 190, 200), "its limit is 200", "ulimit -Hn 65536"),
-        (Shortage("requests", 9 << 20, 8 << 20), "9 MiB", "-X queued.max.request.bytes=16777216"),
-        (Shortage("disk", 95 << 20, 100 << 20), "5 MiB of disk space left", "retention.ms"),
+        (
+            ResourceShortage("connections", 10, 10),
+            "has 10 of 10 connections",
+            "-X max.connections=20",
+        ),
+        (ResourceShortage("descriptors", 190, 200), "its limit is 200", "ulimit -Hn 65536"),
+        (
+            ResourceShortage("requests", 9 << 20, 8 << 20),
+            "9 MiB",
+            "-X queued.max.request.bytes=16777216",
+        ),
+        (ResourceShortage("disk", 95 << 20, 100 << 20), "5 MiB of disk space left", "retention.ms"),
     ],
 )
-def test_a_shortage_is_reported_with_its_remedy(shortage: Shortage, what: str, remedy: str) -> None:
+def test_a_shortage_is_reported_with_its_remedy(
+    shortage: ResourceShortage, what: str, remedy: str
+) -> None:
     [text] = shortage_texts(2, [shortage])
     assert text.startswith("broker 2 ")
     assert what in text
@@ -27,9 +37,12 @@ def test_a_shortage_is_reported_with_its_remedy(shortage: Shortage, what: str, r
 
 
 def test_a_cluster_with_a_shortage_or_a_silent_broker_is_not_ok() -> None:
-    fine = BrokerReport({}, counters=Counters(Traffic()))
+    fine = BrokerReport({}, counters=BrokerCounters(TrafficCounters()))
     short = BrokerReport(
-        {}, counters=Counters(Traffic(), shortages=[Shortage("descriptors", 200, 200)])
+        {},
+        counters=BrokerCounters(
+            TrafficCounters(), shortages=[ResourceShortage("descriptors", 200, 200)]
+        ),
     )
     healthy = build_snapshot(described(1, 2), image_of(1, 2), {1: fine, 2: fine})
     assert (healthy.health, healthy.problems) == ("ok", [])

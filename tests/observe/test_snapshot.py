@@ -10,7 +10,12 @@ import pytest
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged, TopicCreated, TopicDeleted
 from kcluster.errors import UsageError
-from kcluster.observe.build_status import BrokerReport, Partitions, _replica, build_snapshot
+from kcluster.observe.build_status import (
+    BrokerReport,
+    PartitionStatusCache,
+    _replica_status,
+    build_snapshot,
+)
 from kcluster.observe.held_back import UNREPORTED_MS
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.wire.bus import control as c
@@ -27,10 +32,10 @@ def test_a_replica_that_its_broker_is_about_to_create_has_not_failed(
     leader = 1 if is_leader else 2
     partition = PartitionChanged(TOPIC_ID, 999, [1, 2], [1, 2], leader, 0, 0)
     report = BrokerReport({})
-    made = _replica(1, ("wide", 999), partition, report, None)
+    made = _replica_status(1, ("wide", 999), partition, report, None)
     assert (made.role, made.problem) == (role, "")
     report.is_current = False
-    assert _replica(1, ("wide", 999), partition, report, None).role == "down"
+    assert _replica_status(1, ("wide", 999), partition, report, None).role == "down"
 
 
 def pushed(broker: int, *ends: tuple[int, int], open_at: int | None = None) -> Replicas:
@@ -50,14 +55,14 @@ def test_a_snapshot_that_keeps_what_has_not_changed_equals_a_new_one() -> None:
     for number in range(4):
         image.replay(PartitionChanged(TOPIC_ID, number, [1, 2], [1, 2], 1 + number % 2, 0, 0))
     reports = {1: BrokerReport({}), 2: BrokerReport({})}
-    kept = Partitions()
+    kept = PartitionStatusCache()
 
     times = itertools.count(0, 10)
 
     def update() -> list[PartitionStatus]:
         now_ms = next(times)
         kept.update(image, reports, now_ms, {})
-        changed, anew = kept.statuses, Partitions()
+        changed, anew = kept.statuses, PartitionStatusCache()
         anew.update(image, reports, now_ms, {})
         assert changed == anew.statuses
         assert (kept.lags, kept.leads, kept.assigned) == (anew.lags, anew.leads, anew.assigned)
@@ -85,7 +90,7 @@ def test_the_figures_of_many_partitions_are_composed_less_often() -> None:
     for number in range(1000):
         image.replay(PartitionChanged(TOPIC_ID, number, [1], [1], 1, 0, 0))
     reports = {1: BrokerReport({})}
-    kept = Partitions()
+    kept = PartitionStatusCache()
 
     def end_at(now_ms: int) -> int | None:
         kept.update(image, reports, now_ms, {})
@@ -109,7 +114,7 @@ def test_an_open_transaction_is_named_when_it_gets_old_though_nothing_changes() 
     image.replay(PartitionChanged(TOPIC_ID, 0, [1], [1], 1, 0, 0))
     reports = {1: BrokerReport({})}
     reports[1].update(pushed(1, (0, 5), open_at=3))
-    kept = Partitions()
+    kept = PartitionStatusCache()
     kept.update(image, reports, 0, {})
     assert kept.statuses[0].held_back is None
     kept.update(image, reports, UNREPORTED_MS, {})

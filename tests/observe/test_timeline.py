@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.cli.commands.kill import line_of
+from kcluster.cli.commands.kill import format_step
 from kcluster.core import traces as t
 from kcluster.core.metadata import records as r
 from kcluster.observe.timeline import Timeline
-from kcluster.wire.bus.control import Moment
+from kcluster.wire.bus.control import ProcessEvent
 from kcluster.wire.bus.servers import ProcessState
 from tests.support.observe.failovers import EPOCHS, begun, fencing, image, returning
 from tests.support.observe.fake_journal import FakeJournal
 
 
 def tells(timeline: Timeline, golden: str) -> None:
-    lines = [line_of(step).strip() for step in timeline.steps()]
+    lines = [format_step(step).strip() for step in timeline.steps()]
     assert lines == [line.strip() for line in golden.strip().splitlines()]
 
 
@@ -31,8 +31,8 @@ def test_a_killed_broker_passes_each_stage_until_it_has_recovered() -> None:
     reached = []
     for event in journal.events:
         timeline.add_events([event])
-        if not reached or reached[-1] != timeline.reached():
-            reached.append(timeline.reached())
+        if not reached or reached[-1] != timeline.describe_stage():
+            reached.append(timeline.describe_stage())
     assert reached == [
         "died",
         "detected: no leader for 2 partitions, such as orders-0",
@@ -56,7 +56,11 @@ def test_a_killed_broker_passes_each_stage_until_it_has_recovered() -> None:
           1,120.0 ms  broker 1         recovered
         """,  # noqa: E501
     )
-    assert [timeline.ms(stage) for stage in ("detected", "elected", "recovered")] == [5, 7, 1120]
+    assert [timeline.ms_until(stage) for stage in ("detected", "elected", "recovered")] == [
+        5,
+        7,
+        1120,
+    ]
 
 
 def test_a_broker_that_led_nothing_needs_no_elections() -> None:
@@ -106,11 +110,11 @@ def test_a_broker_killed_with_the_coordinator_keeps_its_place_in_the_isr() -> No
     journal.coordinator(2_100, t.BrokerRegistered(1, 40, "crash"))
     journal.coordinator(2_102, t.BrokerUnfenced(1, 40))
     timeline.add_events(journal.events)
-    assert timeline.reached() == "detected: no leader for orders-0"
+    assert timeline.describe_stage() == "detected: no leader for orders-0"
     journal.coordinator(2_103, t.Elected("orders", 0, -1, 1, 6, "isr", "did not come back"))
     timeline.add_events(journal.events)
     assert timeline.is_reached("recovered")
-    assert timeline.ms("recovered") == 1103
+    assert timeline.ms_until("recovered") == 1103
 
 
 def test_a_controlled_shutdown_moves_leaders_before_the_process_ends() -> None:
@@ -125,7 +129,7 @@ def test_a_controlled_shutdown_moves_leaders_before_the_process_ends() -> None:
         )
     journal.died(1_050, 1, "exit 0 by command")
     journal.coordinator(1_055, t.BrokerFenced(1, "died"))
-    timeline.add_kill([Moment("signalled", 1, 1, journal.events[0].monotonic_ns)])
+    timeline.add_kill([ProcessEvent("signalled", 1, 1, journal.events[0].monotonic_ns)])
     timeline.add_events(journal.events)
     assert [(step.event, step.ms) for step in timeline.steps()] == [
         ("signalled", 0), ("elected", 2), ("died", 50), ("detected", 55),
@@ -145,7 +149,7 @@ def test_changes_between_the_image_and_the_kill_are_taken_into_account() -> None
     [victim] = timeline.victims.values()
     assert [str(tp) for tp in victim.led] == ["orders-1"]
     assert [str(tp) for tp in victim.out] == ["orders-0"]
-    assert timeline.ms("elected") == 6
+    assert timeline.ms_until("elected") == 6
 
 
 def test_a_topic_that_is_deleted_is_not_waited_for() -> None:
@@ -160,7 +164,7 @@ def test_a_broker_that_was_fenced_before_counts_as_detected_when_it_ends() -> No
     before = image(leaders=(2,), isr=(2, 3))
     before.replay(r.BrokerFenced(1, EPOCHS[1]))
     timeline = begun([1], before, FakeJournal())
-    assert timeline.ms("elected") == 3
+    assert timeline.ms_until("elected") == 3
     assert not timeline.is_reached("recovered")
 
 
@@ -177,16 +181,16 @@ def test_steps_whose_events_were_missed_are_found_in_the_image() -> None:
     assert timeline.is_reached("recovered")
     late = {step.event for step in timeline.steps() if step.is_late}
     assert late == {"elected", "registered", "recovered"}
-    assert timeline.ms("recovered") == 500
-    assert "its event was missed" in line_of(timeline.steps()[-1])
+    assert timeline.ms_until("recovered") == 500
+    assert "its event was missed" in format_step(timeline.steps()[-1])
 
 
 def test_an_image_without_changes_adds_no_steps() -> None:
     timeline = begun([1], image(), FakeJournal())
     timeline.add_state(image(), [ProcessState(1, 1, "", 0, "killed")], 2_000_000_000_000)
-    assert timeline.reached() == "died"
+    assert timeline.describe_stage() == "died"
     timeline.add_state(None, [], 2_000_000_000_000)
-    assert timeline.reached() == "died"
+    assert timeline.describe_stage() == "died"
 
 
 def test_two_brokers_killed_at_once_have_their_own_steps() -> None:
@@ -206,14 +210,14 @@ def test_silent_kills_show_the_wait_and_a_dead_broker_that_is_elected_is_no_lead
     journal.killed_silently(1_000, 1)
     journal.killed_silently(1_000, 2)
     timeline.add_events(journal.events)
-    assert "the broker's session has not ended" in timeline.reached()
+    assert "the broker's session has not ended" in timeline.describe_stage()
     for at, dead, leader in ((9_000, 1, 2), (9_500, 2, -1)):
         journal.events.clear()
         fenced = t.BrokerFenced(dead, expired, 9_000)
         journal.coordinator(at, fenced, t.Elected("orders", 0, dead, leader, 5, "isr", expired))
         timeline.add_events(journal.events)
-    assert timeline.reached() == "detected: no leader for orders-0"
-    assert [line_of(step).strip() for step in timeline.steps() if step.id == 2] == [
+    assert timeline.describe_stage() == "detected: no leader for orders-0"
+    assert [format_step(step).strip() for step in timeline.steps() if step.id == 2] == [
         "0.0 ms  broker 2         signalled",
         "3.0 ms  broker 2         died silently",
         "8,500.0 ms  broker 2         detected: fenced after 9.0 s without a heartbeat",

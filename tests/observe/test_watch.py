@@ -12,7 +12,7 @@ import pytest
 import zmq
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.observe.watch import SOON_S, Watch
+from kcluster.observe.watch import SOON_S, ClusterWatch
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus import servers as bus
 
@@ -69,7 +69,7 @@ def test_a_death_is_told_at_once_and_not_at_the_next_interval(
 ) -> None:
     responding = threading.Thread(target=supervisor.respond)
     responding.start()
-    with Watch("dev", endpoint, interval_ms=MINUTE_MS) as watching:
+    with ClusterWatch("dev", endpoint, interval_ms=MINUTE_MS) as watching:
         states = [watching.look().snapshot.brokers[0].state]
         responding.join()
         times = [time.monotonic()]

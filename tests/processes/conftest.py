@@ -27,7 +27,7 @@ def workdir(home: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Workdir]:
     workdir = Workdir.claim("toys")
     workdir.set_up_brokers(1, None)
     workdir.open_sockets()
-    workdir.settle()
+    workdir.commit_start()
     yield workdir
     workdir.release()
 

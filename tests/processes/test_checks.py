@@ -12,9 +12,9 @@ import pytest
 
 from kcluster.processes import check_machine
 from kcluster.processes.check_cluster import check_cluster
-from kcluster.processes.check_machine import OK, WARNING, WRONG, Finding
+from kcluster.processes.check_machine import OK, WARNING, WRONG, DoctorFinding
 from kcluster.processes.datadir.workdir import Workdir
-from kcluster.processes.network.ports import KeptPorts
+from kcluster.processes.network.ports import PortReservations
 from kcluster.world import platform
 
 Usage = namedtuple("Usage", "total used free")
@@ -28,7 +28,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "home"
 
 
-def verdicts(findings: list[Finding]) -> dict[str, str]:
+def verdicts(findings: list[DoctorFinding]) -> dict[str, str]:
     return {finding.check: finding.verdict for finding in findings}
 
 
@@ -51,7 +51,7 @@ def test_an_old_python_is_wrong() -> None:
     [(1024, 65536, OK), (1024, -1, OK), (1024, 1024, WARNING), (256, 256, WRONG)],
 )
 def test_the_hard_limit_of_open_files_counts(soft: int, hard: int, verdict: str) -> None:
-    assert check_machine.check_files(soft, hard).verdict == verdict
+    assert check_machine.check_open_file_limit(soft, hard).verdict == verdict
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def test_a_disk_that_is_nearly_full_is_reported(
     ],
 )  # fmt: skip
 def test_versions_are_compared_with_their_bounds(version: str, bounds: str, is_fit: bool) -> None:
-    assert check_machine.fits(version, bounds) is is_fit
+    assert check_machine.satisfies_bounds(version, bounds) is is_fit
 
 
 def test_missing_and_old_dependencies_are_named() -> None:
@@ -123,8 +123,8 @@ def test_a_port_that_another_cluster_has_reserved_is_reported(
     stopped: tuple[str, Path, int],
 ) -> None:
     name, _, port = stopped
-    with contextlib.closing(KeptPorts()) as ports:
-        assert ports.keep(port)
+    with contextlib.closing(PortReservations()) as ports:
+        assert ports.reserve(port)
         found = {finding.check: finding for finding in check_cluster(name)}
     assert found["ports"].text == f"broker 1: port {port} is in use by another cluster"
 

@@ -24,7 +24,7 @@ from kcluster.processes.servers.server import ServerArguments
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import OnExit, Spawner
 from kcluster.processes.supervisor.supervisor import Supervisor
-from kcluster.supervisor_client.find import holder, read_cluster
+from kcluster.supervisor_client.find import lock_holder_pid, read_cluster
 from kcluster.wire.bus import control as c
 from tests.support.processes.toy_clusters import ToyCluster, is_alive, zygote_of
 from tests.support.waiting import wait_until
@@ -48,10 +48,10 @@ def test_deleted_sockets_are_created_again(toys: Toys, home: Path) -> None:
     with cluster.control() as control:
         assert set(cluster.states().values()) == {"running"}
         wait_until(lambda: {path.name for path in sockets.iterdir()} == names, "all are back")
-        control.command(c.Kill([1]))
+        control.run_command(c.Kill([1]))
         assert len(list(sockets.iterdir())) == len(names) - 1
         shutil.rmtree(sockets)
-        control.command(c.Start([1]))
+        control.run_command(c.Start([1]))
     assert set(cluster.states().values()) == {"running"}
 
 
@@ -80,8 +80,8 @@ def test_a_supervisor_that_hangs_is_reported_soon_and_can_be_killed(toys: Toys, 
     begin_s = time.monotonic()
     for kind, ask in (
         (TimedOut, lambda: cluster.control().describe()),
-        (TimedOut, lambda: cluster.control().command(c.Down())),
-        (NotRunning, lambda: list(cluster.control().follow(-1, 100))),
+        (TimedOut, lambda: cluster.control().run_command(c.Down())),
+        (NotRunning, lambda: list(cluster.control().follow_events(-1, 100))),
         (NotRunning, lambda: watch("toys").look()),
     ):
         with pytest.raises(kind, match="does not respond") as refused:
@@ -95,7 +95,7 @@ def test_a_supervisor_that_hangs_is_reported_soon_and_can_be_killed(toys: Toys, 
     assert kill_cluster("toys", home / "toys")
     assert cluster.launch.wait(20) == -signal.SIGKILL
     assert not any(map(is_alive, pids.values()))
-    assert holder(home / "toys") is None
+    assert lock_holder_pid(home / "toys") is None
     assert sockets_of(home / "toys") == Path()
     assert not kill_cluster("toys", home / "toys")
     assert toys(brokers=2).wait_up().states()[1] == "running"
@@ -134,7 +134,7 @@ sys.stdin.read()
 def test_force_kills_processes_that_lock_the_data_and_no_others(home: Path) -> None:
     workdir = Workdir.claim("toys")
     workdir.set_up_brokers(1, None)
-    workdir.settle()
+    workdir.commit_start()
     locks = [workdir.data_dir(id) / "lock" for id in (COORDINATOR, 1)]
     for lock in locks:
         lock.parent.mkdir()

@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.client import ClientSecurity
 from kcluster.errors import UsageError
-from kcluster.pytest_plugin.authentication import settings_of
+from kcluster.pytest_plugin.authentication import external_client_settings
 from kcluster.pytest_plugin.existing import ExistingKafka
 
 PEM = "-----BEGIN CERTIFICATE-----\n"
@@ -32,7 +32,7 @@ def test_an_address_is_required(tmp_path: Path) -> None:
 
 def test_other_libraries_get_certificates_and_keys_as_files(tmp_path: Path) -> None:
     login = ClientSecurity(ca=PEM, certificate=KEY, key_password="secret", checks_host=False)
-    found = settings_of("kafka:9093", login, tmp_path)
+    found = external_client_settings("kafka:9093", login, tmp_path)
     key = tmp_path / "client.pem"
     assert (tmp_path / "ca.pem").read_text() == PEM
     assert key.read_text() == KEY
@@ -52,7 +52,7 @@ def test_other_libraries_get_certificates_and_keys_as_files(tmp_path: Path) -> N
 
 
 def test_a_token_is_left_to_the_program(tmp_path: Path) -> None:
-    found = settings_of("kafka:9093", ClientSecurity(token_file="token.jwt"), tmp_path)
+    found = external_client_settings("kafka:9093", ClientSecurity(token_file="token.jwt"), tmp_path)
     assert found.environment == {
         "KAFKA_BOOTSTRAP_SERVERS": "kafka:9093",
         "KAFKA_SECURITY_PROTOCOL": "SASL_PLAINTEXT",

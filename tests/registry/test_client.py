@@ -10,7 +10,13 @@ import pytest
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import UsageError
 from kcluster.registry import client as module
-from kcluster.registry.client import Entry, Reference, Refused, RegistryClient, Unreachable
+from kcluster.registry.client import (
+    RegistryClient,
+    RegistryRefused,
+    RegistryUnreachable,
+    SchemaEntry,
+    SchemaReference,
+)
 from kcluster.registry.formats.schema import InvalidSchema
 from tests.support.client.authorities import Authority
 from tests.support.client.secure_broker import showing
@@ -25,7 +31,7 @@ def test_requests_share_a_connection_and_survive_its_end() -> None:
         [connection] = registry.connections
         connection.shutdown(socket.SHUT_RDWR)
         assert registry.client.request("GET", "/subjects/a%2Fb.proto/versions") == [1]
-        with pytest.raises(Refused) as raised:
+        with pytest.raises(RegistryRefused) as raised:
             registry.client.version("other")
         assert (raised.value.code, len(registry.connections)) == (40401, 2)
 
@@ -38,7 +44,7 @@ def test_the_client_authenticates_over_tls_with_a_password_or_a_token(tmp_path: 
         for token in ("", str(tmp_path / "token")):
             with RegistryClient(url, ClientSecurity(ca=authority.pem, token_file=token)) as client:
                 client.subjects()
-        with pytest.raises(Unreachable, match="not issued by an authority"):
+        with pytest.raises(RegistryUnreachable, match="not issued by an authority"):
             RegistryClient(url, ClientSecurity(ca=Authority().pem)).subjects()
         assert registry.requests == ["al@x:a/b+c@d", "a.b.c"]
 
@@ -76,7 +82,7 @@ def test_a_wrong_response_is_an_error_that_names_the_cause(
 
 def test_a_redirect_is_not_followed() -> None:
     with running() as other, answering(http(f"307 X\r\nLocation: {other.url}", b"")) as client:
-        with pytest.raises(Refused, match="redirects to"):
+        with pytest.raises(RegistryRefused, match="redirects to"):
             client.subjects()
         assert not other.connections
 
@@ -84,4 +90,6 @@ def test_a_redirect_is_not_followed() -> None:
 def test_references_in_a_circle_are_refused() -> None:
     body = b'{"schema":"\\"int\\"","references":[{"name":"a","subject":"a","version":1}]}'
     with answering(http("200 OK", body)) as client, pytest.raises(InvalidSchema, match="circle"):
-        client.parsed(Entry('"int"', references=(Reference("a", "a", 1),)))
+        client.parse_with_references(
+            SchemaEntry('"int"', references=(SchemaReference("a", "a", 1),))
+        )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.registry.data_files import is_data
+from kcluster.registry.data_files import is_example_data
 
 
 @pytest.mark.parametrize(
@@ -22,7 +22,7 @@ from kcluster.registry.data_files import is_data
     ],
 )
 def test_data_is_no_schema(text: str) -> None:
-    assert is_data(text, expects_schema=True)
+    assert is_example_data(text, expects_schema=True)
 
 
 @pytest.mark.parametrize(
@@ -40,9 +40,9 @@ def test_data_is_no_schema(text: str) -> None:
     ],
 )
 def test_a_schema_is_no_data_even_with_a_mistake(text: str) -> None:
-    assert not is_data(text, expects_schema=False)
+    assert not is_example_data(text, expects_schema=False)
 
 
 @pytest.mark.parametrize("text", ["{}", "true", '{"title": "Dune"}', '{"type": "string", "a": 1}'])
 def test_what_can_be_either_is_what_the_caller_expects(text: str) -> None:
-    assert [is_data(text, expects_schema=each) for each in (False, True)] == [True, False]
+    assert [is_example_data(text, expects_schema=each) for each in (False, True)] == [True, False]

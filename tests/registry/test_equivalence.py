@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.registry import parsed
 from kcluster.registry.formats.schema import Schema, parse
-from kcluster.registry.records import Version, entry_of
+from kcluster.registry.records import SchemaVersion, encode_record
 from tests.support.registry.in_memory import InMemory, record, refers
 
 INNER = json.loads(record("x", name="Inner")["schema"])
@@ -37,7 +37,9 @@ def test_the_order_of_attributes_makes_no_new_version() -> None:
 
 def test_equivalent_versions_of_an_earlier_release_keep_their_ids() -> None:
     texts = {1: BA, 2: AB}
-    ask = InMemory(entry_of(Version(subject="s", version=n, id=n, schema=texts[n])) for n in texts)
+    ask = InMemory(
+        encode_record(SchemaVersion(subject="s", version=n, id=n, schema=texts[n])) for n in texts
+    )
     for number, text in texts.items():
         assert ask("POST /subjects/s/versions", {"schema": f" {text}"}) == {"id": number}
 
@@ -89,7 +91,9 @@ def test_a_protobuf_schema_is_found_as_java_prints_it(query: str) -> None:
 def test_after_a_restart_only_the_latest_protobuf_version_is_compiled(texts: list[str]) -> None:
     bodies = {number: crate(f"int32 a{number} = {number};") for number in range(1, 32)}
     ask = InMemory(
-        entry_of(Version(subject="s", version=n, id=n, schema_type="PROTOBUF", schema=x["schema"]))
+        encode_record(
+            SchemaVersion(subject="s", version=n, id=n, schema_type="PROTOBUF", schema=x["schema"])
+        )
         for n, x in list(bodies.items())[:30]
     )
     assert ask("POST /subjects/s/versions", bodies[31]) == {"id": 31}

@@ -7,9 +7,9 @@ import json
 import msgspec
 import pytest
 
-from kcluster.registry.client import Entry, Reference, Refused
+from kcluster.registry.client import RegistryRefused, SchemaEntry, SchemaReference
 from kcluster.registry.formats.schema import InvalidValue, SchemaType
-from kcluster.registry.values import Undecodable, Values
+from kcluster.registry.values import Undecodable, ValueDecoder
 from tests.support.registry.direct import Direct
 
 AVRO, JSON, PROTOBUF = SchemaType
@@ -30,7 +30,7 @@ message Old {
 PARENT = 'syntax = "proto3"; import "old"; message New { Old a = 1; }'
 
 
-def imported(*entries: Entry) -> Direct:
+def imported(*entries: SchemaEntry) -> Direct:
     """A registry after a restart. The subjects are named after their ids, which count from 1."""
     registry = Direct()
     registry.request("PUT", "/mode", {"mode": "IMPORT"})
@@ -56,14 +56,14 @@ def imported(*entries: Entry) -> Direct:
 def test_a_schema_with_a_flaw_is_imported_and_can_be_used(
     kind: SchemaType, text: str, name: str, parent: str, data: bytes
 ) -> None:
-    old, new = Entry(text, kind), Entry(parent, kind, (Reference(name, "1", 1),))
+    old, new = SchemaEntry(text, kind), SchemaEntry(parent, kind, (SchemaReference(name, "1", 1),))
     registry = imported(old, new)
-    assert registry.by_id(1).schema == text
-    assert registry.parsed(registry.by_id(2))
+    assert registry.schema_by_id(1).schema == text
+    assert registry.parse_with_references(registry.schema_by_id(2))
     # Serializers send a schema in a layout of their own.
-    again = old if kind == PROTOBUF else Entry(json.dumps(json.loads(text), indent=1), kind)
+    again = old if kind == PROTOBUF else SchemaEntry(json.dumps(json.loads(text), indent=1), kind)
     assert registry.register("1", again).id == 1
-    with pytest.raises(Refused) as raised:
+    with pytest.raises(RegistryRefused) as raised:
         registry.register("other", old)
     assert raised.value.code == 42201
     assert (
@@ -72,42 +72,42 @@ def test_a_schema_with_a_flaw_is_imported_and_can_be_used(
     )
     if kind != JSON:
         assert registry.register("other", new).id == 2
-    decoded = Values(registry).decode(b"\0\0\0\0\1" + data)
+    decoded = ValueDecoder(registry).decode(b"\0\0\0\0\1" + data)
     assert decoded is not None
     assert decoded.value in ({"a": "x"}, {"a": "x", "m": {}})
     assert decoded.with_value({"a": "y"}) == b"\0\0\0\0\1" + data.replace(b"x", b"y")
 
 
 def test_an_invalid_json_schema_vouches_for_no_value_and_no_later_version() -> None:
-    registry = imported(Entry('{"type": "any"}', JSON))
+    registry = imported(SchemaEntry('{"type": "any"}', JSON))
     with pytest.raises(InvalidValue, match="cannot validate"):
-        registry.parsed(registry.by_id(1))[0].encode(1)
-    with pytest.raises(Refused, match="cannot be compared"):
-        registry.register("1", Entry("{}", JSON))
+        registry.parse_with_references(registry.schema_by_id(1))[0].encode(1)
+    with pytest.raises(RegistryRefused, match="cannot be compared"):
+        registry.register("1", SchemaEntry("{}", JSON))
 
 
 def test_a_file_that_cannot_be_compiled_is_served_and_its_records_name_the_flaw() -> None:
-    old = Entry('syntax = "proto3"; message Old { Unknown a = 1; }', PROTOBUF)
-    registry = imported(old, Entry(PARENT, PROTOBUF, (Reference("old", "1", 1),)))
+    old = SchemaEntry('syntax = "proto3"; message Old { Unknown a = 1; }', PROTOBUF)
+    registry = imported(old, SchemaEntry(PARENT, PROTOBUF, (SchemaReference("old", "1", 1),)))
     assert registry.register("1", old).schema == old.schema
     with pytest.raises(Undecodable, match=r"Unknown.* is not defined"):
-        Values(registry).decode(b"\0\0\0\0\1\0")
-    with pytest.raises(Refused, match="cannot be compared"):
-        registry.register("1", Entry('syntax = "proto3"; message Old {}', PROTOBUF))
+        ValueDecoder(registry).decode(b"\0\0\0\0\1\0")
+    with pytest.raises(RegistryRefused, match="cannot be compared"):
+        registry.register("1", SchemaEntry('syntax = "proto3"; message Old {}', PROTOBUF))
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
     "entry",
     [
-        Entry(avro("Old", type="Unknown")),
-        Entry("{", JSON),
-        Entry("{}", JSON, (Reference("a", "absent", 1),)),
-        Entry("this is no schema!", PROTOBUF),
-        Entry('import "absent"; message A { optional int32 a = 1 [', PROTOBUF),
-        Entry('syntax = "proto3"; message A { int32 a; }', PROTOBUF),
+        SchemaEntry(avro("Old", type="Unknown")),
+        SchemaEntry("{", JSON),
+        SchemaEntry("{}", JSON, (SchemaReference("a", "absent", 1),)),
+        SchemaEntry("this is no schema!", PROTOBUF),
+        SchemaEntry('import "absent"; message A { optional int32 a = 1 [', PROTOBUF),
+        SchemaEntry('syntax = "proto3"; message A { int32 a; }', PROTOBUF),
     ],
 )
-def test_an_import_refuses_what_cannot_be_parsed(entry: Entry) -> None:
-    with pytest.raises(Refused, match="Invalid schema"):
+def test_an_import_refuses_what_cannot_be_parsed(entry: SchemaEntry) -> None:
+    with pytest.raises(RegistryRefused, match="Invalid schema"):
         imported(entry)

@@ -10,15 +10,15 @@ import pytest
 from kcluster.registry import parsed
 from kcluster.registry.errors import RegistryError
 from kcluster.registry.formats.schema import DEPTH_MAX, Schema, parse
-from kcluster.registry.records import Entry
+from kcluster.registry.records import RawRecord
 from tests.support.registry.in_memory import InMemory, answer_to, record, refers
 
 
-def foreign(subject: str, schema_id: int, body: dict[str, Any], **in_key: int) -> Entry:
+def foreign(subject: str, schema_id: int, body: dict[str, Any], **in_key: int) -> RawRecord:
     """Version 1 of a subject, with spaces and another order in its key."""
     key = {"subject": subject, "version": 1, "magic": 1, "keytype": "SCHEMA", **in_key}
     value = {"subject": subject, "version": 1, "id": schema_id, "deleted": False, **body}
-    return Entry(json.dumps(key).encode(), json.dumps(value).encode())
+    return RawRecord(json.dumps(key).encode(), json.dumps(value).encode())
 
 
 def test_records_are_spelled_as_confluents_registry_spells_them() -> None:
@@ -44,7 +44,7 @@ def test_a_deleted_schema_and_its_id_stay_away_after_compaction() -> None:
     ask = InMemory([foreign("s", 7, record("a"), seq=0, node=1)])
     ask("DELETE /subjects/s/versions/1")
     ask("DELETE /subjects/s/versions/1?permanent=true")
-    ask.append([Entry(b'{"keytype":"NOOP","magic":0}', None)])
+    ask.append([RawRecord(b'{"keytype":"NOOP","magic":0}', None)])
     later = ask.compacted()
     assert later("GET /subjects?deleted=true") == []
     assert later("POST /subjects/s/versions", record("b")) == {"id": 8}
@@ -52,7 +52,7 @@ def test_a_deleted_schema_and_its_id_stay_away_after_compaction() -> None:
 
 def test_a_level_is_removed_in_each_spelling_of_its_key() -> None:
     key = b'{"keytype":"CONFIG","subject":null,"magic":0}'
-    ask = InMemory([Entry(key, b'{"compatibilityLevel":"NONE"}')])
+    ask = InMemory([RawRecord(key, b'{"compatibilityLevel":"NONE"}')])
     assert ask("DELETE /config") == {"compatibilityLevel": "NONE"}
     assert ask.compacted()("GET /config") == {"compatibilityLevel": "BACKWARD"}
 
@@ -101,15 +101,15 @@ def test_a_record_of_redpanda_that_lost_a_race_replaces_nothing() -> None:
 def test_damaged_and_unknown_records_stop_nothing_else() -> None:
     good = foreign("s", 1, record("a"))
     damaged = [
-        Entry(b"", b"x"),
-        Entry(b"\xff", b"x"),
-        Entry(b'{"keytype":"SCHEMA"}', good.value),
-        Entry(good.key, b'{"id":"x"}'),
-        Entry(good.key, b'{"x":' + b"[" * 100_000),
-        Entry(good.key, foreign("t", 1, record("a")).value),
-        Entry(b'{"keytype":"CONFIG"}', b'{"compatibilityLevel":"SOME"}'),
+        RawRecord(b"", b"x"),
+        RawRecord(b"\xff", b"x"),
+        RawRecord(b'{"keytype":"SCHEMA"}', good.value),
+        RawRecord(good.key, b'{"id":"x"}'),
+        RawRecord(good.key, b'{"x":' + b"[" * 100_000),
+        RawRecord(good.key, foreign("t", 1, record("a")).value),
+        RawRecord(b'{"keytype":"CONFIG"}', b'{"compatibilityLevel":"SOME"}'),
     ]
-    unknown = [Entry(b'{"keytype":"ASSOC"}', b"{}"), foreign(":.dev:s", 1, record("other"))]
+    unknown = [RawRecord(b'{"keytype":"ASSOC"}', b"{}"), foreign(":.dev:s", 1, record("other"))]
     ask = InMemory([good, *damaged, *unknown])
     assert len(ask.damage) == len(damaged)
     assert [each["schema"] for each in ask("GET /schemas")] == [record("a")["schema"]]
@@ -184,5 +184,5 @@ def test_only_the_schemas_that_were_used_last_stay_parsed(
     monkeypatch.setattr(parsed, "CACHE_BYTES_MAX", int(2.5 * parsed.ENTRY_BYTES))
     ask = referring({"A": [], "B": [], "C": []})
     for name in "ABACAB":
-        ask.subjects.parsed.of(ask.subjects.version(name, 1))
+        ask.subjects.parsed.parse_version(ask.subjects.version(name, 1))
     assert [json.loads(text)["name"] for text in parses] == list("ABCB")

@@ -11,8 +11,8 @@ import pytest
 from kcluster.basics import clock
 from kcluster.registry import client as module
 from kcluster.registry import retries
-from kcluster.registry.client import Refused, RegistryClient, Unreachable
-from kcluster.registry.values import Undecodable, Values
+from kcluster.registry.client import RegistryClient, RegistryRefused, RegistryUnreachable
+from kcluster.registry.values import Undecodable, ValueDecoder
 from tests.support.registry.scripted import answering, http
 from tests.support.registry.served import listening
 
@@ -25,7 +25,7 @@ VALUE = b"\0\0\0\0\1\2"
 def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """The pauses before retries, which only advance the clock."""
     found: list[float] = []
-    monkeypatch.setattr(retries, "wait", lambda seconds: found.append(seconds) or True)
+    monkeypatch.setattr(retries, "wait_before_retry", lambda seconds: found.append(seconds) or True)
     monkeypatch.setattr(clock, "monotonic", lambda: sum(found))
     return found
 
@@ -39,7 +39,7 @@ def test_a_temporary_refusal_is_repeated_three_times(status: int, pauses: list[f
     refusal = http(f"{status} X", b"")
     with answering(*[refusal] * 3, OK, *[refusal] * 4, OK) as client:
         assert client.subjects() == []
-        with pytest.raises(Refused, match=f"status {status}"):
+        with pytest.raises(RegistryRefused, match=f"status {status}"):
             client.subjects()
     assert all(0 <= each <= most for each, most in zip(pauses, [1, 2, 4] * 2, strict=True))
     assert len(set(pauses)) == 6
@@ -47,7 +47,7 @@ def test_a_temporary_refusal_is_repeated_three_times(status: int, pauses: list[f
 
 @pytest.mark.parametrize("status", [401, 403, 404, 409, 422, 501])
 def test_any_other_refusal_is_final(status: int) -> None:
-    with answering(http(f"{status} X", b""), OK) as client, pytest.raises(Refused):
+    with answering(http(f"{status} X", b""), OK) as client, pytest.raises(RegistryRefused):
         client.subjects()
 
 
@@ -68,11 +68,11 @@ def test_retry_after_is_read_in_all_its_forms_and_nonsense_is_ignored() -> None:
 
 
 def test_the_pauses_of_a_request_are_bounded(pauses: list[float]) -> None:
-    assert retries.pause_s(0, 90, retries.PATIENCE_S, Random(0)) == 90
+    assert retries.retry_pause_s(0, 90, retries.PATIENCE_S, Random(0)) == 90
     with answering(limited(3600), limited(50)) as client:
-        with pytest.raises(Refused, match="a pause of 3,600 s"):
+        with pytest.raises(RegistryRefused, match="a pause of 3,600 s"):
             client.subjects()
-        with pytest.raises(Refused, match="a pause of 50 s"):
+        with pytest.raises(RegistryRefused, match="a pause of 50 s"):
             client.subjects()
     assert pauses == [50]
 
@@ -82,7 +82,7 @@ def test_only_a_registry_that_has_served_is_waited_for(
 ) -> None:
     monkeypatch.setattr(module, "SLOW_S", 0)
     with answering(None, BUSY, OK, None, None, BUSY, OK) as client:
-        for failure in (Unreachable, Refused):
+        for failure in (RegistryUnreachable, RegistryRefused):
             with pytest.raises(failure):
                 client.subjects()
         assert (client.subjects(), pauses) == ([], [])
@@ -91,7 +91,11 @@ def test_only_a_registry_that_has_served_is_waited_for(
 
 def test_a_thread_can_be_ended_in_its_pause() -> None:
     is_ended = iter([False, True]).__next__
-    with answering(limited(80), OK) as client, retries.ended_by(is_ended), pytest.raises(Refused):
+    with (
+        answering(limited(80), OK) as client,
+        retries.stop_retries_when(is_ended),
+        pytest.raises(RegistryRefused),
+    ):
         client.subjects()
 
 
@@ -117,7 +121,7 @@ def test_a_reader_waits_for_a_short_pause_and_leaves_a_long_one_to_pass(
     pauses: list[float],
 ) -> None:
     with answering(limited(30), limited(1), INT) as client:
-        values = Values(client, clock=clock.monotonic)
+        values = ValueDecoder(client, clock=clock.monotonic)
         for passed_s in (29, 1):
             with pytest.raises(Undecodable, match="status 429"):
                 values.decode(VALUE)
@@ -128,7 +132,7 @@ def test_a_reader_waits_for_a_short_pause_and_leaves_a_long_one_to_pass(
 
 def test_a_patient_reader_remembers_no_temporary_refusal(pauses: list[float]) -> None:
     with answering(*[BUSY] * 5, limited(30), INT) as client:
-        values = Values(client, is_patient=True)
+        values = ValueDecoder(client, is_patient=True)
         with pytest.raises(Undecodable, match="status 503"):
             values.decode(VALUE)
         assert values.decode(VALUE) is not None

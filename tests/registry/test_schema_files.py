@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from kcluster.errors import UsageError
-from kcluster.registry.client import Entry, Reference, RegistryClient
+from kcluster.registry.client import RegistryClient, SchemaEntry, SchemaReference
 from kcluster.registry.formats.schema import SchemaType
-from kcluster.registry.schema_files import Registered, SchemaFiles
+from kcluster.registry.schema_files import RegisteredFile, SchemaFiles
 from tests.support.registry.served import Registry, record, running
 
 
@@ -23,7 +23,7 @@ def registry() -> Iterator[Registry]:
 
 def register_directory(
     client: RegistryClient, path: Path, note: Callable[[str], None] = lambda _: None
-) -> list[Registered]:
+) -> list[RegisteredFile]:
     files = SchemaFiles(client, [path])
     for text in files.notes:
         note(text)
@@ -122,8 +122,8 @@ UNIT, BOX = proto("Unit"), proto("Box", "base/unit.proto")
 ORDER = proto("Order", "base/box.proto")
 
 
-def referring(text: str, name: str, subject: str) -> Entry:
-    return Entry(text, SchemaType.PROTOBUF, (Reference(name, subject, 1),))
+def referring(text: str, name: str, subject: str) -> SchemaEntry:
+    return SchemaEntry(text, SchemaType.PROTOBUF, (SchemaReference(name, subject, 1),))
 
 
 def references_of(registry: Registry, subject: str) -> list[str]:
@@ -138,7 +138,7 @@ def references_of(registry: Registry, subject: str) -> list[str]:
 def test_serializers_find_imports_under_their_paths(
     registry: Registry, tmp_path: Path, subject: str, was_registered: bool
 ) -> None:
-    client, unit = registry.client, Entry(UNIT, SchemaType.PROTOBUF)
+    client, unit = registry.client, SchemaEntry(UNIT, SchemaType.PROTOBUF)
     if was_registered:  # by a release that knew only the subjects without an ending
         client.register("base/unit", unit)
         client.register("base/box", referring(BOX, "base/unit.proto", "base/unit"))
@@ -166,7 +166,7 @@ def test_a_file_that_nothing_imports_yet_has_its_path_as_a_subject(
 def test_check_compares_a_file_with_the_subject_of_its_import_path(
     registry: Registry, tmp_path: Path
 ) -> None:
-    registry.client.register("base/unit.proto", Entry(proto("Other"), SchemaType.PROTOBUF))
+    registry.client.register("base/unit.proto", SchemaEntry(proto("Other"), SchemaType.PROTOBUF))
     write(tmp_path, {"base/unit.proto": UNIT})
     results = SchemaFiles(registry.client, [tmp_path]).check()
     assert [each.subject for each in results if each.incompatibilities] == ["base/unit.proto"]

@@ -25,7 +25,9 @@ def talk(sent: bytes, check: server.Check | None = None) -> list[tuple[int, obje
     """The status and the body of each response; of an error, its code."""
     ours, theirs = socket.socketpair()
     with ours, ThreadPoolExecutor(1) as pool, ours.makefile("rb") as stream:
-        served = pool.submit(server.Server(InMemory(), None, check).talk, theirs)
+        served = pool.submit(
+            server.RegistryServer(InMemory(), None, check).serve_connection, theirs
+        )
         ours.sendall(sent)
         ours.shutdown(socket.SHUT_WR)
         served.result()
@@ -110,15 +112,15 @@ def test_a_silent_connection_is_closed(sent: bytes, monkeypatch: pytest.MonkeyPa
     ours, theirs = socket.socketpair()
     with ours:
         ours.sendall(sent)
-        server.Server(InMemory(), None, None).talk(theirs)
+        server.RegistryServer(InMemory(), None, None).serve_connection(theirs)
     assert theirs.fileno() == -1
 
 
 def test_a_large_body_that_was_refused_or_cut_short_frees_its_place() -> None:
-    shared = server.Server(InMemory(), None, None)
+    shared = server.RegistryServer(InMemory(), None, None)
     for missing in [0, 1] * server.LARGE_BODIES_MAX:
         ours, theirs = socket.socketpair()
-        talking = threading.Thread(target=shared.talk, args=(theirs,))
+        talking = threading.Thread(target=shared.serve_connection, args=(theirs,))
         talking.start()
         with ours:
             size = 2 * server.SMALL_BODY_BYTES
@@ -156,7 +158,9 @@ BROWSER = {"User-Agent": "Mozilla/5.0 (X11; Linux x86_64)", "Accept-Language": "
 def test_only_a_browser_needs_a_known_host_name(
     host: str, headers: dict[str, str], status: int
 ) -> None:
-    with listening(server.Server(InMemory(), None, None, [" Registry.test"]).talk) as port:
+    with listening(
+        server.RegistryServer(InMemory(), None, None, [" Registry.test"]).serve_connection
+    ) as port:
         connection = http.client.HTTPConnection("127.0.0.1", port)
         connection.request("GET", "/subjects", headers={"Host": host, **headers})
         with connection.getresponse() as response:

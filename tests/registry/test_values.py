@@ -10,9 +10,9 @@ from collections.abc import Iterator
 import pytest
 
 from kcluster.registry import values
-from kcluster.registry.client import Entry, RegistryClient, Unreachable
+from kcluster.registry.client import RegistryClient, RegistryUnreachable, SchemaEntry
 from kcluster.registry.formats.schema import SchemaType
-from kcluster.registry.values import Undecodable, Values
+from kcluster.registry.values import Undecodable, ValueDecoder
 from tests.support.registry.served import Registry, record, running
 
 PROTO = 'syntax = "proto3"; message A { string a = 1; } message B { string b = 1; }'
@@ -27,7 +27,7 @@ def registry() -> Iterator[Registry]:
 
 
 def test_a_schema_is_fetched_once_and_a_changed_value_keeps_its_id(registry: Registry) -> None:
-    decoder = Values(registry.client)
+    decoder = ValueDecoder(registry.client)
     for _ in range(3):
         decoded = decoder.decode(b"\0\0\0\0\1\x06tea")
         assert decoded is not None
@@ -41,9 +41,9 @@ def test_a_schema_is_fetched_once_and_a_changed_value_keeps_its_id(registry: Reg
 
 
 def test_a_header_has_the_guid_and_the_message_type(registry: Registry) -> None:
-    text = registry.client.register("p", Entry(PROTO, SchemaType.PROTOBUF)).schema
+    text = registry.client.register("p", SchemaEntry(PROTO, SchemaType.PROTOBUF)).schema
     guid = uuid.UUID(bytes=hashlib.md5(text.encode()).digest())
-    decoder = Values(registry.client)
+    decoder = ValueDecoder(registry.client)
     for path, field in [(b"\0", "a"), (b"\2\0", "a"), (b"\2\2", "b")]:
         headers = [(values.KEY_HEADER, b"\1" + guid.bytes + path)]
         assert decoder.decode(b"\n\1x", headers) is None
@@ -54,7 +54,7 @@ def test_a_header_has_the_guid_and_the_message_type(registry: Registry) -> None:
 
 def test_an_unknown_id_is_asked_for_again_only_after_a_while(registry: Registry) -> None:
     now = [0.0]
-    decoder = Values(registry.client, clock=lambda: now[0])
+    decoder = ValueDecoder(registry.client, clock=lambda: now[0])
     for _ in range(3):
         with pytest.raises(Undecodable, match="has no schema 2"):
             decoder.decode(b"\0\0\0\0\2\x02")
@@ -68,7 +68,7 @@ def test_random_keys_cause_few_requests_and_keep_no_value_from_being_decoded(
     registry: Registry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(values, "CACHE_BYTES_MAX", 5000)
-    decoder = Values(registry.client, clock=lambda: len(registry.requests) / 10)
+    decoder = ValueDecoder(registry.client, clock=lambda: len(registry.requests) / 10)
     for id in range(2, 2000):
         with pytest.raises(Undecodable):
             decoder.decode(id.to_bytes(5), is_key=True)
@@ -85,11 +85,11 @@ def test_a_registry_that_does_not_respond_is_left_alone_for_a_while(
     def time_out(*_: object) -> None:
         next(asked)
         now[0] += values.WAIT_S
-        raise Unreachable("it is down")
+        raise RegistryUnreachable("it is down")
 
-    decoder = Values(registry.client, clock=lambda: now[0])
+    decoder = ValueDecoder(registry.client, clock=lambda: now[0])
     with monkeypatch.context() as patch:
-        patch.setattr(RegistryClient, "by_id", time_out)
+        patch.setattr(RegistryClient, "schema_by_id", time_out)
         for id in range(1, 30):
             now[0] += 1
             with pytest.raises(Undecodable, match="it is down"):
@@ -100,8 +100,8 @@ def test_a_registry_that_does_not_respond_is_left_alone_for_a_while(
 
 
 def test_a_json_value_is_shown_with_all_its_digits(registry: Registry) -> None:
-    registry.client.register("j", Entry("{}", SchemaType.JSON))
+    registry.client.register("j", SchemaEntry("{}", SchemaType.JSON))
     data = b'{"price":0.12345678901234567890123}'
-    decoded = Values(registry.client).decode(b"\0\0\0\0\2" + data)
+    decoded = ValueDecoder(registry.client).decode(b"\0\0\0\0\2" + data)
     assert decoded is not None
     assert decoded.json() == data

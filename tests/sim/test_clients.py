@@ -3,12 +3,12 @@
 from dataclasses import replace
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.history import FAIL, OK, UNKNOWN, History
+from kcluster.check.history import FAIL, OK, UNKNOWN, ClientHistory
 from kcluster.core.turn import Request
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients.consumer import Consumer
-from kcluster.sim.clients.raw import Call, Producer, SimClient
-from kcluster.sim.clients.writer import Writer
+from kcluster.sim.clients.consumer import SimConsumer
+from kcluster.sim.clients.raw import SimClient, SimProducer, SimRequest
+from kcluster.sim.clients.writer import SimTopicWriter
 from kcluster.sim.cluster import SimCluster
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.frame import parse_request_header, response_frame
@@ -17,7 +17,7 @@ from kcluster.wire.messages import fetch as f
 from kcluster.wire.messages import init_producer_id as ipi
 from kcluster.wire.messages import metadata as m
 from kcluster.wire.messages import produce as p
-from kcluster.wire.records.batches import batches, patch
+from kcluster.wire.records.batches import iter_batches, patch_header
 
 TP = TopicPartition("orders", 0)
 
@@ -61,8 +61,8 @@ class ToyBroker:
                     told = p.PartitionProduceResponse(error_code=self.errors.pop(0), base_offset=-1)
                 else:
                     data = bytearray(body.topic_data[0].partition_data[0].records)
-                    for _, header in batches(data):
-                        patch(memoryview(data), 0, self.end, 0)
+                    for _, header in iter_batches(data):
+                        patch_header(memoryview(data), 0, self.end, 0)
                         self.end += header.record_count
                     self.log.append(bytes(data))
                 return p.ProduceResponse(
@@ -83,10 +83,10 @@ def setting(**options):
     cluster = SimCluster(1, make_broker=ToyBroker, make_controller=ToyBroker, brokers=1)
     cluster.start_all()
     cluster.run(5)
-    history = History()
+    history = ClientHistory()
     client = SimClient(cluster, "c", history)
     options = {"values": [b"a", b"b", b"c"], "records_max": 1} | options
-    producer = Producer(client, TP, **options)
+    producer = SimProducer(client, TP, **options)
     return cluster, history, client, producer
 
 
@@ -99,7 +99,7 @@ def test_a_producer_records_the_offsets_and_a_consumer_reads_the_records():
     client.run_task(producer.task())
     cluster.run_until(lambda: client.running == 0, 2000)
     assert outcomes(history) == [(b"a", OK, 0), (b"b", OK, 1), (b"c", OK, 2)]
-    consumer = Consumer(client, TP)
+    consumer = SimConsumer(client, TP)
     client.run_task(consumer.task())
     cluster.run(20)
     assert history.polls[0].records == ((0, b"a"), (1, b"b"), (2, b"c"))
@@ -136,8 +136,8 @@ def test_a_request_without_a_reply_is_repeated_on_a_new_connection():
 
 def test_a_late_request_arrives_when_its_client_has_given_it_up():
     cluster, _, client, producer = setting()
-    request, replies = producer._request(producer._batch()), []
-    client.call(Call(1, request, 9, late_ms=500), replies.append)
+    request, replies = producer._build_produce_request(producer._next_batch()), []
+    client.call(SimRequest(1, request, 9, late_ms=500), replies.append)
     cluster.run(400)
     assert replies == [None]
     assert cluster.processes[1].core.log == []
@@ -148,7 +148,7 @@ def test_a_late_request_arrives_when_its_client_has_given_it_up():
 
 def test_a_writer_runs_kclusters_own_client():
     cluster, history, client, _ = setting()
-    client.run_task(Writer(client, TP, keys=0).task())
+    client.run_task(SimTopicWriter(client, TP, keys=0).task())
     cluster.run(2_000)
     client.is_stopped = True
     cluster.run_until(lambda: client.running == 0, 10_000)
@@ -158,7 +158,7 @@ def test_a_writer_runs_kclusters_own_client():
 
 def test_a_record_that_a_writer_gives_up_has_an_unknown_outcome():
     cluster, history, client, _ = setting()
-    writer = Writer(client, TP, keys=0)
+    writer = SimTopicWriter(client, TP, keys=0)
     writer.settings = replace(writer.settings, delivery_ms=500)
     cluster.processes[1].core.errors = [ErrorCode.NOT_ENOUGH_REPLICAS] * 10_000
     client.run_task(writer.task())

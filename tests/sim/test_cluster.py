@@ -2,7 +2,7 @@
 
 import pytest
 
-from kcluster.core.turn import Append, Received, StoodStill, Sync, Synced, Timer
+from kcluster.core.turn import Append, ProcessStalled, Received, Sync, Synced, Timer
 from kcluster.sim.cluster import SimCluster, StepLimit
 from kcluster.wire.bus import servers as bus
 
@@ -94,17 +94,17 @@ def test_a_process_gets_stood_still_first_after_a_pause():
     assert len(core.events) == count
     cluster.resume(2)
     cluster.run(10)
-    assert isinstance(core.events[count], StoodStill)
+    assert isinstance(core.events[count], ProcessStalled)
     assert heartbeats(core)
 
 
 def test_a_cut_has_one_direction():
     cluster = toys()
-    cluster.cut(1, 2)
+    cluster.cut_link(1, 2)
     cluster.processes[1].post(Tick())
     cluster.run(10)
     assert not heartbeats(cluster.processes[2].core)
-    cluster.heal()
+    cluster.heal_network()
     cluster.processes[1].post(Tick())
     cluster.run(10)
     assert heartbeats(cluster.processes[2].core)

@@ -16,7 +16,7 @@ def test_groups_of_the_consumer_protocol_survive_the_faults_of_a_seed(seed):
     except BaseException:
         print(f"\nreplay: Simulation({seed}, consumer_groups=2).run()")
         raise
-    assert result.is_good, result
+    assert result.has_passed, result
     groups = result.history.groups
     assert {group for group, _, _ in groups.owners} == {"consumers-0", "consumers-1"}
     assert any(commit.acknowledged for commits in groups.commits.values() for commit in commits)

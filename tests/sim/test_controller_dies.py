@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.check.history import History
+from kcluster.check.history import ClientHistory
 from kcluster.core.traces import TopicCreated, TopicDeleted
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients.raw import Call, SimClient, Task
+from kcluster.sim.clients.raw import SimClient, SimRequest, Task
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.cores import make_broker, make_controller
 from kcluster.sim.scheduler import MS
@@ -38,7 +38,7 @@ def test_a_request_is_carried_out_once_wherever_the_controller_dies() -> None:
     )
     cluster.start_all()
     cluster.run_until(lambda: len(cluster.ready) == 4, 5000, "all processes are ready")
-    client = SimClient(cluster, "admin", History())
+    client = SimClient(cluster, "admin", ClientHistory())
     deaths = 0
     for operation in range(1, OPERATIONS + 1):
         name = f"topic-{operation}"
@@ -60,7 +60,7 @@ def answer(cluster: SimCluster, client: SimClient, request: Message, version: in
     codes: list[int] = []
 
     def task() -> Task:
-        response = yield Call(1, request, version, 10_000)
+        response = yield SimRequest(1, request, version, 10_000)
         [result] = getattr(response, "topics", None) or response.responses
         codes.append(result.error_code)
 

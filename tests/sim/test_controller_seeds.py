@@ -15,10 +15,10 @@ from kcluster.config import Settings
 from kcluster.core.controller.controller import ControllerCore
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.turn import Received, StoodStill, Timer
-from kcluster.sim.checks.watch import Watch
+from kcluster.core.turn import ProcessStalled, Received, Timer
+from kcluster.sim.checks.watch import ClusterObserver
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.faults import Faults
+from kcluster.sim.faults import SimFaultInjector
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import encode
 from kcluster.wire.messages import create_topics as ct
@@ -77,7 +77,7 @@ class Member:
                 self.is_beating = False
                 self.beat(turn)
                 self.wish(turn)
-            case StoodStill():
+            case ProcessStalled():
                 pass
 
     def apply(self, payload, skip=0):
@@ -154,9 +154,9 @@ def test_decisions_of_the_controller_stay_true_after_a_reply(seed):
     cluster = SimCluster(
         f"controller {seed}", make_broker=Member, make_controller=make_controller, settings=settings
     )
-    watch = Watch(cluster)
+    watch = ClusterObserver(cluster)
     cluster.start_all()
-    faults = Faults(cluster, kinds=KINDS)
+    faults = SimFaultInjector(cluster, kinds=KINDS)
     faults.begin()
     cluster.run(15_000)
     faults.heal()
@@ -167,7 +167,7 @@ def test_decisions_of_the_controller_stay_true_after_a_reply(seed):
         return (
             core is not None
             and core.log.committed_offset == core.log.end_offset
-            and len(core.image.alive()) == 3
+            and len(core.image.alive_brokers()) == 3
             and all(member.image.next_offset == core.log.end_offset for member in members)
             and all(
                 state.leader > 0

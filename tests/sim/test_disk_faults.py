@@ -9,7 +9,7 @@ from kcluster.core.turn import Replace
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.cores import make_broker, make_controller
 from kcluster.sim.disk import SimDisk
-from kcluster.sim.disk_faults import corrupt
+from kcluster.sim.disk_faults import corrupt_random_file
 
 
 def corrupted(path: str, seed: int) -> tuple[SimDisk, bool]:
@@ -17,14 +17,14 @@ def corrupted(path: str, seed: int) -> tuple[SimDisk, bool]:
     cluster = SimCluster(seed, make_broker=make_broker, make_controller=make_controller)
     process = cluster.processes[1]
     process.disk.perform(Replace(path, b"a batch is cut short", durable=True))
-    corrupt(cluster, 1, Random(seed))
+    corrupt_random_file(cluster, 1, Random(seed))
     return process.disk, process.was_damaged
 
 
 def test_the_file_that_marks_damage_may_be_damaged_but_is_never_deleted() -> None:
     mark = f"orders-0/{damage.FILE_NAME}"
     seen = [corrupted(mark, seed) for seed in range(60)]
-    assert all(damage.cause_of(disk, "orders-0") is not None for disk, _ in seen)
+    assert all(damage.read_damage_cause(disk, "orders-0") is not None for disk, _ in seen)
     assert {was_damaged for _, was_damaged in seen} == {True, False}
     assert {disk.size(mark) for disk, _ in seen} >= {0, 20}
 

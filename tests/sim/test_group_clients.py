@@ -3,7 +3,7 @@
 import pytest
 
 from kcluster.check.seen import InvariantViolated
-from kcluster.core.coordinators.groups.sessions import Sessions
+from kcluster.core.coordinators.groups.sessions import SessionDeadlines
 from kcluster.sim.simulation import Simulation
 from tests.support.seeds import quick_first
 
@@ -17,7 +17,7 @@ def test_groups_survive_the_faults_of_a_seed(seed):
     except BaseException:
         print(f"\nreplay: Simulation({seed}, groups=2).run()")
         raise
-    assert result.is_good, result
+    assert result.has_passed, result
     groups = result.history.groups
     assert {group for group, _, _ in groups.owners} == {"group-0", "group-1"}
     assert any(commit.acknowledged for commits in groups.commits.values() for commit in commits)
@@ -31,7 +31,7 @@ def test_groups_survive_the_faults_of_a_seed(seed):
 
 
 def test_a_coordinator_that_removes_members_right_after_a_pause_is_noticed(monkeypatch):
-    monkeypatch.setattr(Sessions, "stood_still", lambda self, turn: None)
+    monkeypatch.setattr(SessionDeadlines, "on_stall", lambda self, turn: None)
     with pytest.raises(InvariantViolated, match="unheard-member"):
         for seed in range(2, 20):
             Simulation(seed, kinds=("pause",), groups=2, topics={"orders": 1}, fault_ms=8000).run()

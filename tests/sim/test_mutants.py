@@ -28,12 +28,12 @@ from kcluster.sim.mutants.catalog import (
     SHARE_MUTANTS,
     STREAMS_MUTANTS,
     TRANSACTION_MUTANTS,
-    Catch,
-    Hunt,
-    catch,
+    MutantDetection,
+    MutantSearch,
+    cheapest_seeds,
+    detect_mutant,
+    format_result,
     is_caught,
-    lines,
-    pins,
 )
 from kcluster.sim.mutants.mutant import Mutant, patch
 from tests.support.sim.script import Script
@@ -117,7 +117,7 @@ def test_every_mutant_has_a_seed_or_a_story_that_catches_it():
     ],
 )
 def test_a_mutant_is_caught(name):
-    assert catch(ALL_MUTANTS[name], PINS[name]["seed"]) is not None
+    assert detect_mutant(ALL_MUTANTS[name], PINS[name]["seed"]) is not None
 
 
 @pytest.mark.parametrize("name", STORIES)
@@ -154,16 +154,18 @@ def test_an_error_in_the_function_of_a_mutant_is_not_its_effect(file, is_caught)
     exec(compile("def settle(self, turn): self.there_is_none", file, "exec"), functions)
     mutant = Mutant("m", "", "", (), patch(BrokerCore, "settle", lambda was: functions["settle"]))
     if is_caught:
-        assert catch(mutant, 1).by == "AttributeError in a core"
+        assert detect_mutant(mutant, 1).by == "AttributeError in a core"
     else:
         with pytest.raises(AttributeError):
-            catch(mutant, 1)
+            detect_mutant(mutant, 1)
 
 
 def test_a_table_has_the_median_of_the_seeds_and_the_searches_without_success():
     mutant = ALL_MUTANTS["shrinks-at-once"]
-    hunts = [Hunt(mutant.name, n, n, Catch("INV-4", 100 * n, "")) for n in (9, 2, 4)]
-    assert "| 4 | INV-4 |" in lines(mutant, hunts, is_markdown=True)
-    assert pins(hunts) == {mutant.name: {"seed": 2, "steps": 200}}
-    hunts.append(Hunt(mutant.name, 50, 50, None))
-    assert "1 of 4 never" in lines(mutant, hunts, is_markdown=False)
+    hunts = [
+        MutantSearch(mutant.name, n, n, MutantDetection("INV-4", 100 * n, "")) for n in (9, 2, 4)
+    ]
+    assert "| 4 | INV-4 |" in format_result(mutant, hunts, is_markdown=True)
+    assert cheapest_seeds(hunts) == {mutant.name: {"seed": 2, "steps": 200}}
+    hunts.append(MutantSearch(mutant.name, 50, 50, None))
+    assert "1 of 4 never" in format_result(mutant, hunts, is_markdown=False)

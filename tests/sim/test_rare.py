@@ -14,7 +14,7 @@ FAULT_MS = 4_000
 @pytest.mark.extended
 def test_all_counted_faults_and_rare_states_have_a_description() -> None:
     result = Simulation(3, fault_ms=FAULT_MS, kinds=("kill", "weather", "isolate")).run()
-    assert result.is_good, result
+    assert result.has_passed, result
     assert set(result.faults) <= set(KINDS)
     assert set(result.reached) <= set(RARE_STATES)
     assert result.reached["crash return"] > 0

@@ -6,11 +6,11 @@ from typing import Any
 
 from kcluster.basics.model import COORDINATOR, TopicPartition
 from kcluster.check import groups
-from kcluster.check.history import History
+from kcluster.check.history import ClientHistory
 from kcluster.client_core.assignors import RANGE
 from kcluster.sim.clients.admin import create_topic
-from kcluster.sim.clients.group_members import GROUP_SETTINGS, GroupLoad, GroupMember, GroupPlan
-from kcluster.sim.clients.raw import Producer, SimClient
+from kcluster.sim.clients.group_members import GROUP_SETTINGS, GroupLoad, GroupPlan, SimGroupMember
+from kcluster.sim.clients.raw import SimClient, SimProducer
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.cores import make_broker, make_controller
 
@@ -23,7 +23,7 @@ def cluster_with(settings: dict[str, str], configs: dict[str, str]) -> tuple[Sim
         "regression", make_broker=make_broker, make_controller=make_controller, settings=settings
     )
     cluster.start_all()
-    client = SimClient(cluster, "client", History())
+    client = SimClient(cluster, "client", ClientHistory())
     client.run_task(create_topic(client, "orders", 1, 3, configs=configs))
     cluster.run_until(lambda: not client.running, 10_000, "the topic is created")
     return cluster, client
@@ -38,7 +38,7 @@ def test_a_broker_deletes_no_records_before_it_knows_the_topics_configs() -> Non
         },
         {"retention.ms": "-1"},
     )
-    client.run_task(Producer(client, ORDERS, limit=5).task())
+    client.run_task(SimProducer(client, ORDERS, limit=5).task())
     cluster.run_until(lambda: not client.running, 10_000, "five records are written")
     cluster.run(500)  # Followers and checkpoints get the new high watermark.
     cluster.kill(COORDINATOR)
@@ -57,7 +57,9 @@ def test_the_members_before_and_after_the_expiry_of_a_group_are_not_two_owners()
     history, load = client.history.groups, GroupLoad(cluster, {"orders": 1})
     plan = GroupPlan("g", 1, RANGE, restless=0)
     first, second = (
-        GroupMember(SimClient(cluster, name, client.history), plan, ["orders"], load.coordinators)
+        SimGroupMember(
+            SimClient(cluster, name, client.history), plan, ["orders"], load.coordinators
+        )
         for name in ("first", "second")
     )
     load.add("g", first, 0)
@@ -68,4 +70,4 @@ def test_the_members_before_and_after_the_expiry_of_a_group_are_not_two_owners()
     load.add("g", second, 0)
     cluster.run(5_000)
     assert len(history.owners["g", 1, ORDERS]) == 2
-    assert list(groups.find(history, {})) == []
+    assert list(groups.find_anomalies(history, {})) == []

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from kcluster.sim.network import Frames, Loss, Network
+from kcluster.sim.network import EncodedMessage, MessageLoss, SimNetwork
 from kcluster.sim.role_faults import KINDS_OF_MESSAGES, ON_ROLES
 from kcluster.sim.scheduler import Scheduler
 from kcluster.sim.simulation import Simulation
@@ -18,12 +18,12 @@ from tests.support.seeds import quick_first
 class Wire:
     """A network that records all delivered messages in the order of their arrival."""
 
-    def __init__(self, *losses: Loss) -> None:
+    def __init__(self, *losses: MessageLoss) -> None:
         self.got: list[tuple[int, bus.Message]] = []
         self.scheduler = Scheduler()
-        self.network = Network(self.scheduler, Random(1), self._deliver, losses=list(losses))
+        self.network = SimNetwork(self.scheduler, Random(1), self._deliver, losses=list(losses))
 
-    def _deliver(self, target: int, frames: Frames) -> bool:
+    def _deliver(self, target: int, frames: EncodedMessage) -> bool:
         self.got.append((target, bus.decode(frames.envelope).message))
         return True
 
@@ -40,7 +40,7 @@ ACK = bus.Ack([])
 
 
 def test_one_kind_of_message_is_lost_on_one_link_and_no_other() -> None:
-    wire = Wire(Loss(("Ack",), 1, 2))
+    wire = Wire(MessageLoss(("Ack",), 1, 2))
     wire.send(1, 2, ACK)
     wire.send(1, 2, HEARTBEAT)
     wire.send(1, 3, ACK)
@@ -50,7 +50,7 @@ def test_one_kind_of_message_is_lost_on_one_link_and_no_other() -> None:
 
 
 def test_a_loss_without_a_source_applies_to_all_links_to_its_target() -> None:
-    wire = Wire(Loss(("Ack", "Push"), None, 2))
+    wire = Wire(MessageLoss(("Ack", "Push"), None, 2))
     for source in (1, 3):
         wire.send(source, 2, ACK)
         wire.send(source, 2, bus.Push([]))
@@ -58,7 +58,7 @@ def test_a_loss_without_a_source_applies_to_all_links_to_its_target() -> None:
 
 
 def test_a_late_message_does_not_delay_later_ones() -> None:
-    wire = Wire(Loss(("Ack",), 1, 2, (100_000, 200_000)))
+    wire = Wire(MessageLoss(("Ack",), 1, 2, (100_000, 200_000)))
     wire.send(1, 2, ACK)
     wire.send(1, 2, HEARTBEAT)
     assert wire.arrive() == [(2, HEARTBEAT), (2, ACK)]
@@ -78,14 +78,14 @@ FREQUENT = 90
 def test_a_cluster_survives_each_kind_of_fault_alone(kind: str, seed: int) -> None:
     simulation = Simulation(seed, kinds=(kind,), fault_ms=3000)
     result = simulation.run()
-    assert result.is_good, str(result)
+    assert result.has_passed, str(result)
     assert result.faults[kind] > 0
     assert simulation.cluster.network.losses == []
 
 
 def test_leaders_are_replaced_while_their_processes_keep_running() -> None:
     simulation = Simulation(FREQUENT, kinds=("depose",), share_groups=0, fault_ms=3000)
-    assert simulation.run().is_good
+    assert simulation.run().has_passed
     states = [simulation.watch.state(tp) for tp in simulation.partitions()]
     assert max(state.leader_epoch for state in states if state is not None) > 0
     assert not any(" ended " in line for line in simulation.cluster.journal)

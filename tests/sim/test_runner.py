@@ -11,10 +11,10 @@ import psutil
 import pytest
 
 from kcluster.errors import UsageError
-from kcluster.sim.results import Header, ResultsFile, summarize
-from kcluster.sim.runner import WorkerFailed, Workers
+from kcluster.sim.results import ResultsFile, ResultsHeader, summarize
+from kcluster.sim.runner import WorkerPool, WorkerStartFailed
 from kcluster.sim.simulation import Simulation
-from kcluster.sim.trial import DIED, HUNG, Failure, Trial, TrialOutcome, run
+from kcluster.sim.trial import DIED, HUNG, SimFailure, SimTrial, TrialOutcome, run
 from tests.support.seeds import quick_first
 
 LIMIT_S = 50.0
@@ -38,15 +38,17 @@ def children() -> list[psutil.Process]:
     return psutil.Process().children()
 
 
-def toys(jobs: int, limit_s: float) -> Workers:
-    return Workers(jobs, limit_s, command=(sys.executable, "-c", TOY))
+def toys(jobs: int, limit_s: float) -> WorkerPool:
+    return WorkerPool(jobs, limit_s, command=(sys.executable, "-c", TOY))
 
 
 @pytest.mark.parametrize("jobs", quick_first([2, 1, 8], 1))
 def test_a_worker_that_hangs_or_dies_is_the_failure_of_its_own_seed(jobs):
     before = children()
     with toys(jobs, 3.0) as workers:
-        told = {trial.seed: out for trial, out in workers.run([Trial(seed) for seed in range(8)])}
+        told = {
+            trial.seed: out for trial, out in workers.run([SimTrial(seed) for seed in range(8)])
+        }
     assert sorted(told) == list(range(8))
     assert {seed: out.failure.kinds for seed, out in told.items() if out.failure} == {
         2: [HUNG],
@@ -61,30 +63,30 @@ def test_a_worker_that_hangs_or_dies_is_the_failure_of_its_own_seed(jobs):
 def test_no_worker_stays_after_a_run_that_was_not_finished():
     before = children()
     with toys(2, LIMIT_S) as workers:
-        next(workers.run([Trial(seed) for seed in (0, 2, 2)]))
+        next(workers.run([SimTrial(seed) for seed in (0, 2, 2)]))
         assert len(children()) > len(before)
     assert children() == before
 
 
 def test_a_new_run_gets_no_outcomes_of_an_unfinished_one():
     with toys(2, LIMIT_S) as workers:
-        next(workers.run([Trial(seed) for seed in (0, 2, 2)]))
-        assert [out.seed for _, out in workers.run([Trial(7)])] == [7]
+        next(workers.run([SimTrial(seed) for seed in (0, 2, 2)]))
+        assert [out.seed for _, out in workers.run([SimTrial(7)])] == [7]
 
 
 def test_a_worker_that_cannot_start_is_an_error_and_no_failure_of_a_trial():
     command = (sys.executable, "-c", "raise SystemExit('no simulation here')")
     with (
-        Workers(2, LIMIT_S, command=command) as workers,
-        pytest.raises(WorkerFailed, match="no simulation here"),
+        WorkerPool(2, LIMIT_S, command=command) as workers,
+        pytest.raises(WorkerStartFailed, match="no simulation here"),
     ):
-        list(workers.run([Trial(1)]))
+        list(workers.run([SimTrial(1)]))
 
 
 @pytest.mark.extended
 def test_a_worker_has_the_same_outcomes_as_this_process():
-    trials = [Trial(seed, fault_ms=500) for seed in (5, 6)]
-    with Workers(2, LIMIT_S) as workers:
+    trials = [SimTrial(seed, fault_ms=500) for seed in (5, 6)]
+    with WorkerPool(2, LIMIT_S) as workers:
         told = dict(workers.run(trials))
     assert told == {trial: run(trial) for trial in trials}
 
@@ -129,12 +131,12 @@ def test_a_fault_is_described_without_what_follows_from_it():
 
 # --- results ----------------------------------------------------------------------------------
 
-HEADER = Header("code", 12_000, "")
+HEADER = ResultsHeader("code", 12_000, "")
 
 
 def test_results_are_read_again_without_an_incomplete_last_line(tmp_path: Path):
     path = tmp_path / "seeds"
-    bad = TrialOutcome(2, digest="b", failure=Failure(["INV-3"], "it differs"))
+    bad = TrialOutcome(2, digest="b", failure=SimFailure(["INV-3"], "it differs"))
     with ResultsFile.open(path, HEADER) as results:
         results.add(TrialOutcome(1, digest="a", steps=10))
         results.add(bad)
@@ -150,12 +152,12 @@ def test_results_are_read_again_without_an_incomplete_last_line(tmp_path: Path):
 @pytest.mark.parametrize(
     ("other", "why"),
     [
-        (Header("new code", 12_000, ""), "the code has changed"),
-        (Header("code", 500, ""), "--fault-ms 12000 then, 500 now"),
-        (Header("code", 12_000, "KIP-101"), "--mutant 'none' then, 'KIP-101' now"),
+        (ResultsHeader("new code", 12_000, ""), "the code has changed"),
+        (ResultsHeader("code", 500, ""), "--fault-ms 12000 then, 500 now"),
+        (ResultsHeader("code", 12_000, "KIP-101"), "--mutant 'none' then, 'KIP-101' now"),
     ],
 )
-def test_results_of_another_run_are_refused(tmp_path: Path, other: Header, why: str):
+def test_results_of_another_run_are_refused(tmp_path: Path, other: ResultsHeader, why: str):
     ResultsFile.open(tmp_path / "seeds", HEADER).close()
     with pytest.raises(UsageError) as refused:
         ResultsFile.open(tmp_path / "seeds", other)
@@ -187,14 +189,14 @@ def test_a_summary_counts_the_wanted_seeds_and_has_faults_that_never_happened():
             steps=20,
             simulated_ms=200,
             faults={"kill": 2},
-            failure=Failure(["duplicate"], "twice"),
+            failure=SimFailure(["duplicate"], "twice"),
         ),
         TrialOutcome(
             1, digest="a", steps=10, simulated_ms=100, faults={"kill": 1}, reached={"Truncated": 3}
         ),
         TrialOutcome(9, digest="c", steps=90, simulated_ms=900, faults={"kill": 9}),
     ]
-    summary = summarize(Trial(0, mutant="a mutant"), range(1, 4), outcomes, 1, 2.0)
+    summary = summarize(SimTrial(0, mutant="a mutant"), range(1, 4), outcomes, 1, 2.0)
     assert (summary.seeds, summary.seeds_wanted, summary.seeds_now) == (2, 3, 1)
     assert (summary.steps, summary.simulated_ms, summary.seeds_per_minute) == (30, 300, 30.0)
     assert summary.faults["kill"] == 3

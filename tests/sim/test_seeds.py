@@ -12,7 +12,7 @@ import sys
 import pytest
 
 from kcluster.sim.simulation import Simulation
-from kcluster.sim.trial import Trial
+from kcluster.sim.trial import SimTrial
 from tests.support.seeds import quick_first
 
 FIRST, LAST = (int(n) for n in os.environ.get("KCLUSTER_SEEDS", "2:7").split(":"))
@@ -23,9 +23,9 @@ def test_a_cluster_survives_the_faults_of_a_seed(seed):
     try:
         result = Simulation(seed).run()
     except BaseException:
-        print(f"\nreplay: {Trial(seed).command('--trace')}")
+        print(f"\nreplay: {SimTrial(seed).command('--trace')}")
         raise
-    assert result.is_good, f"{result}\nreplay: {Trial(seed).command('--trace')}"
+    assert result.has_passed, f"{result}\nreplay: {SimTrial(seed).command('--trace')}"
 
 
 @pytest.mark.extended

@@ -2,16 +2,16 @@
 
 import pytest
 
-from kcluster.sim.options import draw
+from kcluster.sim.options import draw_options
 from kcluster.sim.simulation import Simulation
-from kcluster.sim.trial import Trial, run
+from kcluster.sim.trial import SimTrial, run
 from tests.support.seeds import quick_first
 
 
 @pytest.mark.extended
 @pytest.mark.parametrize("seed", quick_first([5, 4, 6, 8], 1))
 def test_share_groups_survive_the_faults_of_a_seed(seed):
-    trial = Trial(seed, share_groups=1)
+    trial = SimTrial(seed, share_groups=1)
     outcome = run(trial)
     assert outcome.failure is None, f"{outcome.failure}\nreplay: {trial.command('--trace')}"
     assert outcome.reached.keys() & {"last permitted delivery", "lock renewed"}
@@ -20,15 +20,15 @@ def test_share_groups_survive_the_faults_of_a_seed(seed):
 @pytest.mark.long
 @pytest.mark.timeout(300)
 def test_dead_letters_survive_the_faults_of_some_seeds():
-    outcomes = [run(Trial(seed, share_groups=3)) for seed in range(1, 9)]
+    outcomes = [run(SimTrial(seed, share_groups=3)) for seed in range(1, 9)]
     assert [each.failure for each in outcomes] == [None] * len(outcomes)
     assert any(each.reached.get("dead letter repeated") for each in outcomes)
 
 
 def test_the_seed_decides_on_share_groups_unless_their_number_is_given():
-    seeds = {draw(seed).share_groups: seed for seed in range(1, 60)}
+    seeds = {draw_options(seed).share_groups: seed for seed in range(1, 60)}
     assert seeds.keys() == {0, 1, 2, 3}
     for drawn, seed in seeds.items():
         assert len(Simulation(seed).shares.plans) == drawn
         assert not Simulation(seed, share_groups=0).shares.plans
-    assert Trial(1, share_groups=0).command() == "kcluster sim --seed 1 --share-groups 0"
+    assert SimTrial(1, share_groups=0).command() == "kcluster sim --seed 1 --share-groups 0"

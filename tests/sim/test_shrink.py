@@ -5,19 +5,19 @@ from collections.abc import Callable
 import pytest
 
 from kcluster.errors import UsageError
-from kcluster.sim.shrink import Attempt, Shrunk, shrink
-from kcluster.sim.trial import Failure, FaultReport, Numbers, Trial, TrialOutcome
+from kcluster.sim.shrink import ShrinkAttempt, ShrinkResult, shrink
+from kcluster.sim.trial import FaultReport, NumberRanges, SimFailure, SimTrial, TrialOutcome
 
 EVERY_MS = 100
 """The time between two faults of the simulations here."""
 
 
-def made_up(cause: Callable[[set[int]], str]) -> Callable[[Trial], TrialOutcome]:
+def made_up(cause: Callable[[set[int]], str]) -> Callable[[SimTrial], TrialOutcome]:
     """A minimal simulation with a fault every 100 ms. `cause` gets the faults so far, and returns
     the kind of the failure that they cause, or an empty string."""
 
-    def run(trial: Trial) -> TrialOutcome:
-        skipped = Numbers.parse(trial.without)
+    def run(trial: SimTrial) -> TrialOutcome:
+        skipped = NumberRanges.parse(trial.without)
         done: list[int] = []
         kind = ""
         for number in range(trial.fault_ms // EVERY_MS):
@@ -25,15 +25,15 @@ def made_up(cause: Callable[[set[int]], str]) -> Callable[[Trial], TrialOutcome]
                 done.append(number)
                 if kind := cause(set(done)):
                     break
-        failure = Failure([kind], f"by {done}") if kind else None
+        failure = SimFailure([kind], f"by {done}") if kind else None
         faults = [FaultReport(n, n * EVERY_MS, "kill", []) for n in done]
         return TrialOutcome(trial.seed, digest=str(done), failure=failure, fault_reports=faults)
 
     return run
 
 
-def shrunk_by(cause: Callable[[set[int]], str], runs_max: int = 500) -> Shrunk:
-    return shrink(Trial(7), made_up(cause), runs_max=runs_max)
+def shrunk_by(cause: Callable[[set[int]], str], runs_max: int = 500) -> ShrinkResult:
+    return shrink(SimTrial(7), made_up(cause), runs_max=runs_max)
 
 
 @pytest.mark.parametrize("needed", [{0}, {3}, {3, 40}, {0, 1, 2}, {5, 17, 18, 60, 99}, set()])
@@ -47,14 +47,14 @@ def test_only_the_strikes_that_the_failure_needs_are_left(needed: set[int]) -> N
 
 
 def test_a_failure_without_any_strike_keeps_none() -> None:
-    def run(trial: Trial) -> TrialOutcome:
+    def run(trial: SimTrial) -> TrialOutcome:
         outcome = made_up(lambda done: "")(trial)
-        failure = Failure(["NotReached"], "never")
+        failure = SimFailure(["NotReached"], "never")
         return TrialOutcome(
             7, digest="always", failure=failure, fault_reports=outcome.fault_reports
         )
 
-    shrunk = shrink(Trial(7), run, runs_max=100)
+    shrunk = shrink(SimTrial(7), run, runs_max=100)
     assert shrunk.outcome.fault_reports == []
     assert shrunk.trial.without == "0-"
 
@@ -83,12 +83,12 @@ def test_the_number_of_runs_is_limited_and_the_shortest_trial_so_far_is_returned
     runs = 0
     simulation = made_up(lambda done: "lost-write" if done >= {3, 40, 77} else "")
 
-    def run(trial: Trial) -> TrialOutcome:
+    def run(trial: SimTrial) -> TrialOutcome:
         nonlocal runs
         runs += 1
         return simulation(trial)
 
-    shrunk = shrink(Trial(7), run, runs_max=runs_max)
+    shrunk = shrink(SimTrial(7), run, runs_max=runs_max)
     assert runs == shrunk.runs == runs_max + 1
     assert not shrunk.is_done
     assert shrunk.is_repeatable
@@ -96,10 +96,10 @@ def test_the_number_of_runs_is_limited_and_the_shortest_trial_so_far_is_returned
 
 
 def test_each_run_is_reported_and_the_search_is_repeatable() -> None:
-    def told() -> list[Attempt]:
-        attempts: list[Attempt] = []
+    def told() -> list[ShrinkAttempt]:
+        attempts: list[ShrinkAttempt] = []
         run = made_up(lambda done: "lost-write" if done >= {3, 40} else "")
-        shrink(Trial(7), run, runs_max=200, tell=attempts.append)
+        shrink(SimTrial(7), run, runs_max=200, tell=attempts.append)
         return attempts
 
     attempts = told()
@@ -112,12 +112,12 @@ def test_a_failure_that_does_not_repeat_is_reported_as_such() -> None:
     simulation = made_up(lambda done: "lost-write" if 3 in done else "")
     runs = 0
 
-    def run(trial: Trial) -> TrialOutcome:
+    def run(trial: SimTrial) -> TrialOutcome:
         nonlocal runs
         runs += 1
         return simulation(trial) if runs <= 10 else TrialOutcome(7, digest="fine")
 
-    shrunk = shrink(Trial(7), run, runs_max=10)
+    shrunk = shrink(SimTrial(7), run, runs_max=10)
     assert not shrunk.is_repeatable
 
 
@@ -127,18 +127,18 @@ def test_a_seed_that_does_not_fail_cannot_be_shrunk() -> None:
 
 
 def test_a_worker_that_died_cannot_be_shrunk() -> None:
-    died = TrialOutcome(7, failure=Failure(["died"], "SIGKILL"))
+    died = TrialOutcome(7, failure=SimFailure(["died"], "SIGKILL"))
     with pytest.raises(UsageError, match="cannot be shrunk"):
-        shrink(Trial(7), lambda trial: died, runs_max=5)
+        shrink(SimTrial(7), lambda trial: died, runs_max=5)
 
 
 def test_numbers_are_written_as_ranges() -> None:
-    numbers = Numbers.parse("3, 7-9,12-")
+    numbers = NumberRanges.parse("3, 7-9,12-")
     assert [n for n in range(15) if n in numbers] == [3, 7, 8, 9, 12, 13, 14]
     assert str(numbers) == "3,7-9,12-"
-    assert str(Numbers.all_but([0, 2, 3, 7])) == "1,4-6,8-"
-    assert str(Numbers.all_but([])) == "0-"
-    assert 0 not in Numbers.parse("")
+    assert str(NumberRanges.all_but([0, 2, 3, 7])) == "1,4-6,8-"
+    assert str(NumberRanges.all_but([])) == "0-"
+    assert 0 not in NumberRanges.parse("")
     for text in ("x", "3,", "-4", "3--5"):
         with pytest.raises(UsageError):
-            Numbers.parse(text)
+            NumberRanges.parse(text)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import COORDINATOR, TopicPartition
-from kcluster.check.history import History
+from kcluster.check.history import ClientHistory
 from kcluster.core import traces as t
 from kcluster.sim import options
 from kcluster.sim.clients.admin import create_topic
@@ -28,7 +28,7 @@ class SilentKill:
             "silent", make_broker=make_broker, make_controller=make_controller
         )
         cluster.start_all()
-        client = SimClient(cluster, "client", History())
+        client = SimClient(cluster, "client", ClientHistory())
         client.run_task(create_topic(client, "orders", 1, 3))
         cluster.run_until(lambda: not client.running, 10_000, "the topic is created")
         self.traces: list[Any] = []
@@ -43,7 +43,7 @@ class SilentKill:
     def assert_unnoticed(self) -> None:
         for id in set(self.cluster.broker_ids) - {self.dead}:
             assert self.core(id).image.partition(ORDERS).leader == self.dead
-            assert not self.core(id).peers.has_dead()
+            assert not self.core(id).peers.has_dead_brokers()
 
     def assert_back_after_its_session(self) -> None:
         self.cluster.run(1_500)
@@ -90,9 +90,9 @@ def test_a_controller_that_restarts_meanwhile_waits_for_a_full_session(is_starte
 
 
 def test_a_seed_with_silent_kills_restarts_brokers_before_their_sessions_end() -> None:
-    seed = next(seed for seed in range(1, 100) if options.draw(seed).silent_share == 1)
+    seed = next(seed for seed in range(1, 100) if options.draw_options(seed).silent_share == 1)
     result = Simulation(
         seed, fault_ms=4_000, kinds=("kill",), groups=0, transactions=0, share_groups=0
     ).run()
-    assert result.is_good, result
+    assert result.has_passed, result
     assert result.reached["session awaited"] > 0

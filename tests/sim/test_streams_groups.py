@@ -2,24 +2,24 @@
 
 import pytest
 
-from kcluster.sim.options import draw
+from kcluster.sim.options import draw_options
 from kcluster.sim.simulation import Simulation
-from kcluster.sim.trial import Trial, run
+from kcluster.sim.trial import SimTrial, run
 from tests.support.seeds import quick_first
 
 
 @pytest.mark.parametrize("seed", quick_first([7, 3, 21, 31], 1))
 def test_a_streams_group_survives_its_migration_and_the_faults_of_a_seed(seed):
-    trial = Trial(seed, fault_ms=8_000, share_groups=0, streams_groups=1)
+    trial = SimTrial(seed, fault_ms=8_000, share_groups=0, streams_groups=1)
     outcome = run(trial)
     assert outcome.failure is None, f"{outcome.failure}\nreplay: {trial.command('--trace')}"
     assert outcome.reached.keys() >= {"migration to a streams group", "group moved"}
 
 
 def test_the_seed_decides_on_streams_groups_unless_their_number_is_given():
-    seeds = {draw(seed).streams_groups: seed for seed in range(1, 30)}
+    seeds = {draw_options(seed).streams_groups: seed for seed in range(1, 30)}
     assert seeds.keys() == {0, 1}
     for drawn, seed in seeds.items():
         assert len(Simulation(seed).streams) == drawn
         assert len(Simulation(seed, streams_groups=2).streams) == 2
-    assert Trial(1, streams_groups=0).command() == "kcluster sim --seed 1 --streams-groups 0"
+    assert SimTrial(1, streams_groups=0).command() == "kcluster sim --seed 1 --streams-groups 0"

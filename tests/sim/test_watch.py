@@ -9,15 +9,15 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR, TopicPartition
-from kcluster.check.elections import Elections
-from kcluster.check.history import OK, History
+from kcluster.check.elections import ElectionChecker
+from kcluster.check.history import OK, ClientHistory
 from kcluster.check.seen import InvariantViolated
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Event, Received, Timer
-from kcluster.sim.checks.turns import TurnChecks, first_registrations, known_dead
-from kcluster.sim.checks.watch import Watch
+from kcluster.sim.checks.turns import TurnChecks, first_registrations, known_dead_incarnations
+from kcluster.sim.checks.watch import ClusterObserver
 from kcluster.sim.clients.admin import create_topic, delete_records
-from kcluster.sim.clients.raw import Producer, SimClient
+from kcluster.sim.clients.raw import SimClient, SimProducer
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.cores import make_broker, make_controller
 from kcluster.sim.mutants.catalog import ALL_MUTANTS
@@ -34,7 +34,7 @@ ASKED = (1, 1)
 """A connection, and the correlation id of a request."""
 
 
-def led(**configs: str) -> tuple[SimCluster, Watch, SimClient, Any]:
+def led(**configs: str) -> tuple[SimCluster, ClusterObserver, SimClient, Any]:
     """A cluster with a topic. The disk of the partition's leader is slow."""
     cluster = SimCluster(
         "watch",
@@ -42,10 +42,10 @@ def led(**configs: str) -> tuple[SimCluster, Watch, SimClient, Any]:
         make_controller=make_controller,
         settings={"broker.session.timeout.ms": str(SESSION_MS)},
     )
-    watch = Watch(cluster)
+    watch = ClusterObserver(cluster)
     cluster.start_all()
-    client = SimClient(cluster, "client", History())
-    watch.client(client)
+    client = SimClient(cluster, "client", ClientHistory())
+    watch.observe_client(client)
     client.run_task(create_topic(client, "orders", 1, 3, configs=configs))
     cluster.run_until(lambda: not client.running, 10_000, "the topic is created")
     leader = cluster.processes[watch._states[ORDERS].leader]
@@ -54,7 +54,7 @@ def led(**configs: str) -> tuple[SimCluster, Watch, SimClient, Any]:
 
 
 def sends(client: SimClient) -> None:
-    client.run_task(Producer(client, ORDERS, acks=1, is_idempotent=False, limit=1).task())
+    client.run_task(SimProducer(client, ORDERS, acks=1, is_idempotent=False, limit=1).task())
 
 
 def test_requests_from_before_a_gap_may_be_answered_at_once() -> None:
@@ -101,28 +101,32 @@ def died(id: int, incarnation: int) -> Event:
 
 def test_replies_know_the_ended_processes_that_were_reported_before_them() -> None:
     known = {1: 4, 2: 5}
-    assert known_dead(known, []) == known
-    assert known_dead(known, [died(1, 7), died(2, 3), died(3, 6), Timer()]) == {1: 7, 2: 5, 3: 6}
-    assert known_dead(known, [Timer(), died(1, 7)]) == known
+    assert known_dead_incarnations(known, []) == known
+    assert known_dead_incarnations(known, [died(1, 7), died(2, 3), died(3, 6), Timer()]) == {
+        1: 7,
+        2: 5,
+        3: 6,
+    }
+    assert known_dead_incarnations(known, [Timer(), died(1, 7)]) == known
 
 
 def test_a_restarted_controller_with_a_lower_committed_offset_changes_nothing() -> None:
     cluster, _, _, _ = led()
-    elections = Elections()
+    elections = ElectionChecker()
     checks = TurnChecks(cluster, elections)
     core: Any = cluster.processes[COORDINATOR].core
-    checks.controller(core, [], {}, {}, {})
+    checks.check_controller(core, [], {}, {}, {})
     durable = dict(elections.durable)
     assert durable
     log = SimpleNamespace(committed_offset=core.log.committed_offset - 1, image=ClusterImage())
     younger = SimpleNamespace(image=core.image, incarnation=core.incarnation + 1, log=log)
-    checks.controller(younger, [], {}, {}, {})
+    checks.check_controller(younger, [], {}, {}, {})
     assert elections.durable == durable
 
 
 def test_a_reply_that_waits_for_an_earlier_one_may_have_older_metadata() -> None:
     cluster, _, _, leader = led()
-    checks = TurnChecks(cluster, Elections())
+    checks = TurnChecks(cluster, ElectionChecker())
     other = next(cluster.processes[id] for id in cluster.broker_ids if id != leader.id)
     core: Any = other.core
     partition = m.MetadataResponsePartition(partition_index=0, leader_id=leader.id)
@@ -132,9 +136,9 @@ def test_a_reply_that_waits_for_an_earlier_one_may_have_older_metadata() -> None
     waiting = SimpleNamespace(parts=None)
     ready = SimpleNamespace(parts=[b"answer"], header=SimpleNamespace(correlation_id=ASKED[1]))
     core.connections.of(ASKED[0]).calls.extend([waiting, ready])
-    checks.broker(other, core, [])
+    checks.check_broker(other, core, [])
     core.peers._dead[leader.id] = leader.incarnation
-    checks.broker(other, core, [died(leader.id, leader.incarnation)])
+    checks.check_broker(other, core, [died(leader.id, leader.incarnation)])
     checks.check_response(other.id, m.MetadataRequest(), response, ASKED)
     with pytest.raises(InvariantViolated, match="known to have ended"):
         checks.check_response(other.id, m.MetadataRequest(), response, (ASKED[0], ASKED[1] + 1))
@@ -142,8 +146,10 @@ def test_a_reply_that_waits_for_an_earlier_one_may_have_older_metadata() -> None
 
 def test_create_topics_need_not_wait_for_a_broker_without_metadata() -> None:
     cluster, _, _, leader = led()
-    checks = TurnChecks(cluster, Elections())
-    checks._elections.alive({"new": None}, frozenset(cluster.broker_ids), cluster.now_ms)
+    checks = TurnChecks(cluster, ElectionChecker())
+    checks._elections.record_live_brokers(
+        {"new": None}, frozenset(cluster.broker_ids), cluster.now_ms
+    )
     response = ct.CreateTopicsResponse(topics=[ct.CreatableTopicResult(name="new")])
     for id in cluster.broker_ids:
         with pytest.raises(InvariantViolated, match="responds when all have applied it"):
@@ -158,10 +164,10 @@ def test_a_fetch_may_be_empty_when_the_high_watermark_lies_inside_a_compacted_ba
 ) -> None:
     cluster, _, client, leader = led()
     client.run_task(
-        Producer(client, ORDERS, values=[b"%d" % n for n in range(6)], records_max=1).task()
+        SimProducer(client, ORDERS, values=[b"%d" % n for n in range(6)], records_max=1).task()
     )
     cluster.run_until(lambda: not client.running, 1000, "six records are written")
-    checks = TurnChecks(cluster, Elections())
+    checks = TurnChecks(cluster, ElectionChecker())
     request = f.FetchRequest(
         topics=[
             f.FetchTopic(topic="orders", partitions=[f.FetchPartition(partition=0, fetch_offset=0)])
@@ -195,17 +201,17 @@ def test_a_log_start_is_checked_when_it_moves_in_the_turn_in_which_the_log_goes_
     is_asked: bool,
 ) -> None:
     cluster, watch, client, leader = led()
-    client.run_task(Producer(client, ORDERS, limit=3).task())
+    client.run_task(SimProducer(client, ORDERS, limit=3).task())
     cluster.run_until(lambda: not client.running, 1000, "three records are committed")
     if is_asked:
-        watch.deletions.ask(ORDERS, -1)
+        watch.deletions.allow_delete_records(ORDERS, -1)
     replica = leader.core.replicas[ORDERS]
     end = replica.log.high_watermark
     leader.disk.fail_kind["replace"] = errno.EIO
     client.run_task(delete_records(client, leader.id, ORDERS, -1))
     if is_asked:
         cluster.run_until(lambda: replica.offline, 1000, "the log is offline")
-        assert watch.deletions.start(watch.topic_id(ORDERS), 0) == end > 0
+        assert watch.deletions.log_start_offset(watch.topic_id(ORDERS), 0) == end > 0
     else:
         with pytest.raises(InvariantViolated, match="only retention or a request deletes records"):
             cluster.run_until(lambda: replica.offline, 1000, "the log is offline")
@@ -222,7 +228,7 @@ def test_records_are_committed_in_the_turn_in_which_their_leader_fails() -> None
             leader.core.roles.take_offline(replica, turn, "errno 5")
 
     leader.core.settle = settle_and_fail
-    client.run_task(Producer(client, ORDERS, limit=1).task())
+    client.run_task(SimProducer(client, ORDERS, limit=1).task())
     cluster.run_until(lambda: not client.running, 10_000, "the record is answered")
     cluster.run(1_000)
     assert replica.offline

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 import zmq
 
-from kcluster.observe.watch import Watch
+from kcluster.observe.watch import ClusterWatch
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.wire.bus import control
 from kcluster.wire.bus import servers as bus
@@ -35,7 +35,7 @@ def test_threads_may_create_clients_at_the_same_time(monkeypatch: pytest.MonkeyP
 
     monkeypatch.setattr(msgspec.msgpack, "Decoder", refuse)
     ControlClient("ipc:///nowhere/control").close()
-    Watch("nowhere", "ipc:///nowhere/control").close()
+    ClusterWatch("nowhere", "ipc:///nowhere/control").close()
 
 
 def test_the_garbage_collector_does_not_wait_for_clients_that_were_not_closed() -> None:

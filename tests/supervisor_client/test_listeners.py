@@ -9,7 +9,7 @@ from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile
 from kcluster.supervisor_client.listeners import (
     OtherListener,
-    check_advertise,
+    parse_advertise,
     parse_listen,
     split_hosts,
 )
@@ -35,9 +35,9 @@ def test_an_invalid_host_is_refused(typed: str) -> None:
 
 
 def test_an_advertised_name_is_one_host() -> None:
-    assert check_advertise("myhost") == "myhost"
-    assert check_advertise("[fd00::5]") == "fd00::5"
-    assert check_advertise("") == "", "an empty value removes the name"
+    assert parse_advertise("myhost") == "myhost"
+    assert parse_advertise("[fd00::5]") == "fd00::5"
+    assert parse_advertise("") == "", "an empty value removes the name"
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_the_error_for_a_wrong_advertised_host_names_the_right_command(
     typed: str, hint: str
 ) -> None:
     with pytest.raises(UsageError) as refused:
-        check_advertise(typed)
+        parse_advertise(typed)
     assert hint in refused.value.hint
     assert refused.value.exit_code == 2
 

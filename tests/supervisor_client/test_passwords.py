@@ -9,10 +9,10 @@ import pytest
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.passwords import (
     delete_password,
-    given_password,
     make_password,
     password_file,
     read_password,
+    read_password_file,
     write_password,
 )
 
@@ -47,7 +47,7 @@ def test_no_name_of_a_user_leads_out_of_the_directory(tmp_path: Path, user: str)
 )
 def test_a_password_is_read_as_editors_save_it(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "alice").write_bytes(content)
-    assert given_password(tmp_path / "alice") == "grün '1\" "
+    assert read_password_file(tmp_path / "alice") == "grün '1\" "
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def test_a_password_is_read_as_editors_save_it(tmp_path: Path, content: bytes) -
 def test_a_file_without_a_password_is_refused(tmp_path: Path, content: bytes, why: str) -> None:
     (tmp_path / "alice").write_bytes(content)
     with pytest.raises(UsageError, match="there is no password in ") as refused:
-        given_password(tmp_path / "alice")
+        read_password_file(tmp_path / "alice")
     assert refused.value.why == why
 
 

@@ -8,13 +8,18 @@ import pytest
 
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.listeners import split_hosts
-from kcluster.supervisor_client.wording import checked_configs, command, option, worded_for
+from kcluster.supervisor_client.wording import (
+    check_start_configs,
+    option_name,
+    option_spelling_for,
+    start_command,
+)
 
 
 def for_each_reader(words: Callable[[], str]) -> list[str]:
     found = [words()]
     for reader in ("run", "python"):
-        with worded_for(reader):
+        with option_spelling_for(reader):
             found.append(words())
     return found
 
@@ -26,7 +31,7 @@ def refusal(check: Callable[[], object]) -> UsageError:
 
 
 def test_a_command_has_the_options_of_its_reader() -> None:
-    assert for_each_reader(lambda: command(name="dev-2", directory=None, timeout=60)) == [
+    assert for_each_reader(lambda: start_command(name="dev-2", directory=None, timeout=60)) == [
         "kcluster up -c dev-2 --timeout 60s",
         "kcluster run --name dev-2 --timeout 60s -- COMMAND",
         'Cluster(name="dev-2", timeout=60)',
@@ -34,12 +39,12 @@ def test_a_command_has_the_options_of_its_reader() -> None:
 
 
 def test_a_reader_who_lacks_an_option_is_told_that_of_up() -> None:
-    assert for_each_reader(lambda: option("listen")) == [
+    assert for_each_reader(lambda: option_name("listen")) == [
         "--listen",
         "kcluster up --listen",
         "listen",
     ]
-    assert for_each_reader(lambda: command(directory="/my data")) == [
+    assert for_each_reader(lambda: start_command(directory="/my data")) == [
         *["kcluster up --dir '/my data'"] * 2,
         'Cluster(directory="/my data")',
     ]
@@ -47,7 +52,7 @@ def test_a_reader_who_lacks_an_option_is_told_that_of_up() -> None:
 
 def test_a_refused_config_names_the_options_that_take_its_place() -> None:
     assert for_each_reader(
-        lambda: refusal(lambda: checked_configs({"listeners": "A://:1"})).why
+        lambda: refusal(lambda: check_start_configs({"listeners": "A://:1"})).why
     ) == [
         "`kcluster up --port`, `--host` and `--listen` set it.",
         "`kcluster run --port`, `--host` and `kcluster up --listen` set it.",
@@ -56,6 +61,6 @@ def test_a_refused_config_names_the_options_that_take_its_place() -> None:
 
 
 def test_a_value_that_looks_like_an_option_is_shown_as_it_was_given() -> None:
-    with worded_for("python"):
+    with option_spelling_for("python"):
         error = refusal(lambda: split_hosts("--port"))
     assert error.what == "host --port: '--port' is not an address"

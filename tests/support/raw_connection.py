@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, TypeVar
 
-from kcluster.basics.model import address_text
+from kcluster.basics.model import format_address
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError, TimedOut, UsageError
-from kcluster.tools.bench.connection import CLIENT_ID, RESPONSE_S, Address, connected
+from kcluster.tools.bench.connection import CLIENT_ID, RESPONSE_S, Address, open_connection
 from kcluster.wire.apis import APIS
 from kcluster.wire.codec.frame import parse_response_header, request_frame
 from kcluster.wire.codec.message import Message, decode
@@ -26,8 +26,8 @@ class Connection:
     def __init__(self, address: Address, security: ClientSecurity | None = None) -> None:
         """Connect. UsageError if that fails."""
         self.security = security
-        self.socket = connected(address, security, RESPONSE_S)
-        self.name = address_text(*address)
+        self.socket = open_connection(address, security, RESPONSE_S)
+        self.name = format_address(*address)
         self._correlation = 0
         self._versions: dict[int, tuple[int, int]] = {}
 

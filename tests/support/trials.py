@@ -13,25 +13,27 @@ from msgspec.structs import replace
 from kcluster.basics.model import TopicPartition
 from kcluster.cli import main
 from kcluster.tools.trials import dependencies, engine
-from kcluster.tools.trials.causes import Usage
-from kcluster.tools.trials.plan import Line, Plan
-from kcluster.tools.trials.recovery import Tried
-from kcluster.tools.trials.reference import Observed
+from kcluster.tools.trials.causes import ClientUsage
+from kcluster.tools.trials.plan import Line, TrialPlan
+from kcluster.tools.trials.recovery import TrialResult
+from kcluster.tools.trials.reference import ReferenceRun
 from kcluster.tools.trials.report import Step
-from kcluster.tools.trials.results import Result
-from kcluster.tools.trials.run import Setup
-from kcluster.tools.trials.trials import Trial
+from kcluster.tools.trials.results import ResultRecord
+from kcluster.tools.trials.run import SharedSetup
+from kcluster.tools.trials.trials import TrialSpec
 
 COUNT = 20
 
 
-def results(numbers: Iterable[int] = range(COUNT), **more: object) -> list[Result]:
-    return [Result.of(0, f"k{n % 4}", json.dumps({"id": n, **more}), {}) for n in numbers]
+def results(numbers: Iterable[int] = range(COUNT), **more: object) -> list[ResultRecord]:
+    return [ResultRecord.parse(0, f"k{n % 4}", json.dumps({"id": n, **more}), {}) for n in numbers]
 
 
-def setup_of(**options: Any) -> Setup:
-    plan = Plan(program=["app"], inputs={}, **options)
-    return Setup(plan, [], [], None, None, None, 0, dependencies.declared(plan), bool)
+def setup_of(**options: Any) -> SharedSetup:
+    plan = TrialPlan(program=["app"], inputs={}, **options)
+    return SharedSetup(
+        plan, [], [], None, None, None, 0, dependencies.parse_dependencies(plan), bool
+    )
 
 
 class Scripted:
@@ -39,29 +41,33 @@ class Scripted:
 
     def __init__(self, capsys: pytest.CaptureFixture[str]) -> None:
         self._capsys = capsys
-        self.references: list[list[Result] | Exception] = [results()] * 3
+        self.references: list[list[ResultRecord] | Exception] = [results()] * 3
         self.acks, self.isolation_level = -1, "read_committed"
         self.has_group = True
-        self.dependencies: dict[str, dependencies.Route] = {}
+        self.dependencies: dict[str, dependencies.DependencyAccess] = {}
         self.tries: dict[str, Iterator[dict[str, Any] | Exception]] = {}
-        """By the title of a trial, for each try: the fields of `Tried`, or an error to raise."""
+        """By the title of a trial, for each try: the fields of `TrialResult`, or an error to
+        raise."""
         self.started: list[str] = []
         """The names of all runs with the whole input."""
 
-    def leaves(self, trial: str, found: list[Result], **fields: Any) -> None:
-        """The next run of the trial leaves these results, and these other fields of `Tried`."""
+    def leaves(self, trial: str, found: list[ResultRecord], **fields: Any) -> None:
+        """The next run of the trial leaves these results, and these other fields of
+        `TrialResult`."""
         self.tries[trial] = iter([{"results": {"out": found}, **fields}])
 
     def raises(self, trial: str, error: Exception, times: int = 2) -> None:
         self.tries[trial] = iter([error] * times)
 
     @property
-    def usages(self) -> set[Usage]:
+    def usages(self) -> set[ClientUsage]:
         return {
-            Usage("librdkafka", "librdkafka 2.0", self.acks, False, False, self.isolation_level)
+            ClientUsage(
+                "librdkafka", "librdkafka 2.0", self.acks, False, False, self.isolation_level
+            )
         }
 
-    def observe(self, setup: object, number: int, only: list[Line] | None = None) -> Observed:
+    def observe(self, setup: object, number: int, only: list[Line] | None = None) -> ReferenceRun:
         """Each line of the input has the result at its position."""
         if isinstance(found := self.references[number], Exception):
             raise found
@@ -70,13 +76,15 @@ class Scripted:
         else:
             found = [one for line, one in enumerate(found, 1) if ("in", line) in only]
         ends, early = {TopicPartition("out", 0): len(found)}, {"out": found[: COUNT // 5]}
-        return Observed(
+        return ReferenceRun(
             {"out": found}, ends, ["app"], False, 1, self.usages, 0, early_results=early,
             written=["audit", "out"] if setup.plan.outputs else ["out"],
             dependencies=self.dependencies, has_group=self.has_group,
         )  # fmt: skip
 
-    def run_trial(self, experiment: Any, trial: Trial, portions: object, tried: Tried, **_: object):
+    def run_trial(
+        self, experiment: Any, trial: TrialSpec, portions: object, tried: TrialResult, **_: object
+    ):
         self.started.append(trial.name)
         # Unless the results are equal, the run with a single record has no script of its own.
         is_scripted = not trial.is_single or experiment.reference.covering
@@ -110,6 +118,6 @@ def app(
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
     Path("in.jsonl").write_text("".join(f'{{"id": {n}}}\n' for n in range(COUNT)))
-    monkeypatch.setattr(engine, "observe", scripted.observe)
-    monkeypatch.setattr(engine, "_run_trial", scripted.run_trial)
+    monkeypatch.setattr(engine, "run_reference", scripted.observe)
+    monkeypatch.setattr(engine, "_run_on_cluster", scripted.run_trial)
     return scripted

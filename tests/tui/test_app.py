@@ -15,11 +15,11 @@ from kcluster.observe.watch import Update
 from kcluster.tui.app import LEAVE_RUNNING, STOP_CLUSTER, Top
 from kcluster.tui.keys import KEYS
 from kcluster.tui.overview.load_figures import LoadState
-from kcluster.tui.pages import BAR, load
+from kcluster.tui.pages import BAR, import_page
 from kcluster.tui.pages.overview import Overview
 from kcluster.tui.view import View
 from kcluster.tui.widgets.canvas import Canvas
-from kcluster.tui.widgets.dialog import Dialog, Field, Form, Prompt, confirm
+from kcluster.tui.widgets.dialog import Dialog, Form, FormField, Prompt, confirm_menu
 from tests.support.tui import examples
 from tests.support.tui.picturing import picture, text_of
 
@@ -45,7 +45,7 @@ def overview(app: Top) -> Overview:
 
 def test_every_key_has_its_method() -> None:
     for kind, prefix, entries in (
-        (Top, "action", KEYS), *((page, "on", page.keys) for page in map(load, BAR))
+        (Top, "action", KEYS), *((page, "on", page.keys) for page in map(import_page, BAR))
     ):  # fmt: skip
         for entry in entries:
             assert hasattr(kind, f"{prefix}_{entry.action.partition('(')[0]}"), (kind, entry)
@@ -70,7 +70,7 @@ def test_the_screen_starts_before_the_code_of_its_other_pages_is_imported() -> N
 def test_no_two_pages_of_the_bar_have_the_same_key() -> None:
     general = {key for entry in KEYS for key in entry.keys.split(",")}
     letters = [name[0] for name in BAR]
-    assert [load(name).name for name in BAR] == list(BAR)
+    assert [import_page(name).name for name in BAR] == list(BAR)
     assert len(set(letters)) == len(letters)
     assert not general & set(letters)
 
@@ -86,7 +86,12 @@ def test_leaving_the_screen_keeps_or_stops_the_cluster(keys: Sequence[str], resu
 
 @pytest.mark.parametrize(
     "dialog",
-    [None, confirm("sure?", [], "yes", print), Form("", [Field("a")], print), Prompt("a", "")],
+    [
+        None,
+        confirm_menu("sure?", [], "yes", print),
+        Form("", [FormField("a")], print),
+        Prompt("a", ""),
+    ],
     ids=["nothing", "menu", "form", "prompt"],
 )
 def test_ctrl_c_asks_and_a_second_one_leaves_whatever_was_open(dialog: Dialog | None) -> None:
@@ -121,7 +126,7 @@ def test_pages_can_end_what_they_have_started_when_the_screen_ends() -> None:
     async def run() -> None:
         app = Top(examples.view_after_a_kill())
         async with app.run_test():
-            app.at_end(lambda: ended.append(True))
+            app.at_exit(lambda: ended.append(True))
             assert not ended
 
     asyncio.run(run())

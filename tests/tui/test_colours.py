@@ -9,8 +9,8 @@ import pty
 
 import pytest
 
-from kcluster.tui.terminal.background import Background
-from kcluster.tui.widgets.colours import DARK, EITHER, LIGHT, Palette, fitting
+from kcluster.tui.terminal.background import BackgroundQuery
+from kcluster.tui.widgets.colours import DARK, EITHER, LIGHT, Palette, palette_for
 
 DARK_TERMINALS = {
     "xterm": "#000000", "Windows Terminal": "#0c0c0c", "VS Code": "#1e1e1e", "Gruvbox": "#282828",
@@ -115,9 +115,9 @@ def test_the_terminal_is_asked_for_its_background(
     monkeypatch.delenv("COLORFGBG", raising=False)
     ours, its = pty.openpty()
     try:
-        with Background(its) as background:
+        with BackgroundQuery(its) as background:
             os.write(ours, answer)
-            assert fitting(background.colour()) is palette
+            assert palette_for(background.read_colour()) is palette
     finally:
         os.close(ours)
         os.close(its)
@@ -128,4 +128,4 @@ def test_the_environment_says_it_for_a_terminal_that_does_not(
 ) -> None:
     for text, palette in (("0;15", LIGHT), ("15;default;0", DARK), ("", EITHER), ("x;y", EITHER)):
         monkeypatch.setenv("COLORFGBG", text)
-        assert fitting(None) is palette
+        assert palette_for(None) is palette

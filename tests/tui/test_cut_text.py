@@ -9,15 +9,15 @@ from kcluster.observe.watch import Update
 from kcluster.tui import keys
 from kcluster.tui.app import Top
 from kcluster.tui.overview import panels
-from kcluster.tui.overview.event_panel import line_of
+from kcluster.tui.overview.event_panel import event_line
 from kcluster.tui.page import Page
 from kcluster.tui.pages import BAR
 from kcluster.tui.pages.help import TERMS, Help
 from kcluster.tui.pages.overview import Overview
-from kcluster.tui.pages.partition import Partition
+from kcluster.tui.pages.partition import PartitionPage
 from kcluster.tui.pages.topics import Topics
 from kcluster.tui.view import View
-from kcluster.tui.widgets.lines import plain
+from kcluster.tui.widgets.lines import plain_text
 from tests.support.tui import examples
 
 LONG = "payments.settlement.requests.europe-west.v2"
@@ -42,7 +42,7 @@ def view_of(topic: str, problems: list[str] = PROBLEMS) -> View:
 
 
 def words_of(page: Page, width: int) -> str:
-    return " ".join(" ".join(plain(line)[1:-1] for line in page.draw(width, 80)).split())
+    return " ".join(" ".join(plain_text(line)[1:-1] for line in page.draw(width, 80)).split())
 
 
 @pytest.mark.parametrize("topic", ["__consumer_offsets", LONG])
@@ -50,7 +50,7 @@ def words_of(page: Page, width: int) -> str:
 def test_an_event_names_the_number_of_its_partition(topic: str, width: int) -> None:
     text = "{1,2,3} → {2,3}, process ended"
     event = examples.event(1, 0, "isr", "IsrShrunk", text, topic=topic, partition=11)
-    line = plain(line_of(View("dev"), event, width))
+    line = plain_text(event_line(View("dev"), event, width))
     assert "-11 " in line
     assert len(line) <= width
     assert "…" not in line or len(line) == width
@@ -62,14 +62,14 @@ def test_the_matrix_has_room_for_the_name_of_a_partition(topic: str, width: int)
 
 
 def test_a_title_that_is_too_long_keeps_the_number_of_its_partition() -> None:
-    page = Partition(Top(view_of(LONG * 3)), LONG * 3, 11)
-    assert ".v2-11 " in plain(page.draw(80, 20)[0])
+    page = PartitionPage(Top(view_of(LONG * 3)), LONG * 3, 11)
+    assert ".v2-11 " in plain_text(page.draw(80, 20)[0])
 
 
 def test_the_list_of_topics_has_room_for_long_names_and_retentions() -> None:
     page = Topics(Top(view_of(LONG)))
     page.update()
-    row = plain(page.draw(160, 10)[2])
+    row = plain_text(page.draw(160, 10)[2])
     assert LONG in row
     assert "compact 7d" in row
 
@@ -79,12 +79,12 @@ def test_the_help_has_the_whole_text_of_each_key_and_term(width: int) -> None:
     top = Top(View("dev"))
     words = words_of(Help(top, top.page, BAR), width)
     terms = [text for _, text, only in TERMS if only != "external"]
-    for text in [*(key.text for key in top.view.offered(keys.KEYS)), *terms]:
+    for text in [*(key.text for key in top.view.available_keys(keys.KEYS)), *terms]:
         assert text in words
 
 
 def test_the_figures_of_the_coordinator_give_way_to_problems() -> None:
-    line = plain(panels.coordinator(view_of("orders"), 160))
+    line = plain_text(panels.coordinator_line(view_of("orders"), 160))
     assert "; ".join(PROBLEMS) in line
     assert "pid 41020" in line
 
@@ -92,6 +92,6 @@ def test_the_figures_of_the_coordinator_give_way_to_problems() -> None:
 def test_problems_that_do_not_fit_fill_their_line_and_are_counted() -> None:
     view = view_of("orders", PROBLEMS * 3)
     for width in range(60, 201):
-        line = plain(panels.coordinator(view, width)).rstrip()
+        line = plain_text(panels.coordinator_line(view, width)).rstrip()
         assert width - len(line) < panels.PART_MIN + 2
         assert line.endswith(f"(+{8 - line.count(';')} more)")

@@ -28,11 +28,11 @@ from kcluster.observe.watch import Update
 from kcluster.tui.actions import Action
 from kcluster.tui.app import LEAVE_RUNNING, Top
 from kcluster.tui.client_actions import command_line
-from kcluster.tui.overview.event_panel import line_of
+from kcluster.tui.overview.event_panel import event_line
 from kcluster.tui.pages.topics import Topics
 from kcluster.tui.topics import actions
 from kcluster.tui.view import View
-from kcluster.tui.widgets.lines import plain, width_of
+from kcluster.tui.widgets.lines import plain_text, width_of
 from tests.support.tui.examples import NOON_MS, event
 from tests.support.tui.picturing import assert_golden
 
@@ -94,7 +94,7 @@ def top(ids: Sequence[int] = (0, 153, 1001), *, is_refused: bool = False) -> Top
 def shown(app: Top, size: tuple[int, int], *keys: str) -> str:
     for key in keys:
         app.press(key, key)
-    lines = [plain(line) for line in app._frame.draw(app.pages, app.dialog, *size)]
+    lines = [plain_text(line) for line in app._frame.draw(app.pages, app.dialog, *size)]
     assert {width_of(line) for line in lines} == {size[0]}
     return "".join(f"{line.rstrip()}\n" for line in lines)
 
@@ -103,7 +103,7 @@ def shown(app: Top, size: tuple[int, int], *keys: str) -> str:
 def _no_feeds(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr("kcluster.tui.app.PageFeed", Mock())
     yield
-    command_hints.remember([])
+    command_hints.remember_command_line([])
 
 
 @pytest.mark.parametrize("size", [(80, 24), (140, 36)])
@@ -158,14 +158,16 @@ def test_n_goes_through_all_brokers_and_no_coordinator() -> None:
 def test_pages_name_the_partitions_on_the_screen_from_the_cursor_on() -> None:
     app = top()
     shown(app, (60, 16))
-    assert 0 < len(app.page.watched()) <= app.page.room + 1
+    assert 0 < len(app.page.watched_partitions()) <= app.page.room + 1
     shown(app, (80, 24), "T", "down")
-    assert list(app.page.watched()) == [(t, n) for t in ("orders", "clicks") for n in range(3)]
+    assert list(app.page.watched_partitions()) == [
+        (t, n) for t in ("orders", "clicks") for n in range(3)
+    ]
 
 
 @pytest.mark.parametrize("options", [f"-b {ADDRESS} --user alice --password-file a", "-c prod"])
 def test_commands_repeat_the_options_of_the_screen(options: str) -> None:
-    command_hints.remember(["top", *options.split(), "--allow-changes"])
+    command_hints.remember_command_line(["top", *options.split(), "--allow-changes"])
     line = command_line(top().view, "topic delete", ["orders"])
     assert line.endswith(f" topic delete {options} orders")
 
@@ -194,7 +196,9 @@ def test_the_result_of_an_action_names_the_cluster(monkeypatch: pytest.MonkeyPat
     app = top()
     monkeypatch.setattr("kcluster.tui.app.start_action", lambda _, ended: ended("", ""))
     monkeypatch.setattr(app, "do_soon", lambda show: show())
-    app.do(Action("kcluster topic delete a", -1, "deleting a", "topic a deleted", Mock()))
+    app.perform_action(
+        Action("kcluster topic delete a", -1, "deleting a", "topic a deleted", Mock())
+    )
     assert "prod: topic a deleted" in shown(app, (80, 24))
 
 
@@ -202,5 +206,5 @@ def test_a_topic_named_coordinator_is_not_taken_for_the_cluster() -> None:
     view = View("prod", external=Target(ADDRESS))
     about_cluster = event(1, 0, "broker", "Changed", "changed", process=COORDINATOR)
     about_topic = msgspec.structs.replace(about_cluster, topic="coordinator")
-    assert " cluster " in plain(line_of(view, about_cluster, 100))
-    assert " coordinator " in plain(line_of(view, about_topic, 100))
+    assert " cluster " in plain_text(event_line(view, about_cluster, 100))
+    assert " coordinator " in plain_text(event_line(view, about_topic, 100))

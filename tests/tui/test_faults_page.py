@@ -10,7 +10,7 @@ from kcluster.observe.watch import Update
 from kcluster.tui.app import Top
 from kcluster.tui.pages import faults
 from kcluster.tui.view import View
-from kcluster.tui.widgets.lines import plain
+from kcluster.tui.widgets.lines import plain_text
 from kcluster.wire.bus.faults import ActiveFault
 from tests.support.observe.fake_journal import FakeJournal
 from tests.support.tui import examples
@@ -81,7 +81,7 @@ def test_a_key_ends_the_fault_or_the_outage_under_the_cursor(
 
 
 def test_long_facts_about_an_outage_are_wrapped(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(faults, "facts", lambda _: ["word " * 30])
+    monkeypatch.setattr(faults, "outage_effects", lambda _: ["word " * 30])
     view = view_with_outages()
     page = faults.OutageEvents(Top(view), view.outages.found[-1])
-    assert "".join(map(plain, page.draw(80, 20))).count("word") == 30
+    assert "".join(map(plain_text, page.draw(80, 20))).count("word") == 30

@@ -13,7 +13,7 @@ from kcluster.tui.widgets import figures
      (9_950, "10k"), (999_499, "999k"), (999_500, "1.0M"), (4_200_000, "4.2M"), (10**15, "1000T")],
 )  # fmt: skip
 def test_counts(number: int | None, shown: str) -> None:
-    assert figures.count(number) == shown
+    assert figures.short_count(number) == shown
 
 
 @pytest.mark.parametrize(
@@ -31,17 +31,17 @@ def test_sizes(number: int | None, shown: str) -> None:
      (90_000, "90 kB/s", "90k"), (2.1e9, "2.1 GB/s", "2.1G")],
 )  # fmt: skip
 def test_rates(number: float, shown: str, short: str) -> None:
-    assert figures.rate(number) == shown
+    assert figures.byte_rate(number) == shown
     assert figures.short_rate(number) == short
 
 
 def test_times() -> None:
-    assert [figures.age(ms) for ms in (-5, 8_000, 60_000, 7_200_000, 10**9)] == [
+    assert [figures.format_age(ms) for ms in (-5, 8_000, 60_000, 7_200_000, 10**9)] == [
         "0s", "8s", "1m", "2h", "11d"
     ]  # fmt: skip
-    assert figures.uptime(751_000) == "00:12:31"
-    assert figures.uptime(90_061_000) == "1d 01:01:01"
-    assert [figures.latency(ms) for ms in (None, 3.1, 17.6, 1_234.0)] == [
+    assert figures.format_uptime(751_000) == "00:12:31"
+    assert figures.format_uptime(90_061_000) == "1d 01:01:01"
+    assert [figures.format_latency(ms) for ms in (None, 3.1, 17.6, 1_234.0)] == [
         "-", "3.1 ms", "18 ms", "1.2 s"
     ]  # fmt: skip
     assert figures.clock(1_700_049_871_207) == "12:04:31.207"

@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.model import TopicPartition, duration_text
-from kcluster.tui.groups.course import CELL_MS, Course
+from kcluster.tui.groups.course import CELL_MS, LagHistory
 
 TP = TopicPartition("orders", 0)
 
 
 def course(
     *, written: int, read: int, lag: int = 0, every_s: int = 1, seconds: int = 30, stops: int = 0
-) -> Course:
+) -> LagHistory:
     """A group that was watched for some seconds. It begins with this lag, commits every `every_s`,
     and has read nothing in the last `stops` seconds."""
-    found = Course()
+    found = LagHistory()
     for second in range(seconds + 1):
         end = 1_000_000 + written * second
         until = min(second, seconds - stops) // every_s * every_s
@@ -49,13 +49,13 @@ def test_rates_and_forecasts_do_not_depend_on_how_often_members_commit(every_s: 
     ],
 )  # fmt: skip
 def test_the_forecast_says_when_a_group_will_have_caught_up(
-    watched: Course, brief: str, text: str
+    watched: LagHistory, brief: str, text: str
 ) -> None:
     assert watched.outlook()[:2] == (brief, text)
 
 
 def test_a_group_without_committed_offsets_has_no_lag() -> None:
-    found = Course()
+    found = LagHistory()
     found.add(0, {}, {}, {})
     assert found.lag is None
     assert found.outlook().text == "it has not committed an offset yet"
@@ -76,7 +76,7 @@ def test_a_reset_is_not_taken_for_reading() -> None:
 
 
 def test_the_rate_of_a_new_group_is_measured_from_its_first_commit() -> None:
-    found, rates = Course(), []
+    found, rates = LagHistory(), []
     for second in range(30):
         committed = {TP: second // 5 * 500} if second >= 10 else {}
         found.add(second * 1000, committed, {TP: 9_000}, {})
@@ -89,32 +89,32 @@ def test_the_rate_of_a_new_group_is_measured_from_its_first_commit() -> None:
 @pytest.mark.parametrize("jumps_at", [10, 12])
 def test_a_jump_over_deleted_records_is_not_reading(jumps_at: int) -> None:
     """Producers write twice as fast as the group reads. 50,000 records are deleted at second 10."""
-    found = Course()
+    found = LagHistory()
     for second in range(16):
         at = 10 * second if second < jumps_at else 50_000 + 10 * (second - jumps_at + 1)
         start = {TP: 50_000} if second >= 10 else {}
         found.add(second * 1000, {TP: at}, {TP: 60_000 + 20 * second}, start)
-    assert found.read_per_s == found.read_of(TP) == pytest.approx(10, abs=2)
+    assert found.read_per_s == found.read_rate(TP) == pytest.approx(10, abs=2)
     assert found.outlook().text == "never: it reads slower than producers write"
 
 
 def test_records_that_were_fetched_before_their_deletion_count_as_read() -> None:
-    found = Course()
+    found = LagHistory()
     for second in range(16):
         found.add(second * 1000, {TP: 400 * second}, {TP: 20_000}, {TP: 15_000})
     assert (found.read_per_s, found.lag) == (400, 5_000)
 
 
 def test_partitions_that_are_read_one_after_the_other_have_the_rate_of_their_reader() -> None:
-    found, other = Course(), TopicPartition("orders", 1)
+    found, other = LagHistory(), TopicPartition("orders", 1)
     for second in range(16):
         committed = {TP: 40 * min(second, 8), other: 40 * max(0, second - 8)}
         found.add(second * 1000, committed, dict.fromkeys(committed, 1_000), {})
-    assert found.read_of(TP, other) == 40
+    assert found.read_rate(TP, other) == 40
 
 
 def test_a_partition_whose_unread_records_are_all_deleted_is_not_stuck() -> None:
-    found = Course()
+    found = LagHistory()
     for second in range(16):
         found.add(second * 1000, {TP: 10}, {TP: 70}, {TP: 70})
     assert (found.lag, found.deleted, found.is_stuck(TP)) == (0, {TP: 60}, False)
@@ -122,16 +122,16 @@ def test_a_partition_whose_unread_records_are_all_deleted_is_not_stuck() -> None
 
 
 def test_the_graph_has_gaps_where_nobody_watched() -> None:
-    found = Course()
+    found = LagHistory()
     for cell, lag in ((0, 5), (0, 9), (1, 7), (4, 3)):
         found.add(cell * CELL_MS + lag, {TP: 100 - lag}, {TP: 100}, {})
-    assert found.cells(6) == [None, 5, 7, None, None, 3]
+    assert found.graph_values(6) == [None, 5, 7, None, None, 3]
 
 
 def test_a_long_watch_keeps_a_bounded_number_of_samples() -> None:
     found = course(written=1, read=1, seconds=5_000)
     assert len(found.samples) <= 17
-    assert len([each for each in found.cells(1000) if each is not None]) == 240
+    assert len([each for each in found.graph_values(1000) if each is not None]) == 240
 
 
 @pytest.mark.parametrize(
@@ -144,7 +144,7 @@ def test_durations_have_two_units_at_most(seconds: float, text: str) -> None:
 
 
 def test_samples_without_a_change_share_their_offsets() -> None:
-    tp, found = TopicPartition("orders", 0), Course()
+    tp, found = TopicPartition("orders", 0), LagHistory()
     for second in range(10):
         found.add(second * 1000, {tp: 5}, {tp: 7}, {})
     assert len({id(each.committed) for each in found.samples}) == 1
@@ -153,7 +153,7 @@ def test_samples_without_a_change_share_their_offsets() -> None:
 
 def test_a_share_group_reads_although_its_start_offset_stands_still() -> None:
     """One record holds the start offset, and the log start has passed records that are accepted."""
-    course, tp = Course(), TopicPartition("orders", 0)
+    course, tp = LagHistory(), TopicPartition("orders", 0)
     for second in range(11):
         course.add(1000 * second, {tp: 0}, {tp: 1000}, {tp: 50}, {tp: 900 - 10 * second})
     assert (course.lag, course.read_per_s, course.deleted) == (800, 10, {})

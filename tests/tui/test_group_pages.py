@@ -20,10 +20,10 @@ from kcluster.tui.groups import rows as group_rows
 from kcluster.tui.groups.members import StartedMembers
 from kcluster.tui.groups.watch import FetchedGroups, GroupWatch
 from kcluster.tui.page import Page
-from kcluster.tui.pages.group import OneGroup
+from kcluster.tui.pages.group import GroupDetailPage
 from kcluster.tui.pages.groups import Groups
 from kcluster.tui.widgets.dialog import Form, Menu
-from kcluster.tui.widgets.lines import plain, width_of
+from kcluster.tui.widgets.lines import plain_text, width_of
 from kcluster.tui.widgets.symbols import ASCII
 from kcluster.wire.bus.monitoring import ShareRange
 from tests.support.observe.shares import HELD, state
@@ -34,7 +34,7 @@ from tests.support.tui.picturing import assert_golden, text_of
 @pytest.fixture(autouse=True)
 def _no_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     """The pages ask no brokers."""
-    for page in (Groups, OneGroup):
+    for page in (Groups, GroupDetailPage):
         monkeypatch.setattr(page, "every_s", 0.0)
 
 
@@ -90,7 +90,7 @@ def test_the_page_of_a_share_group_shows_who_holds_which_records() -> None:
         2_000, None, {"jobs": {orders[0]: 7}}, [jobs], {"jobs": {orders[0]: 10}},
         {"jobs": {orders[0]: state(*ranges)}},
     )  # fmt: skip
-    watch.take(found, group_examples.snapshot({orders[0]: 50}))
+    watch.apply_fetched(found, group_examples.snapshot({orders[0]: 50}))
     lines = shown((80, 24), ["enter", "down", "down"], watch).splitlines(keepends=True)
     assert_golden("share-group-80x24", "".join(lines[BROKERS_LINE + 1 : -1]))
 
@@ -102,7 +102,7 @@ def test_the_page_of_a_share_group_shows_records_that_wait_for_their_dead_letter
     waiting = state(ShareRange(7, 7, "archiving", 5))
     states = {orders: msgspec.structs.replace(waiting, dead_letter_topic="dlq.jobs")}
     found = FetchedGroups(2_000, None, {"jobs": {orders: 7}}, [jobs], {}, {"jobs": states})
-    watch.take(found, group_examples.snapshot({orders: 50}))
+    watch.apply_fetched(found, group_examples.snapshot({orders: 50}))
     assert "has ended; waits for the write to dlq.jobs" in shown((80, 24), ["enter"], watch)
 
 
@@ -133,8 +133,8 @@ def rows_of(watch: GroupWatch, name: str) -> list[list[str]]:
     """The words in the rows of the members and partitions of a group."""
     group = watch.groups[name]
     return [
-        plain(group_rows.line(row, group, watch, 78, 0, ASCII)).split()
-        for row in group_rows.by_member(group)
+        plain_text(group_rows.draw_row(row, group, watch, 78, 0, ASCII)).split()
+        for row in group_rows.rows_by_member(group)
     ]
 
 
@@ -154,7 +154,7 @@ def test_a_rebalance_does_not_count_as_time_in_which_members_read_nothing() -> N
         found = FetchedGroups(
             121_000 + second * 1000, None, {"g": {tp: group_examples.START}}, [group]
         )
-        watch.take(found, group_examples.snapshot({tp: 2 * group_examples.START}))
+        watch.apply_fetched(found, group_examples.snapshot({tp: 2 * group_examples.START}))
     assert rows_of(watch, "g")[0][-1] == "-"
 
 
@@ -162,7 +162,7 @@ def test_records_that_were_deleted_unread_are_named_and_are_no_lag() -> None:
     [tp] = own = group_examples.partitions("orders", 1)
     watch = group_examples.watched(group_examples.Reading(group_examples.group("g", []), own=own))
     at = group_examples.START
-    watch.take(
+    watch.apply_fetched(
         FetchedGroups(121_000, None, {"g": {tp: at}}, []),
         group_examples.snapshot({tp: at + 100}, start=at + 60),
     )
@@ -170,7 +170,7 @@ def test_records_that_were_deleted_unread_are_named_and_are_no_lag() -> None:
     assert [row[4 if row[0] == "no" else 3] for row in rows_of(watch, "g")] == ["40", "40"]
     text = shown((80, 24), [], watch)
     assert "60 records were deleted before they were read: orders-0" in text
-    preview = actions.preview({tp: at}, {tp: at + 100}, watch.groups["g"].course.deleted)
+    preview = actions.preview_reset({tp: at}, {tp: at + 100}, watch.groups["g"].course.deleted)
     assert preview[-1] == "40 records will be skipped"
 
 
@@ -183,8 +183,8 @@ def test_long_names_of_groups_and_their_partitions_are_cut_only_without_room(wid
     top = Top(examples.view_after_a_kill())
     groups = Groups(top)
     groups.watch = group_examples.watched(reading, seconds=1)
-    for page in (groups, OneGroup(top, groups.watch, groups.members, name)):
-        text = "\n".join(map(plain, page.draw(width, 56)))
+    for page in (groups, GroupDetailPage(top, groups.watch, groups.members, name)):
+        text = "\n".join(map(plain_text, page.draw(width, 56)))
         assert "12 partitions  192.168.100.200" in text
         assert ("…-11 " if width == 80 else f"{topic}-11 ") in text
         assert width == 80 or text.count("…") == text.count("kcluster …000001")
@@ -193,7 +193,7 @@ def test_long_names_of_groups_and_their_partitions_are_cut_only_without_room(wid
 def test_a_screen_without_groups_says_how_to_create_one() -> None:
     assert "asking the brokers" in shown((80, 24), [], GroupWatch())
     empty = GroupWatch()
-    empty.take(FetchedGroups(0, [], {}, []), None)
+    empty.apply_fetched(FetchedGroups(0, [], {}, []), None)
     assert "kcluster consume TOPIC -g GROUP" in shown((100, 30), [], empty)
 
 
@@ -201,7 +201,7 @@ def test_a_group_that_was_deleted_says_so() -> None:
     async def run() -> str:
         app = Top(examples.view_after_a_kill())
         async with app.run_test(size=(80, 24)) as pilot:
-            app.open(OneGroup(app, group_examples.some(), StartedMembers(), "gone"))
+            app.open(GroupDetailPage(app, group_examples.some(), StartedMembers(), "gone"))
             await pilot.press("down", "enter")
             await pilot.pause()
             return text_of(app)
@@ -215,13 +215,15 @@ def test_every_row_fits_for_each_size() -> None:
     groups = Groups(app)
     groups.watch = group_examples.some()
     pages: list[Page] = [groups]
-    pages += [OneGroup(app, groups.watch, groups.members, name) for name in groups.watch.groups]
+    pages += [
+        GroupDetailPage(app, groups.watch, groups.members, name) for name in groups.watch.groups
+    ]
     for page in pages:
         for width in (60, 79, 100, 130, 200, 300):
             for height in (12, 16, 20, 33, 40, 70):
                 lines = page.draw(width, height)
                 assert len(lines) == height, (page.name, width, height)
-                assert {width_of(plain(line)) for line in lines} == {width}
+                assert {width_of(plain_text(line)) for line in lines} == {width}
 
 
 # --- actions ------------------------------------------------------------------------------
@@ -279,10 +281,10 @@ def test_a_reset_is_computed_shown_and_asked_for_before_it_happens(
         return {tp: 60}
 
     done: list[str] = []
-    monkeypatch.setattr(Top, "work", work)
-    monkeypatch.setattr(Top, "do", lambda self, action: done.append(action.command))
+    monkeypatch.setattr(Top, "run_in_thread", work)
+    monkeypatch.setattr(Top, "perform_action", lambda self, action: done.append(action.command))
     monkeypatch.setattr("kcluster.tui.view.View.admin", lambda *_: contextlib.nullcontext())
-    monkeypatch.setattr(actions, "new_offsets", compute)
+    monkeypatch.setattr(actions, "compute_reset_offsets", compute)
     choose = [*"/archive", "enter", "enter", "down", "m"]
     app = after([*choose, "s"])
     assert isinstance(app.dialog, Menu)
@@ -312,16 +314,18 @@ def test_a_wrong_position_is_explained_in_the_form() -> None:
 
 def test_a_question_lists_a_few_partitions_and_sums_up_the_others() -> None:
     orders = group_examples.partitions("orders", 12)
-    lines = actions.preview(dict.fromkeys(orders[1:], 100), dict.fromkeys(orders, 90), {})
+    lines = actions.preview_reset(dict.fromkeys(orders[1:], 100), dict.fromkeys(orders, 90), {})
     assert lines[:2] == ["orders-0: no offset → 90", "orders-1: 100 → 90"]
     assert lines[8:] == ["and 4 other partitions", "110 records will be read again"]
-    assert actions.preview({orders[0]: 5}, {orders[0]: 9}, {})[1] == "4 records will be skipped"
+    assert (
+        actions.preview_reset({orders[0]: 5}, {orders[0]: 9}, {})[1] == "4 records will be skipped"
+    )
 
 
 @pytest.mark.extended
 def test_a_group_is_deleted_after_a_question(monkeypatch: pytest.MonkeyPatch) -> None:
     done: list[str] = []
-    monkeypatch.setattr(Top, "do", lambda self, action: done.append(action.command))
+    monkeypatch.setattr(Top, "perform_action", lambda self, action: done.append(action.command))
     after([*"/archive", "enter", "d", "enter"])
     assert not done
     after([*"/archive", "enter", "d", "y"])

@@ -12,9 +12,9 @@ from kcluster.tui import page_sources
 from kcluster.tui.app import Top
 from kcluster.tui.groups import rebalances
 from kcluster.tui.groups.members import StartedMembers
-from kcluster.tui.pages.group import OneGroup, RebalanceRows
+from kcluster.tui.pages.group import GroupDetailPage, RebalanceRows
 from kcluster.tui.view import View
-from kcluster.tui.widgets.lines import plain, width_of
+from kcluster.tui.widgets.lines import plain_text, width_of
 from kcluster.wire.bus.events import ClusterEvent
 from tests.support.core.coordinators.groups.playbook import Leave
 from tests.support.observe.rebalances import two_members
@@ -34,7 +34,7 @@ def test_the_journal_is_read_again_only_for_a_new_event_of_the_group(
     journal.close()
     assert reader.get(tmp_path, events[:written]) is first
     newest = rebalances.history_rows(reader.get(tmp_path, events), 100)[0]
-    assert plain(newest).endswith("rebalance, not finished")
+    assert plain_text(newest).endswith("rebalance, not finished")
 
 
 def test_without_a_journal_the_page_shows_the_texts_of_events_at_each_size(
@@ -48,8 +48,8 @@ def test_without_a_journal_the_page_shows_the_texts_of_events_at_each_size(
     other = replace(seen, text=f"{name}-2 rebalanced", fields={"group": f"{name}-2"})
     top.view.recent_events.extend([seen] * 30 + [other])
     assert len(RebalanceRows(top.view, name).lines(100)) == 30
-    page = OneGroup(top, watch, StartedMembers(), name)
+    page = GroupDetailPage(top, watch, StartedMembers(), name)
     for width, height in ((60, 12), (80, 20), (120, 40)):
-        lines = [plain(line) for line in page.draw(width, height)]
+        lines = [plain_text(line) for line in page.draw(width, height)]
         assert [width_of(line) for line in lines] == [width] * height
         assert any(seen.text in line for line in lines) == (height > 12)

@@ -10,7 +10,7 @@ import pytest
 from kcluster.client_core import group_operations
 from kcluster.client_core.results import GroupListing
 from kcluster.tui.groups import watch as group_watch
-from kcluster.tui.groups.course import Course
+from kcluster.tui.groups.course import LagHistory
 from kcluster.tui.groups.watch import FetchedGroups, GroupFeed
 from kcluster.tui.view import View
 from tests.support.tui import group_examples
@@ -47,7 +47,7 @@ def lists(monkeypatch: pytest.MonkeyPatch, cost_s: float, seconds: float) -> tup
     monkeypatch.setattr(View, "admin", lambda *_: Admin())
     monkeypatch.setattr(group_watch, "time", clock)
     monkeypatch.setattr(
-        group_operations, "committed_by_listed", lambda some: dict.fromkeys(some, 0)
+        group_operations, "committed_offsets_by_group", lambda some: dict.fromkeys(some, 0)
     )
     monkeypatch.setattr(group_operations, "describe_listed", list)
     feed, whole, some, listings = GroupFeed(View("dev")), 0, 0, 0
@@ -76,11 +76,11 @@ def test_groups_that_lose_ground_come_before_larger_lags() -> None:
 
 def test_groups_are_sorted_once_for_each_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     watch = group_examples.some()
-    judged: list[Course] = []
-    monkeypatch.setattr(Course, "is_growing", property(judged.append))
+    judged: list[LagHistory] = []
+    monkeypatch.setattr(LagHistory, "is_growing", property(judged.append))
     for _ in range(3):
         watch.worst_first()
     assert len(judged) == len(watch.groups)
-    watch.take(FetchedGroups(0, None, {}, []), None)
+    watch.apply_fetched(FetchedGroups(0, None, {}, []), None)
     watch.worst_first()
     assert len(judged) == 2 * len(watch.groups)

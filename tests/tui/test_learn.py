@@ -13,22 +13,22 @@ from textual.pilot import Pilot
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.observe.watch import Update
 from kcluster.tools.learn import progress
-from kcluster.tools.learn.conditions import Ended, Printed
-from kcluster.tools.learn.course import Course
-from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_all
+from kcluster.tools.learn.conditions import CommandExited, CommandOutput
+from kcluster.tools.learn.course import LessonCourse
+from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_lessons
 from kcluster.tools.learn.lesson import CheckedLesson
-from kcluster.tools.learn.progress import Progress
+from kcluster.tools.learn.progress import CourseProgress
 from kcluster.tui.app import Top
 from kcluster.tui.lesson_text import end_lines, guess_lines, step_lines
-from kcluster.tui.pages import learn, load
+from kcluster.tui.pages import import_page, learn
 from kcluster.tui.view import View
-from kcluster.tui.widgets.lines import plain
+from kcluster.tui.widgets.lines import plain_text
 from kcluster.tui.widgets.symbols import UNICODE
 from kcluster.wire.bus.events import ClusterEvent
 from tests.support.tui import examples
 from tests.support.tui.picturing import assert_golden, text_of
 
-LESSONS = read_all(SHIPPED / ENGLISH)
+LESSONS = read_lessons(SHIPPED / ENGLISH)
 SMALL, LARGE = (80, 24), (120, 40)
 ROOM = 18
 """The lines that a page has on a terminal of 80x24."""
@@ -41,7 +41,7 @@ class FakeCommands:
         self.ran: list[str] = []
         self.is_ready, self.is_busy = True, False
         self.running: list[str] = []
-        self.printed: list[Printed | Ended] = []
+        self.printed: list[CommandOutput | CommandExited] = []
 
     def prepare(self, commands: Sequence[str], after: object = None) -> None:
         self.ran += commands
@@ -50,11 +50,11 @@ class FakeCommands:
         self.ran += commands
         return True
 
-    def news(self) -> list[Printed | Ended]:
+    def take_events(self) -> list[CommandOutput | CommandExited]:
         found, self.printed = self.printed, []
         return found
 
-    def shown(self, command: str) -> str:
+    def to_shell_command(self, command: str) -> str:
         return f"kcluster {command}"
 
     def close(self, wait_s: float = 0) -> None:
@@ -64,7 +64,7 @@ class FakeCommands:
 @pytest.fixture(autouse=True)
 def _without_a_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    monkeypatch.setattr(learn, "Commands", FakeCommands)
+    monkeypatch.setattr(learn, "CommandRunner", FakeCommands)
 
 
 def snapshot(isr: Sequence[int] = (1, 2, 3)) -> ClusterSnapshot:
@@ -179,7 +179,7 @@ def test_a_finished_lesson_is_done_also_on_another_day() -> None:
         assert "The ISR is the set of replicas" in text_of(app)
 
     play(first)
-    assert progress.load(progress.path_of()).done == ["07-isr"]
+    assert progress.load_progress(progress.progress_path()).done == ["07-isr"]
     play(second)
 
 
@@ -187,7 +187,7 @@ def press(app: Top, *keys: str) -> str:
     """The TUI after these keys. It is much faster than a pilot, because no event loop runs."""
     for key in keys:
         app.press(key, key if len(key) == 1 else "")
-    return "\n".join(map(plain, app._frame.draw(app.pages, app.dialog, *SMALL)))
+    return "\n".join(map(plain_text, app._frame.draw(app.pages, app.dialog, *SMALL)))
 
 
 @pytest.fixture
@@ -201,7 +201,7 @@ def test_a_lesson_is_done_with_its_last_step_however_it_is_left(app: Top) -> Non
     press(app, "7", "enter", "enter")
     app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
     app.view.update(Update(snapshot(), RESUME))
-    assert progress.load(progress.path_of()).done == ["07-isr"]
+    assert progress.load_progress(progress.progress_path()).done == ["07-isr"]
     assert "✓  7  Leader and ISR" in press(app, "escape")
     assert page(app).course.open is None
 
@@ -229,12 +229,12 @@ def test_output_stays_with_the_step_that_has_run_its_command(app: Top) -> None:
     press(app, "7", "enter", "enter", "x")
     commands = page(app)._commands
     assert isinstance(commands, FakeCommands)
-    commands.printed = [Printed("pause-broker 2", "early line", is_note=False)]
+    commands.printed = [CommandOutput("pause-broker 2", "early line", is_note=False)]
     app.view.update(Update(snapshot(), []))
     text = press(app)
     assert text.index("kcluster pause-broker 2") < text.index("early line")
     app.view.update(Update(snapshot(isr=[1, 3]), PAUSE))
-    commands.printed = [Printed("pause-broker 2", "late line", is_note=False)]
+    commands.printed = [CommandOutput("pause-broker 2", "late line", is_note=False)]
     app.view.update(Update(snapshot(isr=[1, 3]), []))
     order = ["commands of step 1", "early line", "late line", "kcluster resume-broker 2"]
     assert sorted(order, key=press(app).index) == order
@@ -251,8 +251,8 @@ def test_the_exit_code_of_a_preparing_command_decides_whether_the_lesson_is_read
     commands = page(app)._commands
     assert isinstance(commands, FakeCommands)
     command = commands.ran[-1]
-    commands.printed = [Printed(command, line, is_note=True) for line in notes]
-    commands.printed.append(Ended(command, exit_code))
+    commands.printed = [CommandOutput(command, line, is_note=True) for line in notes]
+    commands.printed.append(CommandExited(command, exit_code))
     app.view.update(Update(snapshot(), []))
     assert app.view.note.startswith("the lesson is not ready: ") == bool(problem)
     assert app.view.note.endswith(problem)
@@ -260,7 +260,7 @@ def test_the_exit_code_of_a_preparing_command_decides_whether_the_lesson_is_read
 
 def test_the_task_warns_on_a_page_that_uses_x_itself(app: Top) -> None:
     assert "Press L before x" not in press(app, "7", "enter", "enter", "E")
-    app.pages = [load("Topics")(app)]
+    app.pages = [import_page("Topics")(app)]
     assert "(Press L before x.) Pause broker 2" in press(app)
 
 
@@ -293,8 +293,8 @@ def test_enter_does_not_skip_a_step_that_is_not_done() -> None:
 def test_each_part_of_a_lesson_fits_on_a_small_terminal(read: CheckedLesson) -> None:
     """With the longest text of a step above the next task."""
     width = SMALL[0] - 2
-    made = Course(LESSONS, Progress())
-    made.begin(read.name)
+    made = LessonCourse(LESSONS, CourseProgress())
+    made.begin_lesson(read.name)
     assert made.open is not None
     parts = [guess_lines(made, 0, width, UNICODE)]
     for place, step in enumerate(read.lesson.steps, 1):

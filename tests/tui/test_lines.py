@@ -8,14 +8,14 @@ from hypothesis import strategies as st
 
 from kcluster.tui.widgets.lines import (
     Row,
-    box,
     clean,
-    cut,
-    fit,
+    draw_box,
+    fit_line,
     left,
-    plain,
+    plain_text,
     right,
-    to_width,
+    shorten,
+    split_at_column,
     width_of,
 )
 from kcluster.tui.widgets.symbols import UNICODE, to_ascii
@@ -34,7 +34,7 @@ from kcluster.tui.widgets.symbols import UNICODE, to_ascii
     ],
 )
 def test_shortened_text_ends_with_an_ellipsis(text: str, width: int, shown: str) -> None:
-    assert cut(text, width) == shown
+    assert shorten(text, width) == shown
 
 
 @pytest.mark.extended
@@ -44,16 +44,16 @@ def test_text_is_exactly_as_wide_as_asked(text: str, width: int) -> None:
     assert width_of(left(text, width)) == width
     assert width_of(right(text, width)) == width
     assert width_of(to_ascii(text)) == width_of(text)
-    assert width_of(plain(fit(((text, ""), (text, "dim")), width))) == width
+    assert width_of(plain_text(fit_line(((text, ""), (text, "dim")), width))) == width
 
 
 @given(st.text(max_size=20), st.integers(0, 30))
 def test_two_parts_of_a_line_are_as_wide_as_the_whole(text: str, at: int) -> None:
     line = ((clean(text), ""), ("abc", "dim"))
-    parts = to_width(line, at), to_width(line, at, is_rest=True)
-    whole = width_of(plain(line))
-    assert width_of(plain(parts[0])) == min(at, whole)
-    assert sum(width_of(plain(part)) for part in parts) == whole
+    parts = split_at_column(line, at), split_at_column(line, at, is_rest=True)
+    whole = width_of(plain_text(line))
+    assert width_of(plain_text(parts[0])) == min(at, whole)
+    assert sum(width_of(plain_text(part)) for part in parts) == whole
 
 
 def test_control_characters_are_replaced() -> None:
@@ -64,13 +64,13 @@ def test_control_characters_are_replaced() -> None:
 def test_a_box_has_the_requested_size_whatever_is_in_it() -> None:
     rows = [(("too long for this box " * 3, ""),), (), (("x", ""),)]
     for height in (2, 3, 5, 9):
-        lines = box("a title that is too long", rows, 20, height, UNICODE, hint="no room")
+        lines = draw_box("a title that is too long", rows, 20, height, UNICODE, hint="no room")
         assert len(lines) == height
-        assert {width_of(plain(line)) for line in lines} == {20}
+        assert {width_of(plain_text(line)) for line in lines} == {20}
 
 
 def test_a_row_is_filled_or_cut_to_its_width() -> None:
-    row = Row().add("ab", "bad").gap(4).add("cd")
-    assert plain(row.line(8)) == "ab  cd  "
-    assert plain(row.line(5)) == "ab  …"
+    row = Row().add("ab", "bad").pad_to(4).add("cd")
+    assert plain_text(row.line(8)) == "ab  cd  "
+    assert plain_text(row.line(5)) == "ab  …"
     assert row.line(2)[0] == ("ab", "bad")

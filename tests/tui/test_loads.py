@@ -6,7 +6,12 @@ import asyncio
 
 import pytest
 
-from kcluster.tools.chaos.load.published import Figures, Finding, PublishedLoad, PublishedVerdict
+from kcluster.tools.chaos.load.published import (
+    PublishedFigures,
+    PublishedFinding,
+    PublishedLoad,
+    PublishedVerdict,
+)
 from kcluster.tui.app import LEAVE_RUNNING, Top
 from kcluster.tui.overview.load_figures import LoadState, OtherLoads
 from tests.support.tui import examples
@@ -14,14 +19,15 @@ from tests.support.tui.picturing import picture, text_of
 
 LOST = PublishedVerdict(
     "lost", 3_507, 247, 0, 0, 1_565.0,
-    [Finding("acks-0, offsets 2261 to 2507 lost", ["broker 3 was elected", "SIGKILL by command"])],
+    [PublishedFinding("acks-0, offsets 2261 to 2507 lost",
+        ["broker 3 was elected", "SIGKILL by command"])],
 )  # fmt: skip
 
 
 def published(
     run: str, pid: int, acknowledged: int, seconds: float, verdict: PublishedVerdict | None = None
 ) -> PublishedLoad:
-    figures = Figures(seconds, acknowledged, 0, 0, 6.0, 9.0, 12.0)
+    figures = PublishedFigures(seconds, acknowledged, 0, 0, 6.0, 9.0, 12.0)
     phase = "running" if verdict is None else "over"
     return PublishedLoad(pid, run, f"kcluster load -t {run}", run, 0, 0, phase, figures, verdict)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.core import traces as t
-from kcluster.tui.pages.log import in_words
+from kcluster.tui.pages.log import format_log_line
 
 AT = "1798429436466 "
 
@@ -22,4 +22,4 @@ AT = "1798429436466 "
     ],
 )
 def test_a_trace_becomes_a_sentence_and_other_lines_stay(written: object, shown: str) -> None:
-    assert in_words(f"{AT}{written}") == AT + shown
+    assert format_log_line(f"{AT}{written}") == AT + shown

@@ -10,19 +10,19 @@ from typing import BinaryIO
 import pytest
 
 from kcluster.tui.terminal import outbox
-from kcluster.tui.terminal.outbox import Outbox
+from kcluster.tui.terminal.outbox import OutputWriter
 
 MUCH = bytes(range(256)) * 1024
 """More than a pipe holds."""
 
-Pipe = tuple[Outbox, BinaryIO]
+Pipe = tuple[OutputWriter, BinaryIO]
 
 
 @pytest.fixture(params=[True, False], ids=["blocking", "non-blocking"])
 def pipe(request: pytest.FixtureRequest) -> Iterator[Pipe]:
     reader, writer = os.pipe()
     os.set_blocking(writer, request.param)
-    box = Outbox(writer)
+    box = OutputWriter(writer)
     with os.fdopen(reader, "rb") as terminal:
         yield box, terminal
     box.close()

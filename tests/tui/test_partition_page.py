@@ -5,10 +5,10 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from kcluster.observe.causes import Change, History
+from kcluster.observe.causes import PartitionChange, PartitionHistory
 from kcluster.observe.watch import Update
 from kcluster.tui.partitions.files import PartitionData, PartitionFiles
-from kcluster.tui.partitions.log_history import Cut, LogHistory
+from kcluster.tui.partitions.log_history import LogHistory, LogTruncation
 from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import Line
 from tests.support.tui import examples, logs
@@ -16,13 +16,14 @@ from tests.support.tui.examples import NOON_MS
 from tests.support.tui.picturing import assert_golden, picture
 
 KILLED = ["broker 2 was fenced 2.3 ms after its process ended", "SIGKILL by kill-broker"]
-HISTORY = History(
+HISTORY = PartitionHistory(
     "orders", 0, True, NOON_MS,
     [
-        Change(1, NOON_MS - 600_000, "created", "created: 1 partition, replication factor 3"),
-        Change(2, NOON_MS, "isr", "ISR {1,2,3} → {1,3}", KILLED, leader=2),
-        Change(3, NOON_MS, "leader", "leader 2 → 1, epoch 3 → 4", KILLED, leader=1),
-        Change(4, NOON_MS + 2, "leads",
+        PartitionChange(1, NOON_MS - 600_000, "created",
+            "created: 1 partition, replication factor 3"),
+        PartitionChange(2, NOON_MS, "isr", "ISR {1,2,3} → {1,3}", KILLED, leader=2),
+        PartitionChange(3, NOON_MS, "leader", "leader 2 → 1, epoch 3 → 4", KILLED, leader=1),
+        PartitionChange(4, NOON_MS + 2, "leads",
                "broker 1 became leader in epoch 4, 2.0 ms after its election; log end offset 984,"
                " high watermark 984", leader=1),
     ], [],
@@ -33,8 +34,10 @@ FILES: list[Line] = [(("             BASE OFFSET     RECORDS     LOG", "dim"),)]
 @pytest.fixture
 def view(monkeypatch: pytest.MonkeyPatch) -> View:
     """Broker 2 was killed while the others were paused, and has returned."""
-    found = PartitionData(HISTORY, LogHistory(cuts={2: Cut(984, 1_116)}), files={1: FILES})
-    monkeypatch.setattr(PartitionFiles, "find", lambda *_: found)
+    found = PartitionData(
+        HISTORY, LogHistory(cuts={2: LogTruncation(984, 1_116)}), files={1: FILES}
+    )
+    monkeypatch.setattr(PartitionFiles, "read_data", lambda *_: found)
     monkeypatch.setattr("kcluster.observe.local_time.today", lambda: (2023, 11, 15))
     view = View("dev")
     snapshot = examples.snapshot(is_third_down=False)

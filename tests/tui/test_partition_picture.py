@@ -8,9 +8,15 @@ import pytest
 
 from kcluster.core import traces as t
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tui.partitions.log_history import NOTHING, Compacted, Cut, LogHistory, log_history
+from kcluster.tui.partitions.log_history import (
+    NOTHING,
+    CompactedRange,
+    LogHistory,
+    LogTruncation,
+    log_history,
+)
 from kcluster.tui.partitions.picture import partition_picture, unequal_records
-from kcluster.tui.widgets.lines import plain, width_of
+from kcluster.tui.widgets.lines import plain_text, width_of
 from kcluster.tui.widgets.symbols import ASCII, UNICODE, Symbols
 from tests.support.observe.fake_journal import FakeJournal
 from tests.support.tui import logs
@@ -36,7 +42,7 @@ SITUATIONS: dict[str, tuple[PartitionStatus, LogHistory]] = {
     "retention has deleted everything": (logs.partition((812, 812, 812), start=812), NOTHING),
     "compaction has left 10 records": (
         logs.partition((20_000, 20_000, 20_000), segment=11_659),
-        LogHistory(compacted={1: Compacted(11_659, 10), 3: Compacted(11_659, 5_000)}),
+        LogHistory(compacted={1: CompactedRange(11_659, 10), 3: CompactedRange(11_659, 5_000)}),
     ),
     "a transaction is open": (logs.partition((12, 12, 12), last_stable_offset=4), NOTHING),
     "a transaction has been open for 80,000 records": (
@@ -47,7 +53,7 @@ SITUATIONS: dict[str, tuple[PartitionStatus, LogHistory]] = {
         LogHistory(different={2: 984}),
     ),
     "a follower has removed 132 records": (
-        logs.partition((2_300, 2_300, 2_300)), LogHistory(cuts={2: Cut(984, 1_116)})
+        logs.partition((2_300, 2_300, 2_300)), LogHistory(cuts={2: LogTruncation(984, 1_116)})
     ),
     "there is no leader": (
         logs.partition((51, 51, None), roles=("down", "down", "down"), high_watermark=50), NOTHING
@@ -64,8 +70,10 @@ def test_the_pictures_of_typical_situations(name: str, width: int, symbols: Symb
     text = ""
     for situation, (partition, history) in SITUATIONS.items():
         lines = partition_picture(partition, width, 24, symbols, history, states={3: "killed"})
-        assert max(width_of(plain(line)) for line in lines) <= width
-        text += f"== {situation}\n" + "".join(plain(line).rstrip() + "\n" for line in lines) + "\n"
+        assert max(width_of(plain_text(line)) for line in lines) <= width
+        text += (
+            f"== {situation}\n" + "".join(plain_text(line).rstrip() + "\n" for line in lines) + "\n"
+        )
     assert text.isascii() or symbols is UNICODE
     assert_golden(name, text)
 
@@ -75,7 +83,7 @@ def test_no_picture_is_larger_than_its_place() -> None:
         for width, height in itertools.product((56, 61, 78, 100, 198, 300), (4, 7, 12, 40)):
             lines = partition_picture(partition, width, height, UNICODE, history)
             assert 0 < len(lines) <= height
-            assert max(width_of(plain(line)) for line in lines) <= width
+            assert max(width_of(plain_text(line)) for line in lines) <= width
 
 
 def test_the_scale_stays_when_the_caller_asks_for_more_records() -> None:
@@ -83,7 +91,8 @@ def test_the_scale_stays_when_the_caller_asks_for_more_records() -> None:
     records = unequal_records(busy, 78, UNICODE)
     assert records == 200
     first, second = (
-        plain(partition_picture(each, 78, 24, UNICODE, newest=records)[5]) for each in (calm, busy)
+        plain_text(partition_picture(each, 78, 24, UNICODE, newest=records)[5])
+        for each in (calm, busy)
     )
     assert first == second
     assert first.startswith(" NEWEST RECORDS")
@@ -92,7 +101,7 @@ def test_the_scale_stays_when_the_caller_asks_for_more_records() -> None:
 def test_a_follower_in_the_isr_is_drawn_with_all_committed_records() -> None:
     """Its state is older than that of the leader."""
     partition = logs.partition((900, 850, 900), high_watermark=890)
-    lines = [plain(line) for line in partition_picture(partition, 78, 24, UNICODE)]
+    lines = [plain_text(line) for line in partition_picture(partition, 78, 24, UNICODE)]
     assert lines[7].split()[-2:] == ["890", "10"]
 
 
@@ -107,6 +116,6 @@ def test_events_tell_what_replicas_have_removed_and_compacted() -> None:
     journal.by(0, 1, t.BecameFollower("orders", 0, 1, 2), t.Truncated("orders", 0, 1_116, 984))
     journal.by(0, 1, t.LogCompacted("orders", 0, 500, 9_000, 180, 500, 10))
     assert log_history(events, "orders", 0) == LogHistory(
-        {1: Cut(984, 1_116)}, {1: Compacted(500, 10)}
+        {1: LogTruncation(984, 1_116)}, {1: CompactedRange(500, 10)}
     )
     assert log_history(events, "orders", 1) == NOTHING

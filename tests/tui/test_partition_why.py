@@ -3,22 +3,22 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from kcluster.observe.causes import Change, History
+from kcluster.observe.causes import PartitionChange, PartitionHistory
 from kcluster.observe.leaderships import Leadership
 from kcluster.tui.partitions.why import CHANGES_MAX, change_rows, leader_text
-from kcluster.tui.widgets.lines import plain, width_of
+from kcluster.tui.widgets.lines import plain_text, width_of
 from tests.support.tui import logs
 from tests.support.tui.examples import NOON_MS
 
-CREATED = Change(1, NOON_MS, "created", "created: 1 partition, replication factor 3")
+CREATED = PartitionChange(1, NOON_MS, "created", "created: 1 partition, replication factor 3")
 KILLED = ["broker 3 was fenced 2.3 ms after its process ended", "SIGKILL by kill-broker"]
-ELECTED = Change(2, NOON_MS, "leader", "leader 3 → 1, epoch 0 → 1", KILLED, leader=1)
+ELECTED = PartitionChange(2, NOON_MS, "leader", "leader 3 → 1, epoch 0 → 1", KILLED, leader=1)
 PARTITION = logs.partition((5, 5, 5))
 """Broker 1 leads it."""
 
 
-def history(*changes: Change, is_whole: bool = True) -> History:
-    return History("orders", 0, is_whole, NOON_MS, list(changes), [])
+def history(*changes: PartitionChange, is_whole: bool = True) -> PartitionHistory:
+    return PartitionHistory("orders", 0, is_whole, NOON_MS, list(changes), [])
 
 
 @pytest.fixture(autouse=True)
@@ -38,7 +38,7 @@ def test_the_leader_is_named_with_the_cause_of_its_election() -> None:
 
 
 def test_a_special_election_is_named() -> None:
-    moved = Change(
+    moved = PartitionChange(
         3, NOON_MS, "leader", "leader 3 → 1, epoch 4 → 5", ["moved back automatically"], 1, 5
     )
     began = Leadership(NOON_MS + 2, 1, 5, 3, 4, 984, "preferred", ())
@@ -55,7 +55,7 @@ def test_a_cause_of_another_leader_is_not_shown() -> None:
 
 
 def test_changes_are_listed_with_the_newest_first_and_fit_the_width() -> None:
-    rows = [plain(row) for row in change_rows(history(CREATED, ELECTED, is_whole=False), 60)]
+    rows = [plain_text(row) for row in change_rows(history(CREATED, ELECTED, is_whole=False), 60)]
     assert rows == [
         " 12:04:31.207  leader 3 → 1, epoch 0 → 1: broker 3 was",
         "               fenced 2.3 ms after its process ended:",
@@ -71,4 +71,4 @@ def test_a_long_history_names_the_command_that_prints_all_of_it() -> None:
     changes = [msgspec.structs.replace(CREATED, seq=seq) for seq in range(CHANGES_MAX + 3)]
     rows = change_rows(history(*changes), 100)
     assert len(rows) == CHANGES_MAX + 1
-    assert plain(rows[-1]) == " 3 earlier changes: kcluster why orders-0"
+    assert plain_text(rows[-1]) == " 3 earlier changes: kcluster why orders-0"

@@ -15,7 +15,7 @@ import pytest
 from kcluster.observe.held_back import HeldBack
 from kcluster.observe.watch import Update
 from kcluster.tui.view import View
-from kcluster.tui.widgets.lines import plain, width_of
+from kcluster.tui.widgets.lines import plain_text, width_of
 from kcluster.tui.widgets.symbols import ASCII
 from kcluster.wire.bus.faults import ActiveFault
 from tests.support.tui import examples
@@ -74,7 +74,7 @@ def test_active_faults_stand_in_the_header_and_above_the_menu_that_ends_them() -
 def test_rates_that_are_not_known_yet_are_not_shown_as_zero() -> None:
     view = View("dev")
     view.update(Update(examples.snapshot(second=5), []))
-    text = "\n".join(map(plain, draw(view, 160, 45)))
+    text = "\n".join(map(plain_text, draw(view, 160, 45)))
     assert "in -  out -" in text
     assert "B/s" not in text
 
@@ -112,7 +112,7 @@ def test_every_row_fits_for_each_size_and_number_of_brokers(brokers: int) -> Non
         for height in (16, 20, 24, 30, 36, 40, 70):
             lines = draw(view, width, height)
             assert len(lines) == height
-            assert {width_of(plain(line)) for line in lines} == {width}, (width, height)
+            assert {width_of(plain_text(line)) for line in lines} == {width}, (width, height)
 
 
 def test_control_and_wide_characters_in_names_break_no_row() -> None:
@@ -137,8 +137,8 @@ def test_control_and_wide_characters_in_names_break_no_row() -> None:
     view.update(Update(msgspec.structs.replace(snapshot, partitions=partitions), told))
     for size in ((120, 40), (80, 24)):
         lines = draw(view, *size)
-        assert {width_of(plain(line)) for line in lines} == {size[0]}
-        assert not any(not each.isprintable() for line in lines for each in plain(line))
+        assert {width_of(plain_text(line)) for line in lines} == {size[0]}
+        assert not any(not each.isprintable() for line in lines for each in plain_text(line))
     text = picture(view, (80, 24))
     assert "…-0" in text, "a name that is cut shows it, and keeps its partition"
 

@@ -10,9 +10,9 @@ import pytest
 from kcluster.tui.records import matches as record_matches
 from kcluster.tui.records.matches import RecordMatches
 from kcluster.tui.records.reading import ABORTED, OPEN, read_ranges
-from kcluster.tui.records.window import extents
+from kcluster.tui.records.window import log_extents
 from kcluster.wire.records.batches import Record
-from kcluster.wire.records.search import Search
+from kcluster.wire.records.search import RecordSearch
 from tests.support.tui import examples
 from tests.support.tui.fake_topic import Topic
 
@@ -26,14 +26,16 @@ def _small_bounds(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def search(topic: Topic, matches: RecordMatches, without: int = -1) -> list[int]:
     """Search for "hit" until there is nothing to read. Returns the timestamps of the rows."""
-    logs = extents(
+    logs = log_extents(
         msgspec.structs.replace(examples.snapshot(), partitions=topic.statuses("t")), "t"
     )
     matches.update({index: log for index, log in logs.items() if index != without})
     for _ in range(200):
         if (read := matches.next_read(follows=True)) is None:
             return [row.record.timestamp for row in matches.rows]
-        matches.took(read, topic.do(read_ranges("t", read.ranges, search=Search(["hit"]))))
+        matches.apply_read(
+            read, topic.do(read_ranges("t", read.ranges, search=RecordSearch(["hit"])))
+        )
         assert len(matches.rows) <= record_matches.ROWS_MAX
     raise AssertionError("the search reads without end")
 
@@ -52,15 +54,15 @@ def test_scrolling_shows_each_match_once_and_the_newest_first(share: float, orde
         topic.write(chance.choice([0, 0, 0, 1, 1, 2]), *records)
     matches, seen = RecordMatches(), []
     search(topic, matches)
-    while matches.back_to_ms() is not None:
+    while matches.searched_back_to_ms() is not None:
         seen += [row.record.value for row in matches.rows[: record_matches.READ_ROWS]]
-        matches.pass_over()
+        matches.drop_newest()
         assert matches.passed == len(seen)
         search(topic, matches)
     seen += [row.record.value for row in matches.rows]
     assert len(seen) == len(hits) and set(seen) == set(hits)
     assert order != "rising" or seen == hits[::-1]
-    assert matches.offsets() == (sum(log.end for log in topic.logs),) * 2
+    assert matches.offset_counts() == (sum(log.end for log in topic.logs),) * 2
 
 
 def test_a_search_with_enough_matches_reads_no_further() -> None:
@@ -68,7 +70,7 @@ def test_a_search_with_enough_matches_reads_no_further() -> None:
     for number in range(500):
         topic.write(0, Record(b"hit", timestamp=number))
     assert search(topic, matches) == list(range(499, 479, -1))
-    assert (matches.offsets(), topic.asked) == ((20, 500), 4)
+    assert (matches.offset_counts(), topic.asked) == ((20, 500), 4)
 
 
 def test_a_search_crosses_the_gaps_of_compaction_and_ends_at_the_log_start() -> None:
@@ -77,7 +79,7 @@ def test_a_search_crosses_the_gaps_of_compaction_and_ends_at_the_log_start() -> 
         topic.logs[0].add([Record(b"hit", timestamp=offset, offset=offset)])
     topic.logs[0].start, topic.logs[0].stable = 1, topic.logs[0].end
     assert search(topic, matches) == [10**9, 10**6, 1]
-    assert matches.back_to_ms() is None
+    assert matches.searched_back_to_ms() is None
 
 
 def test_a_partition_whose_leader_fails_is_searched_later() -> None:
@@ -86,7 +88,7 @@ def test_a_partition_whose_leader_fails_is_searched_later() -> None:
         topic.write(number % 2, Record(b"hit", timestamp=number))
     batches, topic.logs[1].batches = topic.logs[1].batches, []
     assert search(topic, matches) == search(topic, matches, without=1) == [2, 0]
-    assert (list(matches.unfinished()), matches.offsets()) == ([1], (2, 4))
+    assert (list(matches.unfinished()), matches.offset_counts()) == ([1], (2, 4))
     topic.logs[1].batches = batches
     assert search(topic, matches) == [3, 2, 1, 0]
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from kcluster.tui.records import window
 from kcluster.tui.records.reading import ABORTED, MARKER, OPEN, read_ranges
-from kcluster.tui.records.window import CLOSE, READ_ROWS, RecordWindow, extents
+from kcluster.tui.records.window import CLOSE, READ_ROWS, RecordWindow, log_extents
 from kcluster.wire.records.batches import Record
 from tests.support.tui import examples
 from tests.support.tui.fake_topic import Topic
@@ -30,9 +30,9 @@ class Reader:
         self.catch_up()
 
     @property
-    def logs(self) -> dict[int, window.Extent]:
+    def logs(self) -> dict[int, window.LogExtent]:
         empty = examples.snapshot()
-        return extents(msgspec.structs.replace(empty, partitions=self.topic.statuses("t")), "t")
+        return log_extents(msgspec.structs.replace(empty, partitions=self.topic.statuses("t")), "t")
 
     @property
     def rows(self) -> Places:
@@ -47,7 +47,7 @@ class Reader:
             read = self.window.next_read(self.logs, at, len(rows) - 1 - at)
             if read is None:
                 return
-            if not self.window.took(read, self.topic.do(read_ranges("t", read.ranges))):
+            if not self.window.apply_read(read, self.topic.do(read_ranges("t", read.ranges))):
                 return
         raise AssertionError("the window reads without end")
 
@@ -95,7 +95,7 @@ def test_moving_up_reaches_the_oldest_record_without_a_gap() -> None:
         seen |= set(reader.rows)
         assert len(reader.rows) <= window.ROWS_MAX
     assert len(seen) == 3_000
-    assert reader.window.older(reader.logs) == 0
+    assert reader.window.older_count(reader.logs) == 0
     for _ in range(60):
         reader.move(60)
     assert reader.rows[-1] == (2, 999)

@@ -6,7 +6,7 @@ import itertools
 
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
 from kcluster.tui.overview.segment_bar import axis_of, segment_bar
-from kcluster.tui.widgets.lines import plain
+from kcluster.tui.widgets.lines import plain_text
 from kcluster.tui.widgets.symbols import UNICODE
 
 
@@ -18,7 +18,7 @@ def replica(role, bases, end, lag=0):
 
 def bars(*replicas, largest=1200, width=13):
     axis = axis_of(PartitionStatus("orders", 0, 1, 0, [], [], list(replicas)), largest, width)
-    return [plain(segment_bar(each, axis, width, UNICODE)) for each in replicas]
+    return [plain_text(segment_bar(each, axis, width, UNICODE)) for each in replicas]
 
 
 def test_a_bar_is_as_long_as_its_log_is_large() -> None:

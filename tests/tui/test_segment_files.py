@@ -8,8 +8,8 @@ from kcluster.basics.model import TopicPartition
 from kcluster.core.log.segment import LOG, file_name
 from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.tui.partitions import segment_files
-from kcluster.tui.partitions.segment_files import stored, table
-from kcluster.tui.widgets.lines import plain
+from kcluster.tui.partitions.segment_files import segment_table, status_from_files
+from kcluster.tui.widgets.lines import plain_text
 from kcluster.wire.records.batches import Record, build_batch
 
 TP = TopicPartition("orders", 0)
@@ -28,7 +28,7 @@ def broker(tmp_path: Path) -> Path:
 
 
 def test_the_log_of_a_stopped_broker_is_read_from_its_files(broker: Path) -> None:
-    found = stored(ReplicaStatus(2, "down"), broker, TP)
+    found = status_from_files(ReplicaStatus(2, "down"), broker, TP)
     assert (found.log_start, found.log_end) == (10, 16)
     assert [base for base, _ in found.segments] == [10, 13]
     assert found.size == sum(size for _, size in found.segments)
@@ -38,15 +38,17 @@ def test_a_log_that_is_large_or_missing_is_not_read(
     broker: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     reported = ReplicaStatus(2, "down", log_end=15)
-    assert stored(reported, broker, TopicPartition("orders", 1)) == reported
+    assert status_from_files(reported, broker, TopicPartition("orders", 1)) == reported
     monkeypatch.setattr(segment_files, "READ_MAX", 10)
-    assert stored(reported, broker, TP) == reported
+    assert status_from_files(reported, broker, TP) == reported
 
 
 def test_the_table_has_the_newest_segments(broker: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    rows = [plain(row).split() for row in table(broker / str(TP), 16, compacted_end=13)]
+    rows = [
+        plain_text(row).split() for row in segment_table(broker / str(TP), 16, compacted_end=13)
+    ]
     assert [row[:2] for row in rows[1:]] == [["10", "compacted"], ["13", "3"]]
     assert rows[-1][-1] == "active"
     monkeypatch.setattr(segment_files, "FILES_MAX", 1)
-    rows = [plain(row).split() for row in table(broker / str(TP), None)]
+    rows = [plain_text(row).split() for row in segment_table(broker / str(TP), None)]
     assert [row[:2] for row in rows[1:]] == [["1", "older"], ["13", "-"]]

@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 import pytest
 
 from kcluster.tui.app import Top
-from kcluster.tui.terminal.svg import WIDTH, svg
+from kcluster.tui.terminal.svg import WIDTH, render_svg
 from kcluster.tui.widgets.colours import DARK, LIGHT
 from tests.support.tui import examples
 from tests.support.tui.picturing import draw
@@ -19,7 +19,7 @@ SVG = "{http://www.w3.org/2000/svg}"
 
 
 def test_the_file_needs_nothing_from_outside() -> None:
-    picture = svg(draw(examples.view_after_a_kill(), 120, 40), LIGHT, "top")
+    picture = render_svg(draw(examples.view_after_a_kill(), 120, 40), LIGHT, "top")
     assert re.findall(r"https?:[^\"]*|url\(|@import", picture) == ["http://www.w3.org/2000/svg"]
     assert LIGHT.background in picture
     words = [each.text for each in ElementTree.fromstring(picture).iter(f"{SVG}text")]
@@ -27,7 +27,7 @@ def test_the_file_needs_nothing_from_outside() -> None:
 
 
 def test_each_text_has_the_width_of_its_cells_and_stays_text() -> None:
-    picture = svg([((" <b>&日本 ", "bad"), ("██▄", "bar"))], DARK, "<top>")
+    picture = render_svg([((" <b>&日本 ", "bad"), ("██▄", "bar"))], DARK, "<top>")
     (text,) = ElementTree.fromstring(picture).iter(f"{SVG}text")
     assert text.text == "<b>&日本"
     assert float(text.attrib["textLength"]) == pytest.approx(8 * WIDTH)

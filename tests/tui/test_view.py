@@ -10,19 +10,19 @@ from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, PartitionSt
 from kcluster.observe.watch import Update
 from kcluster.supervisor_client.process_commands import VERBS
 from kcluster.tools.chaos.load import published
-from kcluster.tools.chaos.load.published import Figures
+from kcluster.tools.chaos.load.published import PublishedFigures
 from kcluster.tools.chaos.reports import report
 from kcluster.tui import actions
-from kcluster.tui.keys import KEYS, brief
-from kcluster.tui.overview.event_panel import command, folded
-from kcluster.tui.overview.history import Traffic
+from kcluster.tui.keys import KEYS, footer_text
+from kcluster.tui.overview.event_panel import collapse_events, command_event
+from kcluster.tui.overview.history import TrafficHistory
 from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.overview.partition_rows import PartitionRows, worst_lag
 from kcluster.tui.view import View
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
-from kcluster.wire.bus.monitoring import Counters
-from kcluster.wire.bus.monitoring import Traffic as Bytes
+from kcluster.wire.bus.monitoring import BrokerCounters
+from kcluster.wire.bus.monitoring import TrafficCounters as Bytes
 from tests.support.tui import examples
 
 
@@ -33,7 +33,7 @@ def updated(snapshot: ClusterSnapshot | None = None) -> View:
 
 
 def names(rows: PartitionRows) -> list[str]:
-    return [f"{row.topic}-{row.partition}" for row in rows.all()]
+    return [f"{row.topic}-{row.partition}" for row in rows.sorted_rows()]
 
 
 # --- rates --------------------------------------------------------------------------------
@@ -42,7 +42,7 @@ def names(rows: PartitionRows) -> list[str]:
 def status_at(second: float, bytes_in: int, *, incarnation: int = 1, state: str = "running",
          cpu_ms: int = 0) -> tuple[BrokerStatus, int]:  # fmt: skip
     runs = state == "running"
-    counters = Counters(Bytes(bytes_in)) if runs else None
+    counters = BrokerCounters(Bytes(bytes_in)) if runs else None
     status = BrokerStatus(
         1, 7 if runs else None, state, "", 0, "", incarnation=incarnation, counters=counters,
         cpu_ms=cpu_ms,
@@ -51,21 +51,21 @@ def status_at(second: float, bytes_in: int, *, incarnation: int = 1, state: str 
 
 
 def test_a_rate_covers_a_whole_second() -> None:
-    traffic = Traffic()
+    traffic = TrafficHistory()
     for second, bytes_in in ((0, 5_000), (0.25, 5_100), (0.5, 5_200), (1, 6_000), (3, 8_000)):
         traffic.update(*status_at(second, bytes_in))
     assert list(traffic.bytes_in) == [1_000, 1_000]
 
 
 def test_bytes_from_before_the_screen_opened_do_not_count() -> None:
-    traffic = Traffic()
+    traffic = TrafficHistory()
     traffic.update(*status_at(0, 10**9))
     traffic.update(*status_at(1, 10**9))
     assert traffic.rate_in == 0
 
 
 def test_the_counters_of_a_restarted_broker_begin_at_zero() -> None:
-    traffic = Traffic()
+    traffic = TrafficHistory()
     traffic.update(*status_at(0, 5_000))
     traffic.update(*status_at(1, 0, state="killed"))
     traffic.update(*status_at(2, 700, incarnation=2))
@@ -74,7 +74,7 @@ def test_the_counters_of_a_restarted_broker_begin_at_zero() -> None:
 
 
 def test_cpu_is_the_share_of_one_core_over_the_last_seconds() -> None:
-    traffic = Traffic()
+    traffic = TrafficHistory()
     for second in range(8):
         traffic.update(*status_at(second, 0, cpu_ms=60 * second))
     assert traffic.cpu == pytest.approx(0.06)
@@ -120,9 +120,9 @@ def test_the_cursor_stays_on_its_partition_when_rows_change_places() -> None:
     view = updated()
     rows = PartitionRows(view)
     rows.move(3)
-    chosen = rows.chosen()
+    chosen = rows.selected_row()
     rows.order = "name"
-    assert rows.chosen() == chosen
+    assert rows.selected_row() == chosen
     rows.move(-100)
     assert rows.cursor == ("__consumer_offsets", 0)
     rows.move(100)
@@ -143,13 +143,13 @@ def test_a_topic_that_is_deleted_leaves_the_list() -> None:
 
 def test_a_frozen_view_does_not_change_and_catches_up_later() -> None:
     view = updated(examples.snapshot(is_third_down=False))
-    view.freeze()
+    view.toggle_freeze()
     for event in examples.events():
         view.update(Update(examples.snapshot(), [event]))
     assert view.snapshot is not None
     assert view.snapshot.health == "ok"
     assert not view.recent_events
-    view.freeze()
+    view.toggle_freeze()
     assert view.snapshot.health == "degraded"
     assert list(view.recent_events) == examples.events()
 
@@ -167,7 +167,7 @@ def test_a_problem_with_updates_is_cleared_by_the_next_update() -> None:
 
 
 def test_many_isr_changes_at_once_share_one_line() -> None:
-    lines = folded(examples.events(), 10)
+    lines = collapse_events(examples.events(), 10)
     assert [(event.type, more) for event, more in lines] == [
         ("chaos", 0), ("process", 0), ("election", 0), ("isr", 7), ("segment", 0),
         ("retention", 0),
@@ -176,7 +176,7 @@ def test_many_isr_changes_at_once_share_one_line() -> None:
 
 def test_groups_that_are_loaded_at_once_share_one_line() -> None:
     """Otherwise they fill the panel, and the command that caused them is not visible."""
-    done = command(1, "kcluster kill-broker 1", 1, at_ms=1_000)
+    done = command_event(1, "kcluster kill-broker 1", 1, at_ms=1_000)
     loaded = [
         ClusterEvent(2 + n, 1_010 + n, 0, 2, 1, "group", "GroupsLoaded", f"3 groups of {n}")
         for n in range(12)
@@ -185,14 +185,17 @@ def test_groups_that_are_loaded_at_once_share_one_line() -> None:
         ClusterEvent(20 + n, 1_030 + n, 0, 2, 1, "group", "GroupStable", f"g-{n} stable")
         for n in range(2)
     ]
-    lines = folded([done, *loaded, *stable], 8)
+    lines = collapse_events([done, *loaded, *stable], 8)
     assert [(event.event, more) for event, more in lines] == [
         ("Command", 0), ("GroupsLoaded", 11), ("GroupStable", 0), ("GroupStable", 0),
     ]  # fmt: skip
 
 
 def test_the_last_lines_are_kept_when_there_is_no_room() -> None:
-    assert [event.type for event, _ in folded(examples.events(), 2)] == ["segment", "retention"]
+    assert [event.type for event, _ in collapse_events(examples.events(), 2)] == [
+        "segment",
+        "retention",
+    ]
 
 
 # --- actions ------------------------------------------------------------------------------
@@ -246,7 +249,9 @@ def test_no_key_is_bound_twice(kind: str) -> None:
 @pytest.mark.parametrize("width", [60, 80, 100, 120, 200])
 def test_the_last_line_always_has_help_and_quit(width: int) -> None:
     for is_read_only in (False, True):
-        line = brief(width, "1-3", View("dev").offered(KEYS), is_read_only=is_read_only)
+        line = footer_text(
+            width, "1-3", View("dev").available_keys(KEYS), is_read_only=is_read_only
+        )
         assert len(line) <= width
         assert line.endswith("? help  q quit")
         assert ("k kill" in line) != is_read_only
@@ -255,8 +260,8 @@ def test_the_last_line_always_has_help_and_quit(width: int) -> None:
 # --- the load -----------------------------------------------------------------------------
 
 
-def load_figures(seconds: float, acknowledged: int) -> Figures:
-    return Figures(seconds, acknowledged, 0, 0, 3.1, 18.0, 214.0)
+def load_figures(seconds: float, acknowledged: int) -> PublishedFigures:
+    return PublishedFigures(seconds, acknowledged, 0, 0, 3.1, 18.0, 214.0)
 
 
 def test_the_rate_of_the_load_comes_from_the_last_two_figures() -> None:
@@ -278,9 +283,9 @@ def test_a_load_that_is_ending_does_not_count_as_running_again() -> None:
 
 def test_the_figures_have_the_fields_that_the_load_writes() -> None:
     for own, theirs in (
-        (Figures, report.Figures),
-        (published.PublishedVerdict, report.Report),
-        (published.Finding, report.Finding),
+        (PublishedFigures, report.LoadFigures),
+        (published.PublishedVerdict, report.LoadReport),
+        (published.PublishedFinding, report.AnomalyFinding),
     ):
         written = {field.name: field.type for field in msgspec.structs.fields(theirs)}
         for field in msgspec.structs.fields(own):

@@ -58,7 +58,7 @@ class Visitor:
 @contextlib.asynccontextmanager
 async def visit(program: str = ECHO, *, is_read_only: bool = False) -> AsyncIterator[Visitor]:
     command = [sys.executable, "-ISc", program]
-    one = server.Server(command, "Desk.example", title="<dev>", is_read_only=is_read_only)
+    one = server.TuiWebServer(command, "Desk.example", title="<dev>", is_read_only=is_read_only)
     listener = socket.create_server(("127.0.0.1", 0))
     origin = f"http://127.0.0.1:{listener.getsockname()[1]}"
     async with ClientSession(origin) as client, one.serving(listener):
@@ -197,19 +197,19 @@ def test_only_a_read_only_screen_listens_beyond_loopback(
 ) -> None:
     monkeypatch.setattr(socket, "create_server", lambda address, family: "listening")
     with pytest.raises(UsageError, match="needs --read-only"):
-        top_web.listen(host, 0, is_read_only=False)
-    assert top_web.listen(host, 0, is_read_only=True) == "listening"
+        top_web.open_listener(host, 0, is_read_only=False)
+    assert top_web.open_listener(host, 0, is_read_only=True) == "listening"
 
 
 def test_a_port_in_use_is_named() -> None:
-    with top_web.listen("localhost", 0, is_read_only=False) as first:
+    with top_web.open_listener("localhost", 0, is_read_only=False) as first:
         port = first.getsockname()[1]
         with pytest.raises(UsageError, match=f"cannot listen on port {port} of 127.0.0.1"):
-            top_web.listen("127.0.0.1", port, is_read_only=False)
+            top_web.open_listener("127.0.0.1", port, is_read_only=False)
 
 
 def test_without_the_extra_the_error_says_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
     with pytest.raises(UsageError) as refused:
-        top_web.serve("dev", None, None, is_read_only=False)
+        top_web.serve_web_tui("dev", None, None, is_read_only=False)
     assert refused.value.hint.endswith(" 'aiohttp>=3.10,<4' 'textual-serve>=1.1.3,<2'")

@@ -43,12 +43,12 @@ def test_bytes_that_are_no_envelope_raise_a_decode_error(frame: bytes) -> None:
 def test_an_envelope_and_its_payload_are_split_as_they_were_joined(
     envelope: bytes, payload: bytes
 ) -> None:
-    frame = bus.join(envelope, payload)
+    frame = bus.join_frames(envelope, payload)
     assert frame[0] == bus.JOINED
-    assert bus.split(frame) == (envelope, payload)
+    assert bus.split_frame(frame) == (envelope, payload)
 
 
 @given(st.binary())
 def test_no_damaged_frame_is_split_into_more_than_it_has(rest: bytes) -> None:
-    envelope, payload = bus.split(bytes([bus.JOINED]) + rest)
+    envelope, payload = bus.split_frame(bytes([bus.JOINED]) + rest)
     assert len(envelope) + len(payload) <= len(rest)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE, user_data
+from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE, subscription_user_data
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.consumer_protocol import (
     Subscription,
@@ -60,7 +60,9 @@ def test_subscriptions_have_the_bytes_of_javas_assignors(
     assignor: str, owned: list[TopicPartition], generation: int, java: str
 ) -> None:
     """`java` was written by ConsumerProtocol.serializeSubscription of kafka-clients 4.3.1."""
-    subscription = Subscription(["a", "b"], owned, generation, user_data(assignor, generation))
+    subscription = Subscription(
+        ["a", "b"], owned, generation, subscription_user_data(assignor, generation)
+    )
     assert encode_subscription(subscription).hex() == java
 
 

@@ -17,11 +17,10 @@ import pytest
 from kcluster.core.log.compaction.job import CompactionResult, Job
 from kcluster.core.metadata.records import Record
 from kcluster.core.traces import AnyTrace
-from kcluster.observe.files.verify import Report as VerifyReport
+from kcluster.observe.files.verify import VerifyReport
 from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.supervisor_client.find import ClusterFile
-from kcluster.tools.chaos.reports.report import Figures
-from kcluster.tools.chaos.reports.report import Report as LoadReport
+from kcluster.tools.chaos.reports.report import LoadFigures, LoadReport
 from kcluster.wire.bus import control
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.events import ClusterEvent
@@ -43,7 +42,7 @@ KINDS: Final[dict[str, Any]] = {
     "status": ClusterSnapshot,
     "verify": VerifyReport,
     "load report": LoadReport,
-    "load figures": Figures,
+    "load figures": LoadFigures,
 }
 GOLDEN: Final = Path(__file__).parent / "golden" / "earlier-release.jsonl"
 SAMPLES: Final = [json.loads(line) for line in GOLDEN.read_text("utf-8").splitlines()]

@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.wire.apis import APIS, Api
 from kcluster.wire.codec.message import Struct, decode, encode
-from kcluster.wire.error_responses import divide, join, put_error, refusal
+from kcluster.wire.error_responses import error_response, merge_responses, put_error, split_request
 from kcluster.wire.messages import alter_user_scram_credentials as scram
 from tests.support.wire.error_examples import errors, example
 from tests.support.wire.samples import sample
@@ -26,7 +26,7 @@ def test_a_refusal_has_the_error_in_each_version(api: Api) -> None:
         pytest.skip(NOTHING_NAMED[api.name])
     for version in range(api.versions.low, api.versions.high + 1):
         request = decode(api.request, encode(example(api.request), version), version)
-        response = refusal(api.key, request, ERROR)
+        response = error_response(api.key, request, ERROR)
         read = decode(api.response, encode(response, version), version)
         assert ERROR in errors(read), version
 
@@ -38,14 +38,14 @@ def test_any_request_can_be_refused(api: Api) -> None:
         random = Random(version)
         for _ in range(10):
             request = sample(api.request, version, random)
-            encode(refusal(api.key, request, ERROR, version=version), version)
+            encode(error_response(api.key, request, ERROR, version=version), version)
 
 
 def test_a_refusal_names_what_the_request_names() -> None:
     [api] = [api for api in APIS.values() if api.name == "OffsetCommit"]
     request = example(api.request)
     request.topics[0].partitions[0].partition_index = 5
-    response: Any = refusal(api.key, request, ERROR)
+    response: Any = error_response(api.key, request, ERROR)
     [topic] = response.topics
     assert (topic.name, topic.partitions[0].partition_index) == ("text", 5)
 
@@ -77,7 +77,7 @@ def numbers(value: Any, number: int) -> set[str]:
 def test_a_refusal_has_no_results(name: str, expected: set[str]) -> None:
     """As in Kafka. A client that ignores the error must not begin to read at offset 0."""
     [api] = [api for api in APIS.values() if api.name == name]
-    assert numbers(refusal(api.key, example(api.request), ERROR), -1) == expected
+    assert numbers(error_response(api.key, example(api.request), ERROR), -1) == expected
 
 
 def test_an_error_for_one_topic_leaves_the_results_of_others() -> None:
@@ -88,12 +88,12 @@ def test_an_error_for_one_topic_leaves_the_results_of_others() -> None:
     request = example(api.request)
     request.topic_data = [example(type(request.topic_data[0])) for _ in range(2)]
     request.topic_data[0].name = "orders"
-    meant, others = divide(request, is_meant)
-    response: Any = refusal(api.key, others, 0)
-    join(response, refusal(api.key, meant, ERROR))
+    meant, others = split_request(request, is_meant)
+    response: Any = error_response(api.key, others, 0)
+    merge_responses(response, error_response(api.key, meant, ERROR))
     codes = {each.name: each.partition_responses[0].error_code for each in response.responses}
     assert codes == {"text": 0, "orders": ERROR}
-    response = refusal(api.key, request, 0)
+    response = error_response(api.key, request, 0)
     put_error(api.key, response, ERROR, is_meant)
     codes = {each.name: each.partition_responses[0].error_code for each in response.responses}
     assert codes == {"text": 0, "orders": ERROR}
@@ -101,7 +101,7 @@ def test_an_error_for_one_topic_leaves_the_results_of_others() -> None:
 
 def test_a_refused_share_fetch_does_not_confirm_its_acknowledgements() -> None:
     [api] = [api for api in APIS.values() if api.name == "ShareFetch"]
-    response: Any = refusal(api.key, example(api.request), ERROR)
+    response: Any = error_response(api.key, example(api.request), ERROR)
     assert response.responses[0].partitions[0].acknowledge_error_code == ERROR
 
 
@@ -110,7 +110,7 @@ def test_a_refusal_names_users_in_all_lists_of_the_request() -> None:
         deletions=[scram.ScramCredentialDeletion(name="alice")],
         upsertions=[scram.ScramCredentialUpsertion(name="bob")],
     )
-    response: Any = refusal(request.KEY, request, ERROR)
+    response: Any = error_response(request.KEY, request, ERROR)
     assert [(each.user, each.error_code) for each in response.results] == [
         ("alice", ERROR),
         ("bob", ERROR),

@@ -152,7 +152,7 @@ def test_sixteen_tagged_fields_in_a_header_are_skipped() -> None:
 def test_api_versions_is_accepted_in_any_version() -> None:
     header, _ = parse_request_header(memoryview(bytes.fromhex("0012006300000001ffff00")))
     assert header.api_version == 99
-    assert not header.api.serves(header.api_version)
+    assert not header.api.supports_version(header.api_version)
 
 
 @pytest.mark.parametrize("frame", [b"", b"\0\0\0", b"\0\0\0\x01", b"\0\0\0\x01\x01\0\x05"])

@@ -66,7 +66,7 @@ def test_the_result_is_the_last_record_of_each_key(
             records, base_offset=base_offset, compression=codec, attributes=attributes
         )
     latest = LatestRecords()
-    latest.take(data, first_offset)
+    latest.add_batches(data, first_offset)
     assert list(latest.committed.items()) == list(expected.items())
 
 
@@ -101,7 +101,7 @@ def test_a_transaction_counts_from_its_records_on_if_it_was_committed(
                 producer_id=producer_id if is_transactional else -1,
                 attributes=TRANSACTIONAL * is_transactional,
             )
-        latest.take(bytes(batch), offset)
+        latest.add_batches(bytes(batch), offset)
 
     def outcome(offset: int) -> str:
         """Of the transaction to which a record belongs."""
@@ -125,8 +125,10 @@ def test_a_transaction_counts_from_its_records_on_if_it_was_committed(
 
 def test_deleted_keys_are_left_out() -> None:
     latest = LatestRecords()
-    latest.take(bytes(build_batch([Record(b"1", b"a"), Record(b"2", b"b")])), 0)
-    latest.take(bytes(build_batch([Record(None, b"a"), Record(None, b"c")], base_offset=2)), 0)
+    latest.add_batches(bytes(build_batch([Record(b"1", b"a"), Record(b"2", b"b")])), 0)
+    latest.add_batches(
+        bytes(build_batch([Record(None, b"a"), Record(None, b"c")], base_offset=2)), 0
+    )
     assert latest.committed == {b"b": (1, b"2")}
 
 
@@ -139,9 +141,9 @@ def test_a_flipped_byte_gives_the_same_result_as_read_records(data: st.DataObjec
         records = read_records(batch)
     except RemoteProtocolError:
         with suppress(RemoteProtocolError):
-            latest.take(bytes(batch), 0)
+            latest.add_batches(bytes(batch), 0)
         return
-    latest.take(bytes(batch), 0)
+    latest.add_batches(bytes(batch), 0)
     is_control = read_header(batch).is_control
     assert {key: (offset, value) for key, value, offset, _ in latest} == {
         record.key: (record.offset, record.value)
@@ -154,4 +156,4 @@ def test_a_batch_that_is_cut_short_is_refused() -> None:
     batch = bytes(build_batch([Record(b"value", b"key")]))
     for size in range(61, len(batch)):
         with pytest.raises(RemoteProtocolError):
-            LatestRecords().take(batch[:size], 0)
+            LatestRecords().add_batches(batch[:size], 0)

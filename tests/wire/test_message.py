@@ -231,11 +231,11 @@ def test_unknown_tagged_fields_beside_known_ones_are_skipped() -> None:
 
 
 def test_tagged_fields_count_against_the_limit() -> None:
-    many = b"\x01\x01" + varint.unsigned(1000) + b"\x63\0" * 1000
+    many = b"\x01\x01" + varint.encode_unsigned(1000) + b"\x63\0" * 1000
     decode(ApiVersionsRequest, many, 3, objects=1000)
     with pytest.raises(RemoteProtocolError, match="more elements"):
         decode(ApiVersionsRequest, many, 3, objects=999)
-    many = encode(ApiVersionsResponse(), 3)[:-1] + varint.unsigned(1000) + b"\x63\0" * 1000
+    many = encode(ApiVersionsResponse(), 3)[:-1] + varint.encode_unsigned(1000) + b"\x63\0" * 1000
     decode(ApiVersionsResponse, many, 3, objects=1000)
     with pytest.raises(RemoteProtocolError, match="more elements"):
         decode(ApiVersionsResponse, many, 3, objects=999)
@@ -298,20 +298,20 @@ def test_structs_do_not_share_their_default_lists() -> None:
 
 @pytest.mark.parametrize("value", [0, 1, 127, 128, 16383, 16384, 2**28 - 1, 2**28, 2**32 - 1])
 def test_unsigned_varints_are_decoded_as_they_were_encoded(value: int) -> None:
-    data = varint.unsigned(value)
+    data = varint.encode_unsigned(value)
     assert varint.read_unsigned(data + b"\xff", 0) == (value, len(data))
 
 
 @pytest.mark.parametrize("value", [0, -1, 1, 63, -64, 64, -65, 2**31 - 1, -(2**31)])
 def test_signed_varints_are_decoded_as_they_were_encoded(value: int) -> None:
-    data = varint.signed(value)
+    data = varint.encode_signed(value)
     assert varint.read_signed(data, 0) == (value, len(data))
     assert varint.read_signed_long(data, 0) == (value, len(data))
 
 
 @pytest.mark.parametrize("value", [2**63 - 1, -(2**63), 2**40])
 def test_64_bit_varints_are_decoded_as_they_were_encoded(value: int) -> None:
-    data = varint.signed(value)
+    data = varint.encode_signed(value)
     assert varint.read_signed_long(data, 0) == (value, len(data))
 
 

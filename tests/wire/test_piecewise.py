@@ -20,7 +20,12 @@ from kcluster.wire.records.batches import (
     read_records,
 )
 from kcluster.wire.records.compression import Compression, TooLargeError, compress, decompress
-from kcluster.wire.records.piecewise import WHOLE_BYTES, pack, record_parts, unpack
+from kcluster.wire.records.piecewise import (
+    WHOLE_BYTES,
+    compress_parts,
+    decompress_pieces,
+    record_parts,
+)
 
 CODECS = [codec for codec in Compression if codec != Compression.NONE]
 every_codec = pytest.mark.parametrize("codec", CODECS, ids=lambda codec: codec.name.lower())
@@ -40,7 +45,7 @@ SAMPLES = {"empty": b"", "one": b"a", "mixed": mixed(700_000), "zeros": bytes(3 
 @pytest.mark.parametrize("sample", SAMPLES)
 def test_the_pieces_together_are_the_original(codec: Compression, sample: str) -> None:
     data = SAMPLES[sample]
-    assert b"".join(unpack(compress(data, codec), codec)) == data
+    assert b"".join(decompress_pieces(compress(data, codec), codec)) == data
 
 
 @every_codec
@@ -48,19 +53,19 @@ def test_the_pieces_together_are_the_original(codec: Compression, sample: str) -
 def test_parts_are_compressed_together(codec: Compression, sample: str) -> None:
     data = SAMPLES[sample]
     parts = [data[at : at + 100_001] for at in range(0, len(data), 100_001)]
-    packed = pack(parts, codec)
+    packed = compress_parts(parts, codec)
     assert decompress(packed, codec, len(data) + 1) == data
-    assert b"".join(unpack(packed, codec)) == data
+    assert b"".join(decompress_pieces(packed, codec)) == data
 
 
 @pytest.mark.extended
 @every_codec
 def test_a_large_batch_needs_only_the_memory_for_a_piece(codec: Compression) -> None:
     million = bytes(1 << 20)
-    packed = pack((million for _ in range(24)), codec)
+    packed = compress_parts((million for _ in range(24)), codec)
     tracemalloc.start()
     try:
-        assert sum(len(piece) for piece in unpack(packed, codec)) == 24 << 20
+        assert sum(len(piece) for piece in decompress_pieces(packed, codec)) == 24 << 20
         assert tracemalloc.get_traced_memory()[1] < 2 << 20
     finally:
         tracemalloc.stop()
@@ -71,15 +76,15 @@ def test_damaged_data_is_refused(codec: Compression) -> None:
     packed = compress(SAMPLES["mixed"], codec)
     for bad in (packed[:-20], packed[: len(packed) // 2], b"\xff" * 100, b"\x01"):
         with pytest.raises(RemoteProtocolError):
-            list(unpack(bad, codec))
+            list(decompress_pieces(bad, codec))
 
 
 @every_codec
 def test_decompression_ends_at_the_limit(codec: Compression) -> None:
     packed = compress(bytes(3 << 20), codec)
-    assert len(b"".join(unpack(packed, codec, 3 << 20))) == 3 << 20
+    assert len(b"".join(decompress_pieces(packed, codec, 3 << 20))) == 3 << 20
     with pytest.raises(TooLargeError):
-        list(unpack(packed, codec, (3 << 20) - 1))
+        list(decompress_pieces(packed, codec, (3 << 20) - 1))
 
 
 @pytest.mark.parametrize(
@@ -97,28 +102,28 @@ def test_lz4_frames_of_every_kind_are_read(settings: dict[str, Any]) -> None:
     """kafka-python and aiokafka write blocks that depend on the previous ones."""
     for data in SAMPLES.values():
         packed = lz4.frame.compress(data, **settings)
-        assert b"".join(unpack(packed, Compression.LZ4)) == data
+        assert b"".join(decompress_pieces(packed, Compression.LZ4)) == data
 
 
 def test_an_lz4_block_may_refer_to_a_very_short_one() -> None:
     writer = lz4.frame.LZ4FrameCompressor(auto_flush=True)
     packed = writer.begin() + writer.compress(b"ab") + writer.compress(b"ab" * 50) + writer.flush()
-    assert b"".join(unpack(packed, Compression.LZ4)) == b"ab" * 51
+    assert b"".join(decompress_pieces(packed, Compression.LZ4)) == b"ab" * 51
 
 
 def test_raw_snappy_as_librdkafka_writes_it_is_read() -> None:
     packed = bytes(cramjam.snappy.compress_raw(SAMPLES["mixed"]))
-    assert b"".join(unpack(packed, Compression.SNAPPY)) == SAMPLES["mixed"]
+    assert b"".join(decompress_pieces(packed, Compression.SNAPPY)) == SAMPLES["mixed"]
 
 
 def test_a_raw_snappy_block_with_an_impossible_size_is_refused() -> None:
     with pytest.raises(RemoteProtocolError, match="claims to contain"):
-        list(unpack(b"\xff\xff\xff\xff\x0fabc", Compression.SNAPPY))
+        list(decompress_pieces(b"\xff\xff\xff\xff\x0fabc", Compression.SNAPPY))
 
 
 def test_gzip_of_several_members_is_read() -> None:
     packed = gzip.compress(b"one ") + gzip.compress(b"two")
-    assert b"".join(unpack(packed, Compression.GZIP)) == b"one two"
+    assert b"".join(decompress_pieces(packed, Compression.GZIP)) == b"one two"
 
 
 # --- records ------------------------------------------------------------------------------

@@ -10,10 +10,10 @@ from kcluster.errors import RemoteProtocolError
 from kcluster.wire.records import batches, piecewise
 from kcluster.wire.records.batches import HEADER_BYTES, Record, build_batch, read_records
 from kcluster.wire.records.compression import Compression
-from kcluster.wire.records.search import FEW_BACKSLASHES, Search
+from kcluster.wire.records.search import FEW_BACKSLASHES, RecordSearch
 
 
-def found(search: Search, batch: bytearray) -> list[Record]:
+def found(search: RecordSearch, batch: bytearray) -> list[Record]:
     return [record for part, _ in search.read_sized_parts(batch) for record in part]
 
 
@@ -43,7 +43,7 @@ def test_a_search_finds_the_same_as_a_look_at_each_field(
 
     batch = build_batch(written, base_offset=50, compression=codec)
     expected = [each for each in read_records(batch) if all(has(each, text) for text in texts)]
-    assert found(Search(texts, ignores_case=ignores_case), batch) == expected
+    assert found(RecordSearch(texts, ignores_case=ignores_case), batch) == expected
 
 
 @pytest.mark.parametrize(
@@ -63,25 +63,25 @@ def test_a_search_finds_the_same_as_a_look_at_each_field(
 )
 def test_text_outside_ascii_is_found(text: str, value: str, is_same: bool) -> None:
     batch = build_batch([Record(b"Koln"), Record(value.encode(errors="surrogateescape"))])
-    assert [each.offset for each in found(Search([text], ignores_case=True), batch)] == [1]
-    assert len(found(Search([text]), batch)) == is_same
+    assert [each.offset for each in found(RecordSearch([text], ignores_case=True), batch)] == [1]
+    assert len(found(RecordSearch([text]), batch)) == is_same
 
 
 def test_only_records_with_the_text_are_decoded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Also in a batch that is decompressed in parts."""
     decoded: list[int] = []
-    read_all = batches._read_all
+    read_all = batches._decode_records
 
     def counting(header: batches.BatchHeader, body: bytes, count: int, errors: str) -> object:
         decoded.append(count)
         return read_all(header, body, count, errors)
 
-    monkeypatch.setattr(batches, "_read_all", counting)
+    monkeypatch.setattr(batches, "_decode_records", counting)
     monkeypatch.setattr(piecewise, "WHOLE_BYTES", 1_000)
     monkeypatch.setattr(piecewise, "PIECE_BYTES", 500)
     batch = build_batch([Record(b"<%d>" % n) for n in range(1_000)], compression=Compression.GZIP)
-    assert found(Search(["absent"]), batch) == []
-    assert [each.offset for each in found(Search(["<777>"]), batch)] == [777]
+    assert found(RecordSearch(["absent"]), batch) == []
+    assert [each.offset for each in found(RecordSearch(["<777>"]), batch)] == [777]
     assert decoded == [1]
 
 
@@ -90,7 +90,7 @@ def test_a_wrong_length_before_a_match_is_an_error(length: int) -> None:
     batch = build_batch([Record(b"first"), Record(b"second")])
     batch[HEADER_BYTES] = length
     with pytest.raises(RemoteProtocolError):
-        found(Search(["second"]), batch)
+        found(RecordSearch(["second"]), batch)
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_a_wrong_length_before_a_match_is_an_error(length: int) -> None:
 def test_escapes_of_json_are_found(text: str, value: bytes, ignores_case: bool) -> None:
     values = [value, rb"\u002C49 a\b", text.encode(), value[:-2], value]
     batch = build_batch([Record(each) for each in values])
-    search = Search([text.swapcase() if ignores_case else text], ignores_case=ignores_case)
+    search = RecordSearch([text.swapcase() if ignores_case else text], ignores_case=ignores_case)
     assert [each.offset for each in found(search, batch)] == [0, 2, 4]
     assert search.position_in(value) == 1
     assert search.position_in(rb"\b" * FEW_BACKSLASHES + value) == 2 * FEW_BACKSLASHES + 1
@@ -131,7 +131,7 @@ def test_exactly_the_batches_in_which_a_record_names_a_schema_are_decoded(
         has_id = any(each and len(each) >= 5 and not each[0] for each in (record.key, record.value))
         return has_id or "__key_schema_id" in dict(record.headers)
 
-    search = Search(["shown"], decode=lambda record: [b"shown"] * names_schema(record))
+    search = RecordSearch(["shown"], decode=lambda record: [b"shown"] * names_schema(record))
     batch = build_batch(written)
     expected = list(filter(names_schema, read_records(batch)))
     assert found(search, batch) == expected
@@ -140,5 +140,5 @@ def test_exactly_the_batches_in_which_a_record_names_a_schema_are_decoded(
 
 def test_one_word_may_be_in_the_stored_bytes_and_another_in_the_decoded_value() -> None:
     batch = build_batch([Record(b"\0\0\0\0\1", key) for key in (b"ann", b"bob")])
-    search = Search(["bob", "paid"], ignores_case=True, decode=lambda record: [b'"PAID"'])
+    search = RecordSearch(["bob", "paid"], ignores_case=True, decode=lambda record: [b'"PAID"'])
     assert [each.key for each in found(search, batch)] == [b"bob"]

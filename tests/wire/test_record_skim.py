@@ -15,11 +15,11 @@ from kcluster.wire.records.batches import (
     HEADER_BYTES,
     Record,
     build_batch,
-    patch,
+    patch_header,
     read_records,
 )
 from kcluster.wire.records.compression import Compression
-from kcluster.wire.records.skim import skim, times
+from kcluster.wire.records.skim import record_timestamps, skim_records
 from tests.support.wire.record_strategies import BASE_MS, codecs, records
 
 every_codec = pytest.mark.parametrize("codec", list(Compression)[1:], ids=lambda c: c.name.lower())
@@ -32,11 +32,15 @@ def test_times_agree_with_read_records(
 ) -> None:
     batch = build_batch(given_records, base_offset=70, compression=codec)
     if is_stamped:
-        patch(batch, 0, 70, 3, BASE_MS + 5)
+        patch_header(batch, 0, 70, 3, BASE_MS + 5)
     header = HEADER.unpack_from(batch)
     read = read_records(batch)
-    assert list(times(header, batch)) == [(record.offset, record.timestamp) for record in read]
-    assert [has_key for _, _, has_key in skim(header, batch)] == [r.key is not None for r in read]
+    assert list(record_timestamps(header, batch)) == [
+        (record.offset, record.timestamp) for record in read
+    ]
+    assert [has_key for _, _, has_key in skim_records(header, batch)] == [
+        r.key is not None for r in read
+    ]
 
 
 @pytest.mark.extended
@@ -46,7 +50,7 @@ def test_large_values_are_skipped(codec: Compression) -> None:
     batch = build_batch(some, compression=codec)
     tracemalloc.start()
     try:
-        found = list(skim(HEADER.unpack_from(batch), batch))
+        found = list(skim_records(HEADER.unpack_from(batch), batch))
         assert tracemalloc.get_traced_memory()[1] < 20 << 20
     finally:
         tracemalloc.stop()
@@ -63,7 +67,7 @@ def test_a_compressed_batch_is_read_up_to_the_limits(
     def look(count: int, value_bytes: int) -> int:
         some = [Record(bytes(value_bytes), b"k", timestamp=1)] * count
         batch = build_batch(some, compression=codec)
-        return sum(1 for _ in skim(HEADER.unpack_from(batch), batch))
+        return sum(1 for _ in skim_records(HEADER.unpack_from(batch), batch))
 
     assert look(1000, 1) == 1000
     assert look(1, 49_000) == 1
@@ -79,11 +83,11 @@ def test_an_uncompressed_batch_has_no_further_limit(
     limits = type(record_skim.LIMITS)(unpacked_records=10, unpacked_batch_bytes=10)
     monkeypatch.setattr(record_skim, "LIMITS", limits)
     batch = build_batch([Record(b"v", b"k", timestamp=1)] * 500)
-    assert len(list(skim(HEADER.unpack_from(batch), batch))) == 500
+    assert len(list(skim_records(HEADER.unpack_from(batch), batch))) == 500
 
 
 def test_a_last_record_that_ends_behind_its_batch_is_refused() -> None:
     batch = build_batch([Record(b"value", b"key")])
     batch[HEADER_BYTES] += 40  # the record's size in zigzag: 20 bytes more than there are
     with pytest.raises(RemoteProtocolError, match="cut short"):
-        list(skim(HEADER.unpack_from(batch), batch))
+        list(skim_records(HEADER.unpack_from(batch), batch))

@@ -12,26 +12,26 @@ from kcluster.errors import RemoteProtocolError
 from kcluster.wire.records.batches import (
     HEADER,
     Record,
-    batches,
     build_batch,
     check_crc,
+    iter_batches,
     read_header,
     read_records,
 )
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.walk import (
-    Walk,
+    RecordWalker,
     Walked,
     empty_batch,
+    rebuild_batch,
     start_empty_at,
     starts_empty_before,
-    with_records,
 )
 from tests.support.wire.record_strategies import BASE_MS, codecs, records
 
 
 def walk(batch: bytes | bytearray) -> tuple[bytes, list[Walked]]:
-    [part] = Walk(HEADER.unpack_from(batch), batch)
+    [part] = RecordWalker(HEADER.unpack_from(batch), batch)
     return part
 
 
@@ -54,13 +54,13 @@ def test_a_large_compressed_batch_is_walked_in_parts(codec: Compression) -> None
     some = [Record(bytes(300_000), b"k%d" % index, timestamp=BASE_MS) for index in range(50)]
     batch = build_batch(some, compression=codec)
     header = HEADER.unpack_from(batch)
-    walk = Walk(header, batch)
+    walk = RecordWalker(header, batch)
     for _ in range(2):
         counts = [len(walked) for _, walked in walk]
         assert sum(counts) == 50
         assert max(counts) < 20
     halves = ((body, [record for record in walked if record[3] % 2]) for body, walked in walk)
-    made = with_records(header, halves, None)
+    made = rebuild_batch(header, halves, None)
     found = read_records(made)
     assert [(r.offset, r.key) for r in found] == [(i, b"k%d" % i) for i in range(1, 50, 2)]
     assert all(record.value == bytes(300_000) for record in found)
@@ -79,7 +79,7 @@ def test_kept_records_do_not_change(
     body, walked = walk(batch)
     which = sorted(data.draw(st.sets(st.sampled_from(range(len(walked))), min_size=1)))
     horizon = data.draw(st.none() | st.integers(0, 2**62))
-    made = with_records(header, [(body, [walked[index] for index in which])], horizon)
+    made = rebuild_batch(header, [(body, [walked[index] for index in which])], horizon)
     assert check_crc(made, 0, len(made))
     assert read_records(made) == [read_records(batch)[index] for index in which]
     was, now = read_header(batch), read_header(made)
@@ -90,7 +90,7 @@ def test_kept_records_do_not_change(
     assert now.base_timestamp == (was.base_timestamp if horizon is None else horizon)
     # Repeat it, as the next compaction does: the delete horizon stays.
     header = HEADER.unpack_from(made)
-    assert read_records(with_records(header, [walk(made)], None)) == read_records(made)
+    assert read_records(rebuild_batch(header, [walk(made)], None)) == read_records(made)
 
 
 def test_an_empty_batch_equals_that_of_kafkas_log_cleaner() -> None:
@@ -124,7 +124,7 @@ def test_an_empty_batch_may_start_later() -> None:
     assert not starts_empty_before(follows, 11)
     for offset in range(6, 10):
         cut = start_empty_at(memoryview(data), offset)
-        [(_, first), (position, _)] = batches(cut)
+        [(_, first), (position, _)] = iter_batches(cut)
         assert (first.base_offset, first.last_offset, first.record_count) == (offset, 9, 0)
         assert (first.leader_epoch, first.max_timestamp) == (3, 77)
         assert check_crc(cut, 0, first.size)
@@ -154,4 +154,4 @@ def test_a_wrong_record_count_is_refused(count: int) -> None:
     batch = build_batch([Record(b"1", b"a")])
     header = (*HEADER.unpack_from(batch)[:12], count)
     with pytest.raises(RemoteProtocolError):
-        list(Walk(header, batch))
+        list(RecordWalker(header, batch))

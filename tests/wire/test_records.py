@@ -21,16 +21,16 @@ from kcluster.wire.records.batches import (
     TRANSACTIONAL,
     BatchBuilder,
     Record,
-    batches,
     build_batch,
     check_crc,
     crc_of,
-    patch,
+    iter_batches,
+    patch_header,
     read_header,
     read_records,
 )
 from kcluster.wire.records.compression import Compression
-from kcluster.wire.records.skim import skim
+from kcluster.wire.records.skim import skim_records
 
 every_codec = pytest.mark.parametrize(
     "codec", list(Compression), ids=lambda codec: codec.name.lower()
@@ -69,7 +69,7 @@ def test_records_are_decoded_as_they_were_encoded(
 ) -> None:
     batch = build_batch(records, base_offset=base, compression=codec)
     assert listed(read_records(batch)) == number(records, base)
-    assert list(skim(HEADER.unpack_from(batch), batch)) == [
+    assert list(skim_records(HEADER.unpack_from(batch), batch)) == [
         (index, record.timestamp, record.key is not None) for index, record in enumerate(records)
     ]
     assert check_crc(batch, 0, len(batch))
@@ -130,7 +130,7 @@ def test_batches_of_kafkas_java_client_are_read(codec: Compression) -> None:
         for index in range(40)
     ]
     assert listed(read_records(batch)) == expected
-    latest = max(timestamp for _, timestamp, _ in skim(HEADER.unpack_from(batch), batch))
+    latest = max(timestamp for _, timestamp, _ in skim_records(HEADER.unpack_from(batch), batch))
     assert latest == 1_700_000_003_900
     assert check_crc(batch, 0, len(batch))
     header = read_header(batch)
@@ -150,7 +150,7 @@ def test_batches_of_kafkas_java_client_are_read(codec: Compression) -> None:
 def test_patching_offset_and_epoch_leaves_the_crc_right() -> None:
     batch = build_batch([Record(b"a", timestamp=5)])
     before = read_header(batch)
-    patch(batch, 0, 123, 4)
+    patch_header(batch, 0, 123, 4)
     after = read_header(batch)
     assert (after.base_offset, after.leader_epoch) == (123, 4)
     assert after.crc == before.crc
@@ -160,7 +160,7 @@ def test_patching_offset_and_epoch_leaves_the_crc_right() -> None:
 def test_patching_the_log_append_time_marks_the_batch_and_renews_the_crc() -> None:
     batch = build_batch([Record(b"a", timestamp=5), Record(b"b", timestamp=6)])
     frame = bytearray(100) + batch + bytearray(100)
-    patch(memoryview(frame), 100, 50, 1, log_append_time=999)
+    patch_header(memoryview(frame), 100, 50, 1, log_append_time=999)
     assert check_crc(frame, 100, len(batch))
     header = read_header(frame, 100)
     assert header.is_log_append_time
@@ -172,13 +172,13 @@ def test_patching_the_log_append_time_marks_the_batch_and_renews_the_crc() -> No
 def test_batches_yields_whole_batches_and_ends_at_an_incomplete_one() -> None:
     first = build_batch([Record(b"a")], base_offset=0)
     second = build_batch([Record(b"b"), Record(b"c")], base_offset=1)
-    found = list(batches(first + second + first[:-1]))
+    found = list(iter_batches(first + second + first[:-1]))
     assert [(position, header.base_offset) for position, header in found] == [
         (0, 0),
         (len(first), 1),
     ]
-    assert list(batches(first[:60])) == []
-    assert len(list(batches(first + second, len(first)))) == 1
+    assert list(iter_batches(first[:60])) == []
+    assert len(list(iter_batches(first + second, len(first)))) == 1
 
 
 def test_batches_refuses_a_header_that_hides_the_next_batch() -> None:
@@ -191,7 +191,7 @@ def test_batches_refuses_a_header_that_hides_the_next_batch() -> None:
     struct.pack_into(">i", negative, 8, -100)
     for bad in (old, short, negative):
         with pytest.raises(RemoteProtocolError):
-            list(batches(bad))
+            list(iter_batches(bad))
         with pytest.raises(RemoteProtocolError):
             read_records(bad)
 
@@ -218,7 +218,7 @@ def test_a_batch_with_flipped_bytes_raises_no_unexpected_error(
     with contextlib.suppress(RemoteProtocolError):
         read_records(batch)
     with contextlib.suppress(RemoteProtocolError):
-        list(skim(HEADER.unpack_from(batch), batch))
+        list(skim_records(HEADER.unpack_from(batch), batch))
 
 
 def with_body(body: bytes, count: int, last_offset_delta: int | None = None) -> bytearray:
@@ -236,8 +236,8 @@ def with_body(body: bytes, count: int, last_offset_delta: int | None = None) -> 
 def record_bytes(
     offset_delta: int = 0, *, size: int | None = None, rest: bytes = b"\1\1\0"
 ) -> bytes:
-    body = b"\0\0" + varint.signed(offset_delta) + rest
-    return varint.signed(len(body) if size is None else size) + body
+    body = b"\0\0" + varint.encode_signed(offset_delta) + rest
+    return varint.encode_signed(len(body) if size is None else size) + body
 
 
 @pytest.mark.parametrize(
@@ -268,7 +268,7 @@ def test_records_with_wrong_sizes_are_refused(body: bytes, count: int) -> None:
 def test_offset_deltas_must_rise() -> None:
     def deltas(*given: int) -> list[int]:
         batch = with_body(b"".join(map(record_bytes, given)), len(given))
-        return [delta for delta, _, _ in skim(HEADER.unpack_from(batch), batch)]
+        return [delta for delta, _, _ in skim_records(HEADER.unpack_from(batch), batch)]
 
     assert deltas(0, 1) == [0, 1]
     for wrong in ((0, 2), (0, 0), (1, 0)):

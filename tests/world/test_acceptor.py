@@ -1,4 +1,5 @@
-"""Listening sockets: addresses, the `Origin` of connections, and a lack of file descriptors."""
+"""Listening sockets: addresses, the `RequestOrigin` of connections, and a lack of file
+descriptors."""
 
 from __future__ import annotations
 
@@ -8,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Listener, Origin, Request
+from kcluster.core.turn import Listener, Request, RequestOrigin
 from kcluster.world import platform
-from kcluster.world.descriptors import CLIENTS_MIN, FILES_MAX, OWN, shares
+from kcluster.world.descriptors import CLIENTS_MIN, FILES_MAX, OWN, divide_descriptors
 from kcluster.world.tcp import acceptor
 from kcluster.world.tcp.acceptor import Bind
 from tests.support.world.descriptors import no_descriptor_left
@@ -70,7 +71,7 @@ def test_a_connection_knows_the_address_and_listener_that_its_client_used(
     named = Listener("myhost", 10_000)
     binds = [Bind("127.0.0.1", 0), Bind("127.0.0.2", 0, named), Bind("::1", 0)]
     server = harness.serve(binds=binds)
-    seen: dict[int, Origin] = {}
+    seen: dict[int, RequestOrigin] = {}
 
     def note(event: Any, turn: Any) -> None:
         if isinstance(event, Request):
@@ -82,9 +83,9 @@ def test_a_connection_knows_the_address_and_listener_that_its_client_used(
             client.send(frame(bytes([number])))
             harness.run_until(lambda number=number: number in seen)
     assert seen == {
-        0: Origin("127.0.0.1", "127.0.0.1"),
-        1: Origin("127.0.0.1", "127.0.0.2", named),
-        2: Origin("::1", "::1"),
+        0: RequestOrigin("127.0.0.1", "127.0.0.1"),
+        1: RequestOrigin("127.0.0.1", "127.0.0.2", named),
+        2: RequestOrigin("::1", "::1"),
     }
 
 
@@ -105,7 +106,7 @@ def test_an_address_that_this_machine_lacks_is_skipped_unless_it_is_the_only_one
 
 @pytest.mark.parametrize("limit", [64, 256, 1024, 65_536])
 def test_clients_leave_the_descriptors_that_logs_need(limit: int) -> None:
-    found = shares(limit)
+    found = divide_descriptors(limit)
     assert 1 <= found.files <= FILES_MAX
     assert found.clients >= CLIENTS_MIN
     assert found.files + found.clients + OWN <= max(limit, OWN + 1 + CLIENTS_MIN)

@@ -38,7 +38,7 @@ from kcluster.wire.bus.servers import (
 )
 from kcluster.world import bus as bus_module
 from kcluster.world.bus import Bus
-from kcluster.world.tcp.arenas import is_free
+from kcluster.world.tcp.arenas import has_no_views
 
 PATIENCE_S = 20
 
@@ -64,7 +64,7 @@ class Line:
 
     def announce(self) -> None:
         for bus in self.buses:
-            bus.peers_changed(list(self.states.values()))
+            bus.update_peers(list(self.states.values()))
 
     def run_until(self, claim: Callable[[], bool]) -> None:
         deadline = self.loop.time() + PATIENCE_S
@@ -363,7 +363,7 @@ def test_an_announcement_of_the_supervisor_connects_peers(line: Line) -> None:
     first = line.open(1, supervisor=line.states[SUPERVISOR])
     line.open(2, supervisor=line.states[SUPERVISOR])
     processes = [line.states[1], line.states[2]]
-    supervisor.peers_changed(processes)
+    supervisor.update_peers(processes)
     supervisor.send([Send(id, Announce(processes)) for id in (1, 2)])
     line.run_until(lambda: len(line.received[1]) == len(line.received[2]) == 1)
     first.send([Send(2, Ack([])), Send(SUPERVISOR, Ack([]))])
@@ -450,7 +450,7 @@ def test_an_arena_is_not_used_again_before_a_stopped_receiver_has_got_its_bytes(
             arenas.append(arena)
             one.send([Send(2, Push([]), [memoryview(arena)])])
         gc.collect()
-        assert not is_free(arenas[-1]), "queued to the stopped reader, it is still ZeroMQ's"
+        assert not has_no_views(arenas[-1]), "queued to the stopped reader, it is still ZeroMQ's"
         with pytest.raises(BufferError):
             arenas[-1].clear()
         reader.send_signal(signal.SIGCONT)
@@ -458,7 +458,7 @@ def test_an_arena_is_not_used_again_before_a_stopped_receiver_has_got_its_bytes(
         assert [event.payload[0] for event in line.received[1][1:]] == [
             bytes([n]) for n in range(8)
         ]
-        line.run_until(lambda: all(is_free(arena) for arena in arenas))
+        line.run_until(lambda: all(has_no_views(arena) for arena in arenas))
     finally:
         reader.kill()
         reader.wait()
@@ -475,7 +475,7 @@ def test_a_payload_frame_sent_to_two_peers_is_freed_after_the_second(line: Line)
     for id in (2, 3):
         assert bytes(line.received[id][0].payload[0]) == bytes(arena)
         line.received[id].clear()
-    line.run_until(lambda: is_free(arena))
+    line.run_until(lambda: has_no_views(arena))
 
 
 def test_a_bus_can_bind_a_tcp_endpoint_and_knows_its_port(line: Line) -> None:

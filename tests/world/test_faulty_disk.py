@@ -15,7 +15,7 @@ import pytest
 
 from kcluster.core.turn import Append, Replace, Sync, Synced
 from kcluster.world.disk import RealDisk
-from kcluster.world.failpoints import Failpoint, arm
+from kcluster.world.failpoints import Failpoint, set_failpoints
 from kcluster.world.failpoints_file import CHANGED
 from kcluster.world.faulty_disk import FaultyDisk
 
@@ -69,19 +69,19 @@ def disk(tmp_path: Path) -> Iterator[FaultyDisk]:
 def test_new_rules_hold_for_the_next_operation(disk: FaultyDisk) -> None:
     root, pid = Path(disk.root), os.getpid()
     assert disk.perform(append(0)) == 0
-    arm(root, [Failpoint("log.append", "errno", "ENOSPC", times=-1, path="t-0")], pid)
+    set_failpoints(root, [Failpoint("log.append", "errno", "ENOSPC", times=-1, path="t-0")], pid)
     assert disk.perform(append(10)) == errno.ENOSPC
     assert disk.perform(append(0, "u-0/0.log")) == 0
-    arm(root, [Failpoint("log.append", "short", size=4, after=1)], pid)
+    set_failpoints(root, [Failpoint("log.append", "short", size=4, after=1)], pid)
     assert disk.perform(append(10)) == 0
     assert disk.perform(append(20)) == errno.EIO
     assert disk.size("t-0/0.log") == 24
-    arm(root, [], pid)
+    set_failpoints(root, [], pid)
     assert disk.perform(append(20)) == 0
 
 
 def test_rules_from_before_the_start_hold_for_the_first_operation(tmp_path: Path) -> None:
-    arm(tmp_path, [Failpoint("segment.roll", "errno")])
+    set_failpoints(tmp_path, [Failpoint("segment.roll", "errno")])
     disk = FaultyDisk(str(tmp_path))
     disk.read_failpoints()
     assert disk.perform(append(0)) == errno.EIO
@@ -92,7 +92,7 @@ def test_a_sync_and_a_replace_can_fail(disk: FaultyDisk) -> None:
     synced: list[Synced] = []
     disk.on_synced = synced.append
     rules = [Failpoint("log.fsync", "errno"), Failpoint("checkpoint.before_rename", "errno")]
-    arm(Path(disk.root), rules, os.getpid())
+    set_failpoints(Path(disk.root), rules, os.getpid())
     disk.perform(append(0))
     assert disk.perform(Sync("t-0/0.log", 1)) == 0
     assert disk.perform(Sync("t-0/0.log", 2)) == 0
@@ -103,4 +103,4 @@ def test_a_sync_and_a_replace_can_fail(disk: FaultyDisk) -> None:
 
 
 def test_a_process_without_such_a_disk_ignores_the_signal(tmp_path: Path) -> None:
-    arm(tmp_path, [], os.getpid())
+    set_failpoints(tmp_path, [], os.getpid())

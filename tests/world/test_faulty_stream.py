@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Append, Request, Span, Turn
+from kcluster.core.turn import Append, FileSpan, Request, Turn
 from kcluster.wire.bus.faults import ClientFault
 from tests.support.world.frames import echo, frame
 
@@ -81,7 +81,7 @@ def test_files_pass_at_the_same_rate(harness: Any) -> None:
 
     def fetch(event: Any, turn: Turn) -> None:
         if isinstance(event, Request):
-            turn.reply(event.connection, [b"head", Span("t-0/0.log", 0, len(content)), b"tail"])
+            turn.reply(event.connection, [b"head", FileSpan("t-0/0.log", 0, len(content)), b"tail"])
 
     harness.core.on_event = fetch
     client = harness.connect()

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Append, Disconnected, Request, Span, Turn
+from kcluster.core.turn import Append, Disconnected, FileSpan, Request, Turn
 from kcluster.world.process_table import rss_bytes
 from kcluster.world.tcp import arenas, connection, kafka_server
 from tests.support.world.frames import METADATA, PRODUCE, echo, frame, large_frames
@@ -266,8 +266,8 @@ def test_a_reply_of_buffers_and_files_is_sent_in_order(harness: Any) -> None:
         if isinstance(event, Request):
             turn.reply(
                 event.connection,
-                [b"head", Span("t-0/0.log", 100, 5_000_000), b"", b"mid", b"dle",
-                 Span("t-0/0.log", 0, 10), b"tail"],
+                [b"head", FileSpan("t-0/0.log", 100, 5_000_000), b"", b"mid", b"dle",
+                 FileSpan("t-0/0.log", 0, 10), b"tail"],
             )  # fmt: skip
 
     harness.core.on_event = fetch
@@ -287,7 +287,7 @@ def test_a_file_that_is_deleted_or_renamed_while_it_is_sent_is_sent_completely(
     content = bytes(range(256)) * 200_000
     harness.world.perform(Append("f", 0, harness.core, [content], len(content)))  # type: ignore[arg-type]
     harness.core.on_event = lambda event, turn: (
-        turn.reply(event.connection, [Span("f", 0, len(content))])
+        turn.reply(event.connection, [FileSpan("f", 0, len(content))])
         if isinstance(event, Request)
         else None
     )
@@ -306,7 +306,7 @@ def test_a_file_shorter_than_its_span_closes_the_connection(
     harness.serve()
     harness.world.perform(Append("f", 0, harness.core, [b"short"], 5))  # type: ignore[arg-type]
     harness.core.on_event = lambda event, turn: (
-        turn.reply(event.connection, [b"head", Span("f", 0, size)])
+        turn.reply(event.connection, [b"head", FileSpan("f", 0, size)])
         if isinstance(event, Request)
         else None
     )
@@ -319,7 +319,7 @@ def test_a_file_shorter_than_its_span_closes_the_connection(
 def test_a_missing_file_closes_the_connection(harness: Any) -> None:
     harness.serve()
     harness.core.on_event = lambda event, turn: (
-        turn.reply(event.connection, [b"head", Span("none", 0, 10)])
+        turn.reply(event.connection, [b"head", FileSpan("none", 0, 10)])
         if isinstance(event, Request)
         else None
     )
@@ -480,7 +480,7 @@ def test_only_clients_that_have_authenticated_may_send_large_requests(harness: A
     server = harness.serve(has_authentication=True)
     harness.core.on_event = authenticating
     causes: list[str] = []
-    server.failed = lambda origin, cause: causes.append(cause)
+    server.report_failure = lambda origin, cause: causes.append(cause)
     largest = frame(bytes(524_288 - 2), PRODUCE)
     larger = frame(bytes(524_288 - 1), PRODUCE)
     stranger, client = harness.connect(), harness.connect()

@@ -51,7 +51,7 @@ class Sender:
 
     def send(self, text: str, target: int = 2, size: int = 1) -> None:
         for word in text.split():
-            if not self.faults.takes(target, word, size):
+            if not self.faults.intercept_message(target, word, size):
                 self.arrived.append(word)
 
 

@@ -10,9 +10,9 @@ def test_times_are_counted_within_their_bounds() -> None:
     meter = RequestMeter()
     assert meter.read() == []
     for took_us in (1, 500, 501, 2_500, 6_000_000):
-        meter.responded(1, took_us * 1000)
-    meter.responded(0, 3_000_000)
-    meter.responded(int.from_bytes(b"n,"), 1)  # the token of a client that signs in
+        meter.record_request_time(1, took_us * 1000)
+    meter.record_request_time(0, 3_000_000)
+    meter.record_request_time(int.from_bytes(b"n,"), 1)  # the token of a client that signs in
     buckets = [0] * (len(REQUEST_BOUNDS_MS) + 1)
     assert meter.read() == [
         RequestTimes(0, 1, 3_000, [0, 0, 0, 1, *buckets[4:]]),

@@ -193,10 +193,10 @@ def test_a_process_is_killed_only_if_it_has_the_file_open(tmp_path: Path, portab
         child.send_signal(signal.SIGSTOP)
         process_table.await_stopped(child.pid)
         assert process_table.is_stopped(child.pid, portable=portable)
-        assert not process_table.kill_if_open(child.pid, other, portable=portable)
-        assert process_table.kill_if_open(child.pid, held, portable=portable)
+        assert not process_table.kill_if_holding_file(child.pid, other, portable=portable)
+        assert process_table.kill_if_holding_file(child.pid, held, portable=portable)
         assert child.wait() == -signal.SIGKILL
-    assert not process_table.kill_if_open(child.pid, held, portable=portable)
+    assert not process_table.kill_if_holding_file(child.pid, held, portable=portable)
     assert not process_table.is_stopped(child.pid, portable=portable)
 
 

@@ -38,7 +38,7 @@ class Readers:
 
     def _read(self, name: str) -> None:
         self.have_read += name
-        self.rounds.spend(self.size)
+        self.rounds.count_read_bytes(self.size)
         self.enqueue(name)
 
     def iterate(self) -> str:
@@ -65,7 +65,7 @@ def test_a_read_may_exceed_the_limit_and_then_ends_the_iteration() -> None:
 
 def test_bytes_that_others_read_count_until_the_next_iteration() -> None:
     readers = Readers(ITERATION_BYTES)
-    readers.rounds.spend(ITERATION_BYTES)
+    readers.rounds.count_read_bytes(ITERATION_BYTES)
     assert readers.rounds.is_spent
     assert readers.iterate() == ""
     assert not readers.rounds.is_spent

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import Volume
-from kcluster.wire.bus.monitoring import Shortage
+from kcluster.wire.bus.monitoring import ResourceShortage
 from kcluster.world import shortages
 from kcluster.world.platform import file_limit
 from kcluster.world.shortages import DISK_BYTES, find_shortages
@@ -34,7 +34,7 @@ def test_there_is_no_shortage_at_first_nor_when_the_size_of_the_disk_is_unknown(
 def test_a_disk_with_little_free_space_counts_as_full(harness: Any) -> None:
     server = harness.serve()
     nearly = Volume("/data", GIB, DISK_BYTES - 1)
-    assert find_shortages(server, nearly) == [Shortage("disk", GIB - DISK_BYTES + 1, GIB)]
+    assert find_shortages(server, nearly) == [ResourceShortage("disk", GIB - DISK_BYTES + 1, GIB)]
     assert names(harness, Volume("/data", GIB, DISK_BYTES)) == []
 
 
@@ -78,4 +78,4 @@ def test_memory_for_requests_is_a_shortage_after_clients_have_waited_for_it(
     assert names(harness) == []
     monkeypatch.setattr(shortages, "PAUSED_S", 0)
     [found] = find_shortages(server, ROOMY)
-    assert found == Shortage("requests", server.queued_bytes, 100_000)
+    assert found == ResourceShortage("requests", server.queued_bytes, 100_000)

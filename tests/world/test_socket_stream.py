@@ -89,7 +89,7 @@ def test_bytes_that_were_discarded_do_not_reset_the_connection(loop: ServerLoop)
         stream = SocketStream(accepted, loop)
         client.send(bytes(3 * DISCARD_BYTES))
         stream.send(deque([b"reply"]))
-        stream.discard()
+        stream.discard_unread()
         stream.close()
         assert client.recv(100) == b"reply"
         assert client.recv(100) == b"", "a reset would raise ConnectionResetError"

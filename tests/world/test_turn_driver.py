@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.turn import Disconnected, StoodStill, Timer, Turn
+from kcluster.core.turn import Disconnected, ProcessStalled, Timer, Turn
 from kcluster.world import turn_driver
 from kcluster.world.epoll_loop import ServerLoop, new_loop
-from kcluster.world.turn_driver import EXIT_BUG, Timers, TurnDriver, monotonic_ms
+from kcluster.world.turn_driver import EXIT_BUG, TimerHeap, TurnDriver, monotonic_ms
 
 
 class Named(Timer):
@@ -133,7 +133,7 @@ def test_a_gap_is_reported_before_the_requests_that_waited(
     monkeypatch.setattr(loop, "time", lambda: late)
     driver.post(Disconnected(2))
     rounds(loop, 3)
-    assert [type(event) for event in core.events] == [Disconnected, StoodStill, Disconnected]
+    assert [type(event) for event in core.events] == [Disconnected, ProcessStalled, Disconnected]
     assert 9_000 < core.events[1].gap_ms <= 11_000
 
 
@@ -145,7 +145,7 @@ def test_a_gap_of_an_idle_loop_is_reported_too(
     time = loop.time
     monkeypatch.setattr(loop, "time", lambda: time() + 5)
     rounds(loop, 5)
-    assert [type(event) for event in core.events] == [StoodStill]
+    assert [type(event) for event in core.events] == [ProcessStalled]
 
 
 def test_a_running_idle_loop_reports_no_gap(core: Core, loop: ServerLoop) -> None:
@@ -194,7 +194,7 @@ def test_a_stopped_driver_takes_no_more_turns(core: Core, loop: ServerLoop) -> N
 
 def test_timers_fire_in_the_order_of_their_deadlines(loop: ServerLoop) -> None:
     came: list[str] = []
-    timers = Timers(loop)
+    timers = TimerHeap(loop)
     timers.post = lambda event: came.append(event.name)  # type: ignore[union-attr]
     now = monotonic_ms()
     timers.schedule([(now + 20, Named("c")), (now + 20, Named("d")), (now + 5, Named("b"))])
@@ -207,7 +207,7 @@ def test_timers_fire_in_the_order_of_their_deadlines(loop: ServerLoop) -> None:
 
 def test_a_timer_never_fires_early(loop: ServerLoop) -> None:
     early: list[int] = []
-    timers = Timers(loop)
+    timers = TimerHeap(loop)
     deadlines = {f"{n}": monotonic_ms() + n for n in range(1, 30)}
     left = set(deadlines)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from kcluster.core.traces import Warned
-from kcluster.core.turn import Request, Span, Sync, Synced, Turn
+from kcluster.core.turn import FileSpan, Request, Sync, Synced, Turn
 from kcluster.world.trace_log import TraceLog
 
 PATH = "t-0/0.log"
@@ -32,7 +32,7 @@ class Store:
             assert event.token <= self.written_to, "durable before it was written"
             while self.waiting and self.waiting[0][1] < event.token:
                 connection, position, size = self.waiting.pop(0)
-                turn.reply(connection, [struct.pack(">i", size), Span(PATH, position, size)])
+                turn.reply(connection, [struct.pack(">i", size), FileSpan(PATH, position, size)])
             turn.trace(Warned(f"durable to {event.token}"))
 
     def settle(self, turn: Turn) -> None:

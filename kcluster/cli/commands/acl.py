@@ -11,9 +11,9 @@ import typer
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import printable
 from kcluster.cli.commands import acl_rules
-from kcluster.cli.commands.acl_rules import Chosen, word
+from kcluster.cli.commands.acl_rules import AclOptions, enum_word
 from kcluster.cli.framework import output
-from kcluster.cli.framework.kafka import admin_of, refusal, refusing, where
+from kcluster.cli.framework.kafka import explain_errors, open_admin, target_options, to_usage_error
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -21,10 +21,10 @@ from kcluster.cli.framework.options import (
     Format,
     OutputFormat,
 )
-from kcluster.cli.framework.parameters import argument, flag, option, shared
+from kcluster.cli.framework.parameters import argument, flag, option, shared_option
 from kcluster.client.admin import Admin
 from kcluster.client_core.security_operations import try_create_acls
-from kcluster.core.metadata.acls import Acls, Authorizer, Client, Verdict
+from kcluster.core.metadata.acls import Acls, AclSubject, AuthorizationResult, Authorizer
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
 from kcluster.wire.acl import (
     EVERYBODY,
@@ -62,50 +62,63 @@ class PatternFilter(enum.StrEnum):
     ANY = "any"
 
 
-def _names(usage: str, help: str) -> Any:
-    return shared(usage, f"{help} Can be repeated.")
+def _repeatable_option(usage: str, help: str) -> Any:
+    return shared_option(usage, f"{help} Can be repeated.")
 
 
 Names = list[str] | None
-Principals = Annotated[Names, _names("--principal User:NAME", "Only ACLs of this user.")]
-Topics = Annotated[Names, _names("--topic NAME", "Name of a topic; '*' for all.")]
-Groups = Annotated[Names, _names("--group NAME", "Name of a consumer group.")]
-TransactionalIds = Annotated[Names, _names("--transactional-id ID", "A transactional id.")]
+Principals = Annotated[
+    Names, _repeatable_option("--principal User:NAME", "Only ACLs of this user.")
+]
+Topics = Annotated[Names, _repeatable_option("--topic NAME", "Name of a topic; '*' for all.")]
+Groups = Annotated[Names, _repeatable_option("--group NAME", "Name of a consumer group.")]
+TransactionalIds = Annotated[
+    Names, _repeatable_option("--transactional-id ID", "A transactional id.")
+]
 KafkaCluster = Annotated[
-    bool, shared("--kafka-cluster", "The cluster itself (--cluster of kafka-acls).")
+    bool, shared_option("--kafka-cluster", "The cluster itself (--cluster of kafka-acls).")
 ]
 Allowed = Annotated[
-    Names, _names("--allow-principal User:NAME", "Whom to allow it; User:* for all.")
+    Names, _repeatable_option("--allow-principal User:NAME", "Whom to allow it; User:* for all.")
 ]
-Denied = Annotated[Names, _names("--deny-principal User:NAME", "Whom to deny it; User:* for all.")]
-AllowedHosts = Annotated[Names, _names("--allow-host ADDRESS", "Allow it only from this address.")]
-DeniedHosts = Annotated[Names, _names("--deny-host ADDRESS", "Deny it only from this address.")]
+Denied = Annotated[
+    Names, _repeatable_option("--deny-principal User:NAME", "Whom to deny it; User:* for all.")
+]
+AllowedHosts = Annotated[
+    Names, _repeatable_option("--allow-host ADDRESS", "Allow it only from this address.")
+]
+DeniedHosts = Annotated[
+    Names, _repeatable_option("--deny-host ADDRESS", "Deny it only from this address.")
+]
 Operations = Annotated[
-    Names, _names("--operation NAME", "read, write, create, describe, ...; all without it.")
+    Names,
+    _repeatable_option("--operation NAME", "read, write, create, describe, ...; all without it."),
 ]
 Patterns = Annotated[
     PatternFilter,
-    shared("--resource-pattern-type", "match: all ACLs that apply to a resource with such a name."),
+    shared_option(
+        "--resource-pattern-type", "match: all ACLs that apply to a resource with such a name."
+    ),
 ]
 
 
-def _chosen(context: typer.Context) -> Chosen:
+def _collect_acl_options(context: typer.Context) -> AclOptions:
     """Collect the options of `add`, `ls` or `rm`, which have the same names in all three."""
 
-    def given(option: str) -> Sequence[str]:
+    def option_values(option: str) -> Sequence[str]:
         return context.params.get(option) or ()
 
-    return Chosen(
-        given("topic"),
-        given("group"),
-        given("transactional_id"),
+    return AclOptions(
+        option_values("topic"),
+        option_values("group"),
+        option_values("transactional_id"),
         context.params["kafka_cluster"],
         Pattern[context.params["resource_pattern_type"].name],
-        given("allow_principal"),
-        given("deny_principal"),
-        given("allow_host"),
-        given("deny_host"),
-        given("operation"),
+        option_values("allow_principal"),
+        option_values("deny_principal"),
+        option_values("allow_host"),
+        option_values("deny_host"),
+        option_values("operation"),
     )
 
 
@@ -143,9 +156,9 @@ def add(
     kcluster acl add --allow-principal User:alice --consumer --topic orders --group billing
     kcluster acl add --deny-principal User:bob --operation write --topic '*'
     """
-    chosen = _chosen(context)
+    chosen = _collect_acl_options(context)
     if not (producer or consumer):
-        rules = acl_rules.rules(chosen)
+        rules = acl_rules.acls_to_add(chosen)
     else:
         if chosen.operations or chosen.denied or chosen.denied_hosts:
             raise InvalidInput(
@@ -155,13 +168,13 @@ def add(
             )
         rules = acl_rules.producer_rules(chosen, is_idempotent=idempotent) if producer else []
         rules += acl_rules.consumer_rules(chosen) if consumer else []
-    with admin_of(cluster, bootstrap) as admin:
-        _create(admin, list(dict.fromkeys(rules)), where(cluster, bootstrap))
+    with open_admin(cluster, bootstrap) as admin:
+        _create_acls(admin, list(dict.fromkeys(rules)), target_options(cluster, bootstrap))
     for warning in acl_rules.host_warnings(rules):
         output.note(f"warning: {warning}")
 
 
-def _create(admin: Admin, rules: Sequence[Acl], at: str) -> None:
+def _create_acls(admin: Admin, rules: Sequence[Acl], at: str) -> None:
     errors = admin.do(try_create_acls(rules))
     for rule in rules:
         if error := errors.get(rule):
@@ -170,8 +183,8 @@ def _create(admin: Admin, rules: Sequence[Acl], at: str) -> None:
             is_invalid = error.code is ErrorCode.INVALID_REQUEST
             is_full = is_invalid and len(admin.describe_acls()) >= LIMITS.acls
             hint = f"kcluster acl rm --topic NAME{at}" if is_full else f"kcluster acl ls{at}"
-            raise refusal(f"the ACL was not created: {_sentence(rule)}", error, hint)
-        output.tick(_sentence(rule))
+            raise to_usage_error(f"the ACL was not created: {_format_acl(rule)}", error, hint)
+        output.success(_format_acl(rule))
 
 
 @app.command()
@@ -192,39 +205,39 @@ def ls(
     \b
     kcluster acl ls --topic orders
     """
-    chosen = _chosen(context)
-    users = {acl_rules.principal(name) for name in principal or ()}
-    with admin_of(cluster, bootstrap) as admin:
+    chosen = _collect_acl_options(context)
+    users = {acl_rules.parse_principal(name) for name in principal or ()}
+    with open_admin(cluster, bootstrap) as admin:
         acls = {
             acl
-            for matching in acl_rules.filters(chosen)
-            for acl in _described(admin, matching, where(cluster, bootstrap))
+            for matching in acl_rules.acl_filters(chosen)
+            for acl in _describe_acls(admin, matching, target_options(cluster, bootstrap))
             if not users or acl.principal in users
         }
     rows = sorted(acls)
     if output_format is Format.JSON:
-        output.json_result(acls=[_fields(acl) for acl in rows])
+        output.json_result(acls=[_acl_fields(acl) for acl in rows])
     elif rows:
         columns = ["RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"]
-        output.table(columns, [list(_fields(acl).values()) for acl in rows])
+        output.table(columns, [list(_acl_fields(acl).values()) for acl in rows])
     else:
         output.note(f"no ACLs; create one with {acl_rules.ADD}")
 
 
-def _fields(acl: Acl) -> dict[str, str]:
+def _acl_fields(acl: Acl) -> dict[str, str]:
     return {
-        "resource_type": word(acl.resource),
+        "resource_type": enum_word(acl.resource),
         "name": acl.name,
-        "pattern_type": word(acl.pattern),
+        "pattern_type": enum_word(acl.pattern),
         "principal": acl.principal,
         "host": acl.host,
-        "permission": word(acl.permission),
-        "operation": word(acl.operation),
+        "permission": enum_word(acl.permission),
+        "operation": enum_word(acl.operation),
     }
 
 
-def _described(admin: Admin, matching: AclFilter, at: str) -> list[Acl]:
-    with refusing("the ACLs could not be read", f"kcluster topic ls{at}"):
+def _describe_acls(admin: Admin, matching: AclFilter, at: str) -> list[Acl]:
+    with explain_errors("the ACLs could not be read", f"kcluster topic ls{at}"):
         return admin.describe_acls(matching)
 
 
@@ -252,18 +265,18 @@ def rm(
     \b
     kcluster acl rm --allow-principal User:alice --topic orders
     """
-    chosen = _chosen(context)
+    chosen = _collect_acl_options(context)
     if not (chosen.resources or chosen.allowed or chosen.denied):
         raise InvalidInput(
             "nothing is named whose ACLs are to be removed",
             "a resource or a user is required",
             "kcluster acl rm --help",
         )
-    hint = f"kcluster acl ls{where(cluster, bootstrap)}"
-    with admin_of(cluster, bootstrap) as admin, refusing("the ACLs were not removed", hint):
-        removed = admin.delete_acls(acl_rules.filters(chosen))
+    hint = f"kcluster acl ls{target_options(cluster, bootstrap)}"
+    with open_admin(cluster, bootstrap) as admin, explain_errors("the ACLs were not removed", hint):
+        removed = admin.delete_acls(acl_rules.acl_filters(chosen))
     for acl in removed:
-        output.tick(f"removed: {_sentence(acl)}")
+        output.success(f"removed: {_format_acl(acl)}")
     if not removed:
         output.note(f"no ACL matches; see {hint}")
 
@@ -287,30 +300,32 @@ def why(
     \b
     kcluster acl why alice write orders
     """
-    user = acl_rules.principal(who).removeprefix(USER_PREFIX)
-    client = Client(user, acl_rules.address(host, "--host") if ":" in host else host)
-    wanted = acl_rules.operation_of(operation)
-    kind, name = acl_rules.resource_of(resource)
-    at = where(cluster, bootstrap)
+    user = acl_rules.parse_principal(who).removeprefix(USER_PREFIX)
+    client = AclSubject(user, acl_rules.normalize_address(host, "--host") if ":" in host else host)
+    wanted = acl_rules.parse_operation(operation)
+    kind, name = acl_rules.parse_resource(resource)
+    at = target_options(cluster, bootstrap)
     acls = Acls()
-    with admin_of(cluster, bootstrap) as admin:
-        for acl in _described(admin, AclFilter(kind), at):
+    with open_admin(cluster, bootstrap) as admin:
+        for acl in _describe_acls(admin, AclFilter(kind), at):
             acls.add(acl)
-        authorizer = _authorizer(admin)
-    verdict = authorizer.decide(acls, client, wanted, kind, name)
+        authorizer = _load_authorizer(admin)
+    verdict = authorizer.authorize(acls, client, wanted, kind, name)
     if output_format is Format.JSON:
         output.json_result(
             allowed=verdict.is_allowed,
-            acl=None if verdict.acl is None else _fields(verdict.acl),
-            reason=_reason(verdict, client),
+            acl=None if verdict.acl is None else _acl_fields(verdict.acl),
+            reason=_explain_decision(verdict, client),
         )
         return
     may = "may" if verdict.is_allowed else "may not"
-    subject = "the cluster" if kind == Resource.CLUSTER else f"{word(kind)} {name}"
-    output.line(f"{client.user} {may} {word(wanted)} {subject}: {_reason(verdict, client)}")
+    subject = "the cluster" if kind == Resource.CLUSTER else f"{enum_word(kind)} {name}"
+    output.line(
+        f"{client.user} {may} {enum_word(wanted)} {subject}: {_explain_decision(verdict, client)}"
+    )
 
 
-def _authorizer(admin: Admin) -> Authorizer:
+def _load_authorizer(admin: Admin) -> Authorizer:
     """Return an authorizer with the settings of a broker, or with their defaults if this user may
     not read them."""
     values = {}
@@ -325,28 +340,28 @@ def _authorizer(admin: Admin) -> Authorizer:
     return Authorizer(values.get("super.users") or "", allows_everyone.lower() == "true")
 
 
-def _reason(verdict: Verdict, client: Client) -> str:
+def _explain_decision(verdict: AuthorizationResult, client: AclSubject) -> str:
     if verdict.is_super_user:
         return f"{client.user} is a super user"
     if verdict.acl is not None:
-        return f'the ACL "{_sentence(verdict.acl)}" decides'
+        return f'the ACL "{_format_acl(verdict.acl)}" decides'
     if verdict.has_acls:
         return "no ACL allows it"
     decides = "allow.everyone.if.no.acl.found"
     return f"no ACL is about this resource, and {decides} is {str(verdict.is_allowed).lower()}"
 
 
-def _sentence(acl: Acl) -> str:
+def _format_acl(acl: Acl) -> str:
     """Return the ACL as a sentence, such as `User:alice may read topic orders`."""
     who = "everybody" if acl.principal == EVERYBODY else acl.principal
     may = "may" if acl.permission == Permission.ALLOW else "may not"
-    what = "do anything with" if acl.operation == Operation.ALL else word(acl.operation)
-    about = f"{word(acl.resource)} {acl.name}"
+    what = "do anything with" if acl.operation == Operation.ALL else enum_word(acl.operation)
+    about = f"{enum_word(acl.resource)} {acl.name}"
     if acl.resource == Resource.CLUSTER:
         about = "the cluster"
     elif acl.is_about_all:
-        about = f"any {word(acl.resource)}"
+        about = f"any {enum_word(acl.resource)}"
     elif acl.pattern == Pattern.PREFIXED:
-        about = f"any {word(acl.resource)} with the prefix {acl.name}"
+        about = f"any {enum_word(acl.resource)} with the prefix {acl.name}"
     origin = "" if acl.host == EVERYTHING else f" from {acl.host}"
     return printable(f"{who} {may} {what} {about}{origin}")

@@ -10,8 +10,8 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from kcluster.basics.command_hints import quoted
-from kcluster.basics.model import java_address
+from kcluster.basics.command_hints import shell_quote
+from kcluster.basics.model import format_ip_like_java
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.wire.acl import (
@@ -36,7 +36,7 @@ CONSUMER: Final = (
 Host = TypeVar("Host", bound=str | None)
 
 
-class Chosen(msgspec.Struct):
+class AclOptions(msgspec.Struct):
     """The resources, principals, hosts and operations that the options name."""
 
     topics: Sequence[str] = ()
@@ -64,11 +64,11 @@ class Chosen(msgspec.Struct):
         return resources
 
     @property
-    def wanted(self) -> list[Operation]:
+    def parsed_operations(self) -> list[Operation]:
         """The operations of --operation. One string can have several, separated by commas."""
-        return [operation_of(name) for text in self.operations for name in text.split(",")]
+        return [parse_operation(name) for text in self.operations for name in text.split(",")]
 
-    def parties(self, any_host: Host) -> list[tuple[str, str | Host, Permission]]:
+    def access_entries(self, any_host: Host) -> list[tuple[str, str | Host, Permission]]:
         """Return all triples of principal, host and permission. `any_host` is used if no host is
         named."""
         sides = (
@@ -77,71 +77,73 @@ class Chosen(msgspec.Struct):
         )
         unnamed: list[str | Host] = [any_host]
         return [
-            (principal(name), host, permission)
+            (parse_principal(name), host, permission)
             for names, hosts, permission in sides
             for name, host in itertools.product(names, [*map(str.strip, hosts)] or unnamed)
         ]
 
 
-def rules(chosen: Chosen) -> list[Acl]:
+def acls_to_add(chosen: AclOptions) -> list[Acl]:
     """Return the ACLs that `acl add` creates. Raises UsageError if required options are missing."""
-    operations = chosen.wanted or [Operation.ALL]
+    operations = chosen.parsed_operations or [Operation.ALL]
     if not chosen.resources:
-        raise _problem(
+        raise _input_error(
             "nothing is named that the ACL is about",
             "--topic, --group, --transactional-id or --kafka-cluster is required",
         )
     for kind, _, _ in chosen.resources:
         for operation in operations:
             if operation not in (*OPERATIONS[kind], Operation.ALL):
-                possible = ", ".join(word(allowed) for allowed in OPERATIONS[kind])
-                raise _problem(
-                    f"there is no permission to {word(operation)} a {word(kind)}",
+                possible = ", ".join(enum_word(allowed) for allowed in OPERATIONS[kind])
+                raise _input_error(
+                    f"there is no permission to {enum_word(operation)} a {enum_word(kind)}",
                     f"possible operations: {possible}",
                 )
-    return _product(chosen, chosen.resources, operations)
+    return _combine_into_acls(chosen, chosen.resources, operations)
 
 
-def producer_rules(chosen: Chosen, *, is_idempotent: bool) -> list[Acl]:
+def producer_rules(chosen: AclOptions, *, is_idempotent: bool) -> list[Acl]:
     """Return the ACLs that a producer needs, as `kafka-acls --producer` creates them."""
     if not chosen.topics:
-        raise _problem("--producer needs a topic", "--topic is missing")
+        raise _input_error("--producer needs a topic", "--topic is missing")
     acls = []
     for resource in chosen.resources:
         operations = [Operation.WRITE, Operation.DESCRIBE]
         if resource[0] == Resource.TOPIC:
             operations.append(Operation.CREATE)
         if resource[0] in (Resource.TOPIC, Resource.TRANSACTIONAL_ID):
-            acls += _product(chosen, [resource], operations)
+            acls += _combine_into_acls(chosen, [resource], operations)
     if is_idempotent:
         cluster = Resource.CLUSTER, Pattern.LITERAL, CLUSTER_NAME
-        acls += _product(chosen, [cluster], [Operation.IDEMPOTENT_WRITE])
+        acls += _combine_into_acls(chosen, [cluster], [Operation.IDEMPOTENT_WRITE])
     return acls
 
 
-def consumer_rules(chosen: Chosen) -> list[Acl]:
+def consumer_rules(chosen: AclOptions) -> list[Acl]:
     """Return the ACLs that a consumer needs, as `kafka-acls --consumer` creates them."""
     if not chosen.topics or not chosen.groups:
         missing = "--group" if chosen.topics else "--topic"
-        raise _problem("--consumer needs a topic and a group", f"{missing} is missing", CONSUMER)
+        raise _input_error(
+            "--consumer needs a topic and a group", f"{missing} is missing", CONSUMER
+        )
     acls = []
     for resource in chosen.resources:
         if resource[0] == Resource.TOPIC:
-            acls += _product(chosen, [resource], [Operation.READ, Operation.DESCRIBE])
+            acls += _combine_into_acls(chosen, [resource], [Operation.READ, Operation.DESCRIBE])
         elif resource[0] == Resource.GROUP:
-            acls += _product(chosen, [resource], [Operation.READ])
+            acls += _combine_into_acls(chosen, [resource], [Operation.READ])
     return acls
 
 
-def _product(
-    chosen: Chosen,
+def _combine_into_acls(
+    chosen: AclOptions,
     resources: Iterable[tuple[Resource, Pattern, str]],
     operations: Iterable[Operation],
 ) -> list[Acl]:
-    parties = chosen.parties(EVERYTHING)
+    parties = chosen.access_entries(EVERYTHING)
     if not parties:
         why = "--allow-principal or --deny-principal is required"
-        raise _problem("nobody is named to allow or deny it to", why)
+        raise _input_error("nobody is named to allow or deny it to", why)
     _check_topics_and_hosts(chosen)
     return [
         Acl(*resource, who, host, operation, permission)
@@ -151,7 +153,7 @@ def _product(
     ]
 
 
-def _check_topics_and_hosts(chosen: Chosen) -> None:
+def _check_topics_and_hosts(chosen: AclOptions) -> None:
     """Raise UsageError for topic names and hosts that could never match a request."""
     for name in chosen.topics:
         is_prefix = chosen.pattern == Pattern.PREFIXED
@@ -162,23 +164,23 @@ def _check_topics_and_hosts(chosen: Chosen) -> None:
         if not prefix:
             hint = "--topic '*' --resource-pattern-type literal"
         elif topic_name_problem(prefix) is None:
-            hint = f"--topic {quoted(prefix)} --resource-pattern-type prefixed"
-        raise _problem(
+            hint = f"--topic {shell_quote(prefix)} --resource-pattern-type prefixed"
+        raise _input_error(
             f"no topic has a name {'that begins with' if is_prefix else 'like'} {name!r}",
             "a name has letters, digits, '.', '_' and '-', and a literal '*' stands for all topics",
             hint,
         )
     for host in (*chosen.allowed_hosts, *chosen.denied_hosts):
         if host.strip() != EVERYTHING:
-            address(host, "--allow-host")
+            normalize_address(host, "--allow-host")
 
 
-def address(text: str, option: str) -> str:
+def normalize_address(text: str, option: str) -> str:
     """Return the IP address in Python's notation. Raises UsageError if `text` is not one."""
     try:
         return str(ipaddress.ip_address(text.strip()))
     except ValueError:
-        raise _problem(
+        raise _input_error(
             f"{text!r} is not an IP address",
             "brokers know from which address a client connects, not the name of its host",
             f"{option} 127.0.0.1",
@@ -188,44 +190,45 @@ def address(text: str, option: str) -> str:
 def host_warnings(rules: Iterable[Acl]) -> list[str]:
     """Return a warning for each host in these ACLs that Kafka would never match."""
     return [
-        f"in Apache Kafka, an ACL for the host {host} never applies: write {java_address(host)}"
+        f"in Apache Kafka, an ACL for the host {host} never applies:"
+        f" write {format_ip_like_java(host)}"
         for host in dict.fromkeys(rule.host for rule in rules)
-        if java_address(host) != host.partition("%")[0]
+        if format_ip_like_java(host) != host.partition("%")[0]
     ]
 
 
-def filters(chosen: Chosen) -> list[AclFilter]:
+def acl_filters(chosen: AclOptions) -> list[AclFilter]:
     """Return filters for the ACLs that the options describe. A missing option matches any value."""
     resources: list[tuple[Resource, Pattern, str | None]] = [*chosen.resources]
-    parties: list[tuple[str | None, str | None, Permission]] = [*chosen.parties(None)]
+    parties: list[tuple[str | None, str | None, Permission]] = [*chosen.access_entries(None)]
     return [
         AclFilter(*resource, who, host, operation, permission)
         for resource, (who, host, permission), operation in itertools.product(
             resources or [(Resource.ANY, Pattern.ANY, None)],
             parties or [(None, None, Permission.ANY)],
-            chosen.wanted or [Operation.ANY],
+            chosen.parsed_operations or [Operation.ANY],
         )
     ]
 
 
-def principal(text: str) -> str:
+def parse_principal(text: str) -> str:
     """Return `User:alice` for `User:alice`, `user:alice` and `alice`."""
     name = text.strip()
     if name[: len(USER_PREFIX)].lower() == USER_PREFIX.lower():
         name = name[len(USER_PREFIX) :].strip()
     if not name:
-        raise _problem(f"{text!r} names no user", "a principal is written as User:NAME")
+        raise _input_error(f"{text!r} names no user", "a principal is written as User:NAME")
     return USER_PREFIX + name
 
 
-def operation_of(text: str) -> Operation:
+def parse_operation(text: str) -> Operation:
     operation = code_of(Operation, "operation", text, ADD)
     if operation == Operation.ANY:
-        raise _problem("any is no operation", "all stands for every operation")
+        raise _input_error("any is no operation", "all stands for every operation")
     return operation
 
 
-def resource_of(text: str) -> tuple[Resource, str]:
+def parse_resource(text: str) -> tuple[Resource, str]:
     """Return the resource type and name for a string such as `orders`, `group:billing` or
     `cluster`."""
     kind, colon, name = text.strip().partition(":")
@@ -236,14 +239,14 @@ def resource_of(text: str) -> tuple[Resource, str]:
         Resource, "type of resource", kind, "kcluster acl why alice read group:billing"
     )
     if not name or resource == Resource.ANY:
-        raise _problem(f"{text!r} names no resource", "it is written as group:NAME")
+        raise _input_error(f"{text!r} names no resource", "it is written as group:NAME")
     return resource, name
 
 
-def word(code: IntEnum) -> str:
+def enum_word(code: IntEnum) -> str:
     """Return an enum member as options spell it: `describe-configs` for DESCRIBE_CONFIGS."""
     return code.name.lower().replace("_", "-")
 
 
-def _problem(what: str, why: str, hint: str = ADD) -> UsageError:
+def _input_error(what: str, why: str, hint: str = ADD) -> UsageError:
     return InvalidInput(what, why, hint)

@@ -7,24 +7,23 @@ from typing import Any
 import typer
 
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.numbers import size as size_of
+from kcluster.cli.framework.numbers import parse_size as size_of
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.client.security.local_user import local_security
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.errors import InvalidInput
 from kcluster.tools.bench.compare import (
-    Outcome,
-    Plan,
-    Target,
+    BenchPlan,
+    BenchTarget,
+    ClusterResult,
     as_json,
     mb_per_s,
-    ratio,
-    run,
+    run_benchmark,
+    throughput_ratio,
 )
-from kcluster.tools.bench.produce import Load, Round
-from kcluster.tools.bench.workloads import Result, workloads
-from kcluster.tools.bench.workloads import compare as compare_clusters
+from kcluster.tools.bench.produce import ProduceSettings, RoundResult
+from kcluster.tools.bench.workloads import MetricComparison, compare_clusters, standard_workloads
 
 app = typer.Typer(name="bench", help="Measure the speed of a cluster.", no_args_is_help=True)
 
@@ -76,33 +75,33 @@ def produce(
     kcluster bench produce --vs localhost:9092     # compare with another cluster
     """
     output.be_quiet_if(output_format is Format.JSON)
-    load = Load(
-        batch_bytes=_bytes(batch_size),
-        record_bytes=_bytes(record_size),
-        acks=_acks(acks),
+    load = ProduceSettings(
+        batch_bytes=_parse_size(batch_size),
+        record_bytes=_parse_size(record_size),
+        acks=_parse_acks(acks),
         partitions=partitions,
         connections=connections,
         in_flight=in_flight,
         round_s=duration,
-        round_bytes=_bytes(size),
+        round_bytes=_parse_size(size),
     )
-    targets = [_target(cluster) if bootstrap is None else _at(bootstrap)]
+    targets = [_resolve_target(cluster) if bootstrap is None else _target_at_address(bootstrap)]
     if versus is not None:
-        targets.append(_at(versus))
-    plan = Plan(load, replication_factor, min_isr, warm_up, rounds, keep)
+        targets.append(_target_at_address(versus))
+    plan = BenchPlan(load, replication_factor, min_isr, warm_up, rounds, keep)
 
-    def progress(name: str, each: Round) -> None:
+    def print_round(name: str, each: RoundResult) -> None:
         output.note(f"{name}  {each.mb_per_s:9.1f} MB/s  {each.records_per_s:12,.0f} records/s")
 
-    outcomes = run(targets, plan, progress)
+    outcomes = run_benchmark(targets, plan, print_round)
     if output_format is Format.JSON:
         output.json(as_json(plan, outcomes))
         return
     columns = ["CLUSTER", "BATCH", "MB/S", "SPREAD", "RECORDS/S", "ACK P50 US", "ACK P99 US"]
-    output.table(columns, [_row(outcome) for outcome in outcomes], numbers=columns[1:])
+    output.table(columns, [_outcome_row(outcome) for outcome in outcomes], numbers=columns[1:])
     if len(outcomes) == 2:
         output.data(
-            f"{outcomes[0].target.name} has {ratio(outcomes):.2f} times the MB/s of"
+            f"{outcomes[0].target.name} has {throughput_ratio(outcomes):.2f} times the MB/s of"
             f" {outcomes[1].target.name}"
         )
         output.note("the figures are medians; the ratio differs from machine to machine")
@@ -137,46 +136,48 @@ def compare(
     output.be_quiet_if(output_format is Format.JSON)
     chosen = [
         workload
-        for workload in workloads(duration)
+        for workload in standard_workloads(duration)
         if only is None or any(text.lower() in workload.name.lower() for text in only)
     ]
     if not chosen:
-        known = ", ".join(workload.name for workload in workloads(duration))
+        known = ", ".join(workload.name for workload in standard_workloads(duration))
         raise InvalidInput(f"no workload has {' or '.join(only or [])} in its name", known)
-    targets = _target(first), _target(second)
+    targets = _resolve_target(first), _resolve_target(second)
     results = list(compare_clusters(targets, chosen, rounds, warm_up, output.note))
     if output_format is Format.JSON:
-        output.json_result(results=[_as_json(targets, result) for result in results])
+        output.json_result(results=[_result_json(targets, result) for result in results])
         return
     columns = ["WORKLOAD", "FIGURE", "UNIT", first, "SPREAD", second, "SPREAD", "RATIO"]
     output.table(columns, [_result_row(result) for result in results], numbers=columns[3:])
 
 
-def _target(text: str) -> Target:
+def _resolve_target(text: str) -> BenchTarget:
     """Return the cluster with this name, or at this address."""
     if ":" in text:
-        return _at(text)
+        return _target_at_address(text)
     if (saved := connection_options.saved_target(text)) is not None:
         assert not isinstance(saved.security, str)
-        return Target(text, parse_bootstrap(str(saved.where)), saved.security)
+        return BenchTarget(text, parse_bootstrap(str(saved.where)), saved.security)
     bootstrap, security = local_security(text)
-    return Target(text, parse_bootstrap(bootstrap), security)
+    return BenchTarget(text, parse_bootstrap(bootstrap), security)
 
 
-def _at(bootstrap: str) -> Target:
-    security = connection_options.target("", bootstrap).security
+def _target_at_address(bootstrap: str) -> BenchTarget:
+    security = connection_options.broker_target("", bootstrap).security
     assert not isinstance(security, str)
-    return Target(bootstrap, parse_bootstrap(bootstrap), security)
+    return BenchTarget(bootstrap, parse_bootstrap(bootstrap), security)
 
 
-def _result_row(result: Result) -> list[str | None]:
+def _result_row(result: MetricComparison) -> list[str | None]:
     cells: list[str | None] = [result.workload, result.figure, result.unit]
     for value, spread in zip(result.values, result.spreads, strict=True):
         cells += [None, None] if value is None else [f"{value:,.0f}", f"{spread:.0%}"]
     return [*cells, None if result.ratio is None else f"{result.ratio:.2f}"]
 
 
-def _as_json(targets: tuple[Target, Target], result: Result) -> dict[str, Any]:
+def _result_json(
+    targets: tuple[BenchTarget, BenchTarget], result: MetricComparison
+) -> dict[str, Any]:
     return {
         "workload": result.workload,
         "figure": result.figure,
@@ -189,7 +190,7 @@ def _as_json(targets: tuple[Target, Target], result: Result) -> dict[str, Any]:
     }
 
 
-def _row(outcome: Outcome) -> list[str]:
+def _outcome_row(outcome: ClusterResult) -> list[str]:
     return [
         outcome.target.name,
         output.size(outcome.batch_bytes),
@@ -201,12 +202,12 @@ def _row(outcome: Outcome) -> list[str]:
     ]
 
 
-def _acks(text: str) -> int:
+def _parse_acks(text: str) -> int:
     known = {"all": -1, "-1": -1, "1": 1, "0": 0}
     if text not in known:
         raise InvalidInput(f"acks cannot be {text!r}", "it must be all, 1 or 0", "--acks all")
     return known[text]
 
 
-def _bytes(text: str) -> int:
+def _parse_size(text: str) -> int:
     return size_of(text, "size", "--batch-size 64k")

@@ -6,17 +6,17 @@ from typing import Annotated
 
 import typer
 
-from kcluster.basics.model import COORDINATOR, address_text
+from kcluster.basics.model import COORDINATOR, format_address
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
-    milliseconds,
+    parse_duration_ms,
     parse_partition,
     process_ids,
 )
-from kcluster.cli.framework.parameters import argument, option, shared
-from kcluster.cli.reports.recovery import recoveries_shown
+from kcluster.cli.framework.parameters import argument, option, shared_option
+from kcluster.cli.reports.recovery import show_recoveries
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
@@ -26,16 +26,18 @@ from kcluster.wire.bus import control as c
 app = typer.Typer()
 
 Ids = Annotated[list[str] | None, argument("[ID]...", "Broker ids.")]
-Coordinator = Annotated[bool, shared("--coordinator", "Apply the command to the coordinator.")]
-All = Annotated[bool, shared("--all", "Apply the command to all brokers.")]
-Timeout = Annotated[str, shared("--timeout TIME", "Longest time to wait.")]
+Coordinator = Annotated[
+    bool, shared_option("--coordinator", "Apply the command to the coordinator.")
+]
+All = Annotated[bool, shared_option("--all", "Apply the command to all brokers.")]
+Timeout = Annotated[str, shared_option("--timeout TIME", "Longest time to wait.")]
 
 
-def selected(
+def selected_ids(
     control: ControlClient, ids: list[str] | None, *, coordinator: bool = False
 ) -> list[int]:
     """Return the ids of the processes that the command line names."""
-    return process_ids(ids, brokers(control)) + ([COORDINATOR] if coordinator else [])
+    return process_ids(ids, all_broker_ids(control)) + ([COORDINATOR] if coordinator else [])
 
 
 def check_ids(ids: list[str] | None, what: str, *, is_enough: bool = False) -> None:
@@ -51,15 +53,15 @@ def check_ids(ids: list[str] | None, what: str, *, is_enough: bool = False) -> N
         )
 
 
-def brokers(control: ControlClient) -> list[int]:
+def all_broker_ids(control: ControlClient) -> list[int]:
     return [info.state.id for info in control.describe().processes if info.state.id >= 0]
 
 
-def _carry_out(control: ControlClient, command: ProcessCommand) -> None:
+def _run_process_command(control: ControlClient, command: ProcessCommand) -> None:
     """Send the command, and print the state of its processes afterwards."""
-    with recoveries_shown(control):
-        control.command(command)
-    output.tick(f"{process_names(command.ids)}: {VERBS[type(command)].state}")
+    with show_recoveries(control):
+        control.run_command(command)
+    output.success(f"{process_names(command.ids)}: {VERBS[type(command)].state}")
 
 
 @app.command(name="start-broker")
@@ -80,9 +82,9 @@ def start_broker(
     """
     check_ids(ids, "start-broker", is_enough=coordinator or all)
     with connect(cluster) as control:
-        chosen = selected(control, ids, coordinator=coordinator)
-        chosen += [id for id in brokers(control) if all and id not in chosen]
-        _carry_out(control, c.Start(chosen, milliseconds(timeout)))
+        chosen = selected_ids(control, ids, coordinator=coordinator)
+        chosen += [id for id in all_broker_ids(control) if all and id not in chosen]
+        _run_process_command(control, c.Start(chosen, parse_duration_ms(timeout)))
 
 
 @app.command(name="stop-broker")
@@ -98,7 +100,9 @@ def stop_broker(
     """
     check_ids(ids, "stop-broker")
     with connect(cluster) as control:
-        _carry_out(control, c.Stop(selected(control, ids), milliseconds(timeout)))
+        _run_process_command(
+            control, c.Stop(selected_ids(control, ids), parse_duration_ms(timeout))
+        )
 
 
 @app.command(name="restart-broker")
@@ -115,8 +119,8 @@ def restart_broker(
     """
     check_ids(ids, "restart-broker", is_enough=coordinator)
     with connect(cluster) as control:
-        chosen = selected(control, ids, coordinator=coordinator)
-        _carry_out(control, c.Restart(chosen, milliseconds(timeout)))
+        chosen = selected_ids(control, ids, coordinator=coordinator)
+        _run_process_command(control, c.Restart(chosen, parse_duration_ms(timeout)))
 
 
 @app.command(name="pause-broker")
@@ -138,12 +142,12 @@ def pause_broker(
     kcluster pause-broker --followers-of orders-0 --for 2s
     """
     check_ids(ids, "pause-broker", is_enough=coordinator or followers_of is not None)
-    for_ms = None if for_time is None else milliseconds(for_time)
+    for_ms = None if for_time is None else parse_duration_ms(for_time)
     with connect(cluster) as control:
-        chosen = selected(control, ids, coordinator=coordinator)
+        chosen = selected_ids(control, ids, coordinator=coordinator)
         if followers_of is not None:
             chosen += [id for id in _followers_of(cluster, followers_of) if id not in chosen]
-        _carry_out(control, c.Pause(chosen, for_ms))
+        _run_process_command(control, c.Pause(chosen, for_ms))
 
 
 def _followers_of(cluster: str, text: str) -> list[int]:
@@ -151,8 +155,8 @@ def _followers_of(cluster: str, text: str) -> list[int]:
     from kcluster.cluster.process_connections import ProcessConnections
 
     tp = parse_partition(text, "kcluster pause-broker --followers-of orders-0")
-    with ProcessConnections.to(cluster) as connections:
-        return roles.followers_of(tp, connections.image(), connections.ids_in("running"))
+    with ProcessConnections.for_cluster(cluster) as connections:
+        return roles.followers_of(tp, connections.image(), connections.ids_in_state("running"))
 
 
 @app.command(name="resume-broker")
@@ -166,7 +170,7 @@ def resume_broker(
     """
     check_ids(ids, "resume-broker", is_enough=coordinator)
     with connect(cluster) as control:
-        _carry_out(control, c.Resume(selected(control, ids, coordinator=coordinator)))
+        _run_process_command(control, c.Resume(selected_ids(control, ids, coordinator=coordinator)))
 
 
 @app.command(name="add-broker")
@@ -186,8 +190,10 @@ def add_broker(
     kcluster add-broker
     """
     with connect(cluster) as control:
-        with recoveries_shown(control):
-            done = control.command(c.AddBroker(milliseconds(timeout), rack))
+        with show_recoveries(control):
+            done = control.run_command(c.AddBroker(parse_duration_ms(timeout), rack))
         info = next(i for i in control.describe().processes if i.state.id == done.ids[0])
-        output.tick(f"{process_names(done.ids)}: running on {address_text(info.host, info.port)}")
+        output.success(
+            f"{process_names(done.ids)}: running on {format_address(info.host, info.port)}"
+        )
         output.note("it has no replicas yet; to move some to it: kcluster reassign --balance")

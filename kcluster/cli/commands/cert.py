@@ -34,7 +34,7 @@ def expired(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
     \b
     kcluster cert expired
     """
-    _show("expired", cluster)
+    _install_certificate("expired", cluster)
 
 
 @app.command()
@@ -44,7 +44,7 @@ def wrong_host(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
     \b
     kcluster cert wrong-host
     """
-    _show("wrong-host", cluster)
+    _install_certificate("wrong-host", cluster)
 
 
 @app.command()
@@ -54,7 +54,7 @@ def other_ca(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
     \b
     kcluster cert other-ca
     """
-    _show("other-ca", cluster)
+    _install_certificate("other-ca", cluster)
 
 
 @app.command()
@@ -64,17 +64,17 @@ def good(cluster: ClusterName = DEFAULT_CLUSTER) -> None:
     \b
     kcluster cert good
     """
-    _show("good", cluster)
+    _install_certificate("good", cluster)
 
 
-def _show(kind: str, cluster: str) -> None:
+def _install_certificate(kind: str, cluster: str) -> None:
     from kcluster.processes.datadir import certificates
     from kcluster.supervisor_client.find import running_cluster
 
     cluster_file = running_cluster(cluster)
-    directory = _directory(cluster, cluster_file)
+    directory = _certificate_dir(cluster, cluster_file)
     pem_file = directory / "broker.pem"
-    if certificates.current(directory) is None and pem_file.exists():
+    if certificates.read_certificate_info(directory) is None and pem_file.exists():
         raise UsageError(
             f"the certificate of cluster {cluster} is your own",
             "this command would delete it, and its key",
@@ -84,11 +84,11 @@ def _show(kind: str, cluster: str) -> None:
 
     issue_for_brokers(
         directory,
-        certificates.hosts_of(cluster_file),
+        certificates.certificate_hosts(cluster_file),
         kind,
-        addresses=certificates.addresses_of(cluster_file),
+        addresses=certificates.listen_addresses(cluster_file),
     )
-    output.tick(f"new connections get {certificates.KINDS[kind]}")
+    output.success(f"new connections get {certificates.KINDS[kind]}")
     if kind != "good":
         output.note("to end that: kcluster cert good")
 
@@ -111,8 +111,8 @@ def show(
     from kcluster.processes.datadir import certificates
     from kcluster.supervisor_client.find import recorded_cluster
 
-    directory = _directory(cluster, recorded_cluster(cluster)[1])
-    now = certificates.current(directory)
+    directory = _certificate_dir(cluster, recorded_cluster(cluster)[1])
+    now = certificates.read_certificate_info(directory)
     ca = str(directory / "ca.pem")
     if output_format is Format.JSON:
         kind, hosts, expires_ms = "own", None, None
@@ -123,7 +123,7 @@ def show(
     output.data(f"brokers   show {certificates.KINDS[now.kind] if now else 'one of your own'}")
     if now is not None:
         output.data(f"hosts     {', '.join(now.hosts)}")
-        output.data(f"expires   {output.moment(now.expires_s * 1000)}")
+        output.data(f"expires   {output.format_time(now.expires_s * 1000)}")
     output.data(f"CA        {ca}")
 
 
@@ -149,7 +149,7 @@ def client(
     from kcluster.supervisor_client.client_settings import certificate_file
     from kcluster.supervisor_client.find import recorded_cluster
 
-    directory = _directory(cluster, recorded_cluster(cluster)[1])
+    directory = _certificate_dir(cluster, recorded_cluster(cluster)[1])
     from kcluster.processes.datadir.certificate_authority import issue_for_client
 
     path = certificate_file(directory, name.strip())
@@ -165,7 +165,7 @@ def client(
     output.note(f"its subject is {subject}")
 
 
-def _directory(name: str, cluster_file: ClusterFile) -> Path:
+def _certificate_dir(name: str, cluster_file: ClusterFile) -> Path:
     from kcluster.supervisor_client.find import locate, security_dir
 
     if not cluster_file.security.has_tls:

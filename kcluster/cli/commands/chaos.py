@@ -7,7 +7,7 @@ import typer
 from kcluster.cli.commands.chaos_run import ls, run, show_scenario
 from kcluster.cli.framework import output
 from kcluster.cli.framework.parameters import option
-from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, show
+from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, print_verdict
 
 app = typer.Typer(
     name="chaos", help="Break a cluster by a scenario, and say what was lost.", no_args_is_help=True
@@ -42,7 +42,7 @@ def report(
 
     if cluster is not None:
         recorded_cluster(cluster)  # an error says which clusters exist
-    verdict = last_verdict.load(cluster)
-    show(verdict, output_format)
+    verdict = last_verdict.load_report(cluster)
+    print_verdict(verdict, output_format)
     if verdict.command and output_format in (VerdictFormat.TABLE, VerdictFormat.WIDE):
         output.data(f"to repeat it: {verdict.command}")

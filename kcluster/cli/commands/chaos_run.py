@@ -6,14 +6,20 @@ import sys
 
 import typer
 
-from kcluster.basics.clock import time_of_day
-from kcluster.cli.commands.load import interrupts
+from kcluster.basics.clock import format_time_of_day
+from kcluster.cli.commands.load import catch_interrupts
 from kcluster.cli.commands.run import check_program
 from kcluster.cli.framework import defaults, output
-from kcluster.cli.framework.options import Acks, AcksOption, Format, OutputFormat, milliseconds
+from kcluster.cli.framework.options import Acks, AcksOption, Format, OutputFormat, parse_duration_ms
 from kcluster.cli.framework.parameters import TYPED, argument, option, source_of
 from kcluster.cli.framework.start_options import Brokers, LikeKafka
-from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, command_of, exit_code, show
+from kcluster.cli.reports.verdict import (
+    VerdictFormat,
+    VerdictOutput,
+    exit_code,
+    print_verdict,
+    rebuild_command_line,
+)
 from kcluster.errors import EXIT_CHECK_FAILED, UsageError
 from kcluster.supervisor_client.find import recorded_cluster
 
@@ -92,29 +98,29 @@ def run(
         like_kafka=like_kafka,
         program=program or [],
         shares_stdout=output_format in (VerdictFormat.TABLE, VerdictFormat.WIDE),
-        duration_ms=milliseconds(duration) if duration else None,
+        duration_ms=parse_duration_ms(duration) if duration else None,
         min_faults=min_faults,
         acks=acks.number,
-        command=command_of(context, seed=seed),
+        command=rebuild_command_line(context, seed=seed),
     )
 
     def print_progress(progress: engine.Progress) -> None:
         match progress:
-            case engine.Begun(about):
+            case engine.ScenarioStarted(about):
                 output.note(f"scenario {scenario}, seed {seed}" + (about and f": {about}"))
                 output.be_quiet_if(output_format is VerdictFormat.JSON)
             case engine.StepRan(at_ms, elapsed_ms, command, problem):
-                when = f"{time_of_day(at_ms)} {elapsed_ms / 1000:7,.3f} s"
+                when = f"{format_time_of_day(at_ms)} {elapsed_ms / 1000:7,.3f} s"
                 output.note(f"{when}  {command}" + (problem and f"   ({problem})"))
-            case engine.Verifying(partition, checked, total) if sys.stderr.isatty():
-                output.live(f"verify {partition} {checked / max(total, 1):.0%}")
+            case engine.VerifyProgress(partition, checked, total) if sys.stderr.isatty():
+                output.show_progress(f"verify {partition} {checked / max(total, 1):.0%}")
             case str():
                 output.note(progress)
 
-    report = engine.run_scenario(options, print_progress, interrupts)
+    report = engine.run_scenario(options, print_progress, catch_interrupts)
     if program and sys.stderr.isatty():
-        output.live("")
-    show(report, output_format)
+        output.show_progress("")
+    print_verdict(report, output_format)
     code = exit_code(report)
     return code if code == EXIT_CHECK_FAILED else report.program_exit_code or code
 
@@ -127,8 +133,8 @@ def _cluster_to_break(context: typer.Context, cluster: str | None) -> str | None
     Raises UsageError if the user declines."""
     if cluster is None or (source := source_of(context, "cluster")) == TYPED:
         return cluster
-    if source == "DEFAULT_MAP" and ("chaos", "run", "cluster") not in defaults.read(
-        defaults.files()
+    if source == "DEFAULT_MAP" and ("chaos", "run", "cluster") not in defaults.read_values(
+        defaults.existing_files()
     ):
         return None
     origin = "a config file" if source == "DEFAULT_MAP" else "KCLUSTER_CLUSTER"
@@ -137,7 +143,7 @@ def _cluster_to_break(context: typer.Context, cluster: str | None) -> str | None
     if (
         is_everyday
         and sys.stdin.isatty()
-        and not output.confirms("Its records can be lost. Go on?")
+        and not output.ask_yes_no("Its records can be lost. Go on?")
     ):
         hint = "env -u KCLUSTER_CLUSTER kcluster chaos run SCENARIO, for a cluster of its own"
         raise UsageError(f"cluster {cluster} was left alone", "", hint)
@@ -150,9 +156,9 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     \b
     kcluster chaos ls
     """
-    from kcluster.tools.chaos.scenarios.scenario import shipped
+    from kcluster.tools.chaos.scenarios.scenario import builtin_scenarios
 
-    scenarios = shipped()
+    scenarios = builtin_scenarios()
     if output_format is Format.JSON:
         output.json_result(scenarios=scenarios)
     else:
@@ -167,8 +173,8 @@ def show_scenario(scenario: str = argument("SCENARIO", "Name of a scenario, or a
     \b
     kcluster chaos show split > my-split.toml
     """
-    from kcluster.tools.chaos.scenarios.scenario import path_of, text_of
-    from kcluster.tools.chaos.scenarios.steps import checked_scenario
+    from kcluster.tools.chaos.scenarios.scenario import read_scenario_text, scenario_path
+    from kcluster.tools.chaos.scenarios.steps import load_valid_scenario
 
-    checked_scenario(scenario)
-    output.document(text_of(path_of(scenario)).rstrip("\n"))
+    load_valid_scenario(scenario)
+    output.document(read_scenario_text(scenario_path(scenario)).rstrip("\n"))

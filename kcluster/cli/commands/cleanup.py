@@ -11,7 +11,7 @@ from kcluster.cli.framework.options import (
     ClusterName,
     Format,
     OutputFormat,
-    milliseconds,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.reports import waiting
@@ -39,7 +39,7 @@ def cleanup(
     \b
     kcluster topic cleanup orders
     """
-    from kcluster.supervisor_client.cleanup import clean_up
+    from kcluster.supervisor_client.cleanup import clean_up_logs
     from kcluster.supervisor_client.control import BusClient
     from kcluster.supervisor_client.find import connect
 
@@ -48,15 +48,17 @@ def cleanup(
                          "Kafka has no request for this; its brokers look for old segments every"
                          " log.retention.check.interval.ms",
                          "kcluster topic trim --help")  # fmt: skip
-    timeout_ms = milliseconds(timeout)
+    timeout_ms = parse_duration_ms(timeout)
     topics = []
     if names:
-        with kafka.admin_of(cluster, None) as admin:
+        with kafka.open_admin(cluster, None) as admin:
             for name in dict.fromkeys(names):
-                with kafka.refusing(f"there is no topic {name}", "kcluster topic ls", admin, name):
+                with kafka.explain_errors(
+                    f"there is no topic {name}", "kcluster topic ls", admin, name
+                ):
                     topics += [topic.name for topic in admin.topics([name])]
-    with waiting.shown(), connect(cluster) as control, BusClient() as servers:
-        done = clean_up(control, servers, topics, timeout_ms)
+    with waiting.show_reasons(), connect(cluster) as control, BusClient() as servers:
+        done = clean_up_logs(control, servers, topics, timeout_ms)
     if output_format is Format.JSON:
         rows = [
             {
@@ -74,7 +76,7 @@ def cleanup(
     elif done.partitions:
         output.table(
             ["PARTITION", "RESULT"],
-            [[str(result.tp), result.text] for result in done.partitions],
+            [[str(result.tp), result.summary] for result in done.partitions],
             is_whole=True,
         )
     else:
@@ -83,5 +85,5 @@ def cleanup(
         raise TimedOut(
             f"not everything that is due was deleted and compacted in {timeout}",
             f"broker {', '.join(map(str, done.unfinished))} is not done",
-            f"kcluster topic cleanup --timeout 2m{kafka.where(cluster, None)}",
+            f"kcluster topic cleanup --timeout 2m{kafka.target_options(cluster, None)}",
         )

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from kcluster.basics.model import counted, time_text
+from kcluster.basics.model import format_duration, pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
     Format,
     OutputFormat,
-    milliseconds,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
@@ -55,12 +55,14 @@ def advance(
     from kcluster.wire.bus import control as c
 
     with connect(cluster) as control:
-        done = control.advance_clock(c.AdvanceClock(milliseconds(by), milliseconds(timeout)))
-    if not by.strip()[-1].isalpha() and milliseconds(by):
+        done = control.advance_clock(
+            c.AdvanceClock(parse_duration_ms(by), parse_duration_ms(timeout))
+        )
+    if not by.strip()[-1].isalpha() and parse_duration_ms(by):
         number = by.strip()
         output.note(f"moved by {number} second{'' if number == '1' else 's'}; for days: {number}d")
     now_ms = time.time_ns() // 1_000_000 + done.ahead_ms
-    happened = _happened(done.events)
+    happened = _expiry_rows(done.events)
     if output_format is Format.JSON:
         rows = [{"what": what, "name": name, "result": text} for what, name, text in happened]
         output.json_result(now_ms=now_ms, ahead_ms=done.ahead_ms, happened=rows)
@@ -73,11 +75,13 @@ def advance(
             f"kcluster clock advance 0s --timeout 2m -c {cluster}",
         )
     nothing = "" if happened else "; nothing was due"
-    ahead = f"{time_text(done.ahead_ms)} ahead of the real time" if done.ahead_ms else "not moved"
-    output.tick(f"the clock shows {(output.moment(now_ms) or '')[:-4]}, {ahead}{nothing}")
+    ahead = (
+        f"{format_duration(done.ahead_ms)} ahead of the real time" if done.ahead_ms else "not moved"
+    )
+    output.success(f"the clock shows {(output.format_time(now_ms) or '')[:-4]}, {ahead}{nothing}")
 
 
-def _happened(events: Iterable[ClusterEvent]) -> list[tuple[str, str, str]]:
+def _expiry_rows(events: Iterable[ClusterEvent]) -> list[tuple[str, str, str]]:
     """Return a row for each effect of moving the clock: the kind (topic, group or transaction), the
     name, and what happened."""
     from kcluster.core import traces as t
@@ -98,17 +102,19 @@ def _happened(events: Iterable[ClusterEvent]) -> list[tuple[str, str, str]]:
             case t.LogCompacted(topic, partition):
                 compacted.setdefault(topic, set()).add(partition)
             case t.OffsetsExpired(group, count):
-                others.append(("group", group, f"{counted(count, 'offset')} expired"))
+                others.append(("group", group, f"{pluralize(count, 'offset')} expired"))
             case t.GroupDeleted(group):
                 others.append(("group", group, "deleted, because it is empty"))
             case t.TransactionTimedOut(id, open_ms):
-                others.append(("transaction", id, f"aborted, open for over {time_text(open_ms)}"))
+                others.append(
+                    ("transaction", id, f"aborted, open for over {format_duration(open_ms)}")
+                )
     deleted = [
-        ("topic", topic, f"{counted(count, 'segment')} deleted, {output.size(sizes[topic])}")
+        ("topic", topic, f"{pluralize(count, 'segment')} deleted, {output.size(sizes[topic])}")
         for topic, count in sorted(segments.items())
     ]
     cleaned = [
-        ("topic", topic, f"{counted(len(partitions), 'partition')} compacted")
+        ("topic", topic, f"{pluralize(len(partitions), 'partition')} compacted")
         for topic, partitions in sorted(compacted.items())
     ]
     return [*deleted, *cleaned, *others]

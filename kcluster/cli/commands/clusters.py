@@ -17,27 +17,27 @@ from kcluster.cli.framework.options import (
     IfExists,
     OutputFormat,
     check_confirmation,
-    milliseconds,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.errors import NotRunning, UsageError
-from kcluster.processes.datadir.directories import free_name
-from kcluster.processes.datadir.links import forget_link
+from kcluster.processes.datadir.directories import suggest_unused_name
+from kcluster.processes.datadir.links import remove_link
 from kcluster.processes.datadir.workdir import Workdir, process_name
 from kcluster.supervisor_client.find import (
     connect,
     data_home,
-    holder,
     is_data_missing,
-    is_saved,
+    is_saved_name,
     list_clusters,
-    list_recorded,
+    list_recorded_clusters,
     locate,
+    lock_holder_pid,
     read_cluster,
     recorded_cluster,
-    saved_file,
+    saved_cluster_file,
 )
-from kcluster.supervisor_client.saved import read_saved, saved_names
+from kcluster.supervisor_client.saved import read_saved_cluster, saved_names
 from kcluster.wire.bus import control as c
 from kcluster.world import process_table
 
@@ -62,36 +62,36 @@ def down(
     kcluster down --all --force
     """
     if not all:
-        end(cluster, milliseconds(timeout), is_forced=force)
-        output.tick(f"cluster {cluster} is down")
+        stop_cluster(cluster, parse_duration_ms(timeout), is_forced=force)
+        output.success(f"cluster {cluster} is down")
         return
     problem: UsageError | None = None
     for name, directory in list_clusters():
-        if holder(directory) is not None:
+        if lock_holder_pid(directory) is not None:
             try:
-                end(name, milliseconds(timeout), is_forced=force)
+                stop_cluster(name, parse_duration_ms(timeout), is_forced=force)
             except UsageError as refused:
                 # Go on with the other clusters; the last error is raised at the end.
                 if problem is not None:
                     output.error(problem)
                 problem = refused
             else:
-                output.tick(f"cluster {name} is down")
+                output.success(f"cluster {name} is down")
     if problem is not None:
         raise problem
 
 
-def end(name: str, timeout_ms: int = 30_000, *, is_forced: bool = False) -> None:
+def stop_cluster(name: str, timeout_ms: int = 30_000, *, is_forced: bool = False) -> None:
     """Stop a cluster. When this returns, the cluster can be started again.
 
     `is_forced` kills the server processes at once. This also works when the supervisor does not
     respond, or has exited before its servers.
     """
     directory = locate(name)
-    pid = holder(directory)
+    pid = lock_holder_pid(directory)
     try:
         with connect(name) as control:
-            control.command(c.Down(0 if is_forced else timeout_ms, is_forced))
+            control.run_command(c.Down(0 if is_forced else timeout_ms, is_forced))
     except UsageError as refused:
         if not is_forced:
             raise
@@ -99,10 +99,10 @@ def end(name: str, timeout_ms: int = 30_000, *, is_forced: bool = False) -> None
 
         if not kill_cluster(name, directory) and isinstance(refused, NotRunning):
             raise
-    _await_release(directory, pid)
+    _wait_for_lock_release(directory, pid)
 
 
-def _await_release(directory: Path, pid: int | None) -> None:
+def _wait_for_lock_release(directory: Path, pid: int | None) -> None:
     """Wait until the supervisor `pid` has released its lock on the cluster's directory and closed
     its log, so that the disk can be unmounted.
 
@@ -111,7 +111,10 @@ def _await_release(directory: Path, pid: int | None) -> None:
 
     log = directory / "logs" / f"{process_name(SUPERVISOR)}.log"
     clock.wait_until(
-        lambda: holder(directory) is None and not (pid and process_table.has_open(pid, log)), 5
+        lambda: (
+            lock_holder_pid(directory) is None and not (pid and process_table.has_open(pid, log))
+        ),
+        5,
     )
 
 
@@ -128,16 +131,16 @@ def purge(
     \b
     kcluster purge -c dev --confirm dev
     """
-    if if_exists and cluster not in dict(list_recorded()) and not is_saved(cluster):
+    if if_exists and cluster not in dict(list_recorded_clusters()) and not is_saved_name(cluster):
         output.note(f"there is no cluster {cluster}")
         return
     directory, _ = recorded_cluster(cluster)
     check_confirmation("purge", cluster, confirm, f"delete cluster {cluster} in {directory}?")
-    if holder(directory) is not None:
-        end(cluster, is_forced=True)
+    if lock_holder_pid(directory) is not None:
+        stop_cluster(cluster, is_forced=True)
     if directory.exists():  # an ephemeral cluster deletes its directory when it stops
         Workdir.claim(cluster, directory).purge()
-    output.tick(f"cluster {cluster} is deleted")
+    output.success(f"cluster {cluster} is deleted")
 
 
 @app.command()
@@ -155,34 +158,34 @@ def forget(
     kcluster forget --missing
     """
     if missing:
-        names = [name for name, _ in list_recorded() if is_data_missing(name)]
+        names = [name for name, _ in list_recorded_clusters() if is_data_missing(name)]
         for name in names:
-            output.tick(f"cluster {name} is no longer listed; it was in {locate(name)}")
-            forget_link(name)
+            output.success(f"cluster {name} is no longer listed; it was in {locate(name)}")
+            remove_link(name)
         if not names:
             output.note("no directory of a cluster is missing")
         return
-    if is_saved(cluster):
-        saved_file(cluster).unlink()
-        output.tick(f"cluster {cluster} is no longer listed")
+    if is_saved_name(cluster):
+        saved_cluster_file(cluster).unlink()
+        output.success(f"cluster {cluster} is no longer listed")
         return
     directory = locate(cluster)
     if not is_data_missing(cluster):
         directory, _ = recorded_cluster(cluster)
-        if holder(directory) is not None:
+        if lock_holder_pid(directory) is not None:
             raise UsageError(
                 f"cluster {cluster} is running", "only a stopped cluster can be forgotten",
                 f"kcluster down -c {cluster} && kcluster forget -c {cluster}",
             )  # fmt: skip
         if directory == data_home() / cluster:
-            other = shlex.quote(str(directory.with_name(free_name(cluster))))
+            other = shlex.quote(str(directory.with_name(suggest_unused_name(cluster))))
             raise UsageError(
                 f"cluster {cluster} is in the default place, {directory}",
                 "its name is that of this directory: rename the directory to free the name",
                 f"mv {shlex.quote(str(directory))} {other}",
             )
-    forget_link(cluster)
-    output.tick(f"cluster {cluster} is no longer listed")
+    remove_link(cluster)
+    output.success(f"cluster {cluster} is no longer listed")
     output.note(
         f"to use its data again: kcluster up -c {cluster} --dir {shlex.quote(str(directory))}"
     )
@@ -198,18 +201,18 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     rows = []
     problems: list[UsageError] = []
     missing = []
-    for name, directory in list_recorded():
+    for name, directory in list_recorded_clusters():
         state, cluster_file = "away", None
         try:
             cluster_file = read_cluster(directory)
             if cluster_file is not None:
-                pid = holder(directory)
+                pid = lock_holder_pid(directory)
                 state = "stopped" if pid is None else "running"
                 if pid and process_table.is_stopped(pid):
-                    from kcluster.supervisor_client.control import silent
+                    from kcluster.supervisor_client.control import no_response_error
 
                     state = "hangs"
-                    problems.append(silent(name, pid))
+                    problems.append(no_response_error(name, pid))
             elif is_data_missing(name):
                 missing.append(name)
         except UsageError as damaged:
@@ -227,7 +230,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     saved = {}
     for name in saved_names():
         try:
-            if (entry := read_saved(name)) is not None:
+            if (entry := read_saved_cluster(name)) is not None:
                 saved[name] = entry
         except UsageError as damaged:
             problems.append(damaged)

@@ -12,7 +12,7 @@ from kcluster.cli.framework.parameters import argument
 app = typer.Typer()
 
 
-class Shell(enum.StrEnum):
+class CompletionShell(enum.StrEnum):
     BASH = "bash"
     ZSH = "zsh"
     FISH = "fish"
@@ -21,12 +21,12 @@ class Shell(enum.StrEnum):
 # Each script runs the program as it was typed, so that `.venv/bin/kcluster` is completed without an
 # active virtual environment. When kcluster offers no candidates, the shell completes file names.
 SCRIPTS = {
-    Shell.BASH: r"""_kcluster() {
+    CompletionShell.BASH: r"""_kcluster() {
     local IFS=$'\n' called="${COMP_WORDS[0]/#\~/$HOME}"
     COMPREPLY=($("$called" __complete "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null | cut -f 1))
 }
 complete -o default -F _kcluster kcluster""",
-    Shell.ZSH: r"""#compdef kcluster
+    CompletionShell.ZSH: r"""#compdef kcluster
 _kcluster() {
     local line
     local -a found
@@ -41,7 +41,7 @@ _kcluster() {
     if (( $#found )); then _describe kcluster found; else _files; fi
 }
 if [[ $funcstack[1] == _kcluster ]]; then _kcluster "$@"; else compdef _kcluster kcluster; fi""",
-    Shell.FISH: r"""function __kcluster_complete
+    CompletionShell.FISH: r"""function __kcluster_complete
     set -l words (commandline -opc)
     set -l current (commandline -ct)
     set -l found ($words[1] __complete $words[2..-1] "$current" 2>/dev/null)
@@ -56,7 +56,9 @@ complete -c kcluster -f -a '(__kcluster_complete)'""",
 
 
 @app.command()
-def completion(shell: Shell = argument("", "Shell for which to print the script.")) -> None:
+def completion(
+    shell: CompletionShell = argument("", "Shell for which to print the script."),
+) -> None:
     """Print a script for command completion in your shell.
 
     It completes commands, options, and the names of clusters, brokers and topics.

@@ -52,7 +52,7 @@ docs/guides/project.md.
 )
 
 
-class Value(NamedTuple):
+class ConfigValue(NamedTuple):
     key: str
     value: Any
     source: str
@@ -74,12 +74,12 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
     kcluster config show
     """
     has_project = defaults.PROJECT_FILE.is_file() and _check_project()
-    values = sorted(map(_without_password, _values()))
+    values = sorted(map(_without_password, _configured_values()))
     if output_format is Format.JSON:
         rows = [{"key": v.key, "value": v.value, "from": v.source} for v in values]
         output.json_result(values=rows)
     elif values:
-        rows_shown = [[v.key, _plain(v.value), v.source] for v in values]
+        rows_shown = [[v.key, _format_value(v.value), v.source] for v in values]
         output.table(["KEY", "VALUE", "FROM"], rows_shown, is_whole=True)
     elif not has_project:
         output.note("no values are set; kcluster config path shows which files can set them")
@@ -88,11 +88,11 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
 def _check_project() -> bool:
     """Validate kcluster.toml as a reset would, and return whether it describes any cluster content.
     The number of brokers is a guess unless the cluster exists or the file has that number."""
-    from kcluster.cluster.description import Description
+    from kcluster.cluster.description import ClusterSpec
 
-    options = defaults.in_file(defaults.PROJECT_FILE, "up")
+    options = defaults.values_in_file(defaults.PROJECT_FILE, "up")
     brokers = options.get("brokers", "")
-    description = Description(
+    description = ClusterSpec(
         name=options.get("cluster", DEFAULT_CLUSTER), reader="up", warn=output.note,
         brokers=int(brokers) if brokers.isdecimal() else None,
     )  # fmt: skip
@@ -103,11 +103,11 @@ def _check_project() -> bool:
     if most > DEFAULT_BROKERS and description.is_new and not description.brokers:
         output.warning(f"a topic has {most} replicas, so the cluster needs --brokers {most}")
         description.brokers = most
-    description.content.plan_for_empty(description.expected(), output.warning)
+    description.content.plan_for_empty(description.expected_state(), output.warning)
     return bool(described)
 
 
-def _without_password(setting: Value) -> Value:
+def _without_password(setting: ConfigValue) -> ConfigValue:
     if not isinstance(setting.value, str):
         return setting
     return setting._replace(value=without_password(setting.value))
@@ -123,7 +123,7 @@ def path(output_format: OutputFormat = Format.TABLE) -> None:
     kcluster config path
     """
     rows = []
-    for owner, file in (("project", defaults.PROJECT_FILE), ("user", defaults.user_file())):
+    for owner, file in (("project", defaults.PROJECT_FILE), ("user", defaults.user_config_file())):
         state = "read" if file.is_file() else "not there"
         rows.append({"of": owner, "file": str(file.absolute()), "state": state})
     if output_format is Format.JSON:
@@ -155,12 +155,12 @@ def export(
     """
     from contextlib import nullcontext
 
-    from kcluster.cli.framework.kafka import admin_of
-    from kcluster.cluster.project.export import export as tables_of
+    from kcluster.cli.framework.kafka import open_admin
+    from kcluster.cluster.project.export import export_toml as tables_of
 
     with (
-        admin_of(cluster, bootstrap) as admin,
-        connection_options.registry(cluster, bootstrap, registry) or nullcontext() as client,
+        open_admin(cluster, bootstrap) as admin,
+        connection_options.find_registry(cluster, bootstrap, registry) or nullcontext() as client,
     ):
         text, is_complete = tables_of(admin, client, output.note)
     if text:
@@ -170,22 +170,22 @@ def export(
     return 0 if is_complete else EXIT_UNHEALTHY
 
 
-def _values() -> Iterator[Value]:
-    root = loader.commands()
-    values = defaults.read(defaults.files())
-    defaults.name_variables(root)
+def _configured_values() -> Iterator[ConfigValue]:
+    root = loader.load_commands()
+    values = defaults.read_values(defaults.existing_files())
+    defaults.assign_env_variables(root)
     for name in root.commands:
         defaults.default_map(root, name, values)
-    from_environment = dict(_environment(root))
+    from_environment = dict(_environment_options(root))
     for keys, (value, file) in values.items():
         key = ".".join(keys)
         if key not in from_environment and keys[0] not in PROJECT_TABLES:
-            yield Value(key, value, str(file.absolute()))
+            yield ConfigValue(key, value, str(file.absolute()))
     for variable, key in {variable: key for key, variable in from_environment.items()}.items():
-        yield Value(key, os.environ[variable], variable)
+        yield ConfigValue(key, os.environ[variable], variable)
 
 
-def _environment(root: Any) -> Iterator[tuple[str, str]]:
+def _environment_options(root: Any) -> Iterator[tuple[str, str]]:
     """Yield the options that environment variables set, as pairs (key in a config file, variable).
     An option with several names has a pair for each."""
     for path, command in parameters.commands_in(root):
@@ -195,7 +195,7 @@ def _environment(root: Any) -> Iterator[tuple[str, str]]:
                 yield key if is_for_all else ".".join((*path.split(), key)), option.envvar
 
 
-def _plain(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if isinstance(value, bool):
         return str(value).lower()
     return ", ".join(map(str, value)) if isinstance(value, list) else str(value)

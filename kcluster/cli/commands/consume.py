@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from kcluster.basics.command_hints import is_saved, naming, quoted
+from kcluster.basics.command_hints import command_with_name, is_saved_cluster, shell_quote
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.kafka import where
+from kcluster.cli.framework.kafka import target_options
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -24,27 +24,27 @@ from kcluster.cli.framework.options import (
     RegistryUrl,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.cli.framework.signal_handlers import following
+from kcluster.cli.framework.signal_handlers import until_terminated
 from kcluster.cli.records import options
 from kcluster.cli.records.reading import (
     ALONE_POLL_MS,
     MEMBER_POLL_MS,
     WAIT_FOR_TOPIC,
+    ConsumeSession,
     Isolation,
-    Reading,
-    signals,
+    catch_signals,
 )
-from kcluster.cli.reports.search_progress import Grep
+from kcluster.cli.reports.search_progress import GrepSearch
 from kcluster.client import positions
 from kcluster.client.consumer import Consumer
 from kcluster.client.runners.driver import Transport
 from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
-from kcluster.observe.files.record_json import for_terminal, json_line
+from kcluster.observe.files.record_json import escape_for_terminal, format_json_line
 from kcluster.observe.files.record_template import Template, format_record, parse_template
 
 if TYPE_CHECKING:
-    from kcluster.registry.schema_records import Decoder
+    from kcluster.registry.schema_records import RecordFormatter
 
 app = typer.Typer()
 
@@ -67,12 +67,12 @@ _NOT_WITH_MASK = {
 Change = Callable[[Sequence[ConsumerRecord]], Sequence[ConsumerRecord]]
 
 
-class Output(enum.StrEnum):
+class ConsumeFormat(enum.StrEnum):
     TEXT = "text"
     JSONL = "jsonl"
 
 
-class Ack(enum.StrEnum):
+class AckOption(enum.StrEnum):
     ACCEPT = "accept"
     RELEASE = "release"
     REJECT = "reject"
@@ -91,7 +91,7 @@ def consume(
         "--share GROUP",
         "Join this share group, and read the topics as a queue: each record goes to one member.",
     ),
-    ack: Ack | None = option(
+    ack: AckOption | None = option(
         "--ack",
         "With --share, what to do with each printed record. accept, the default: it is done."
         " release: it is delivered again. reject: it is given up.",
@@ -117,8 +117,10 @@ def consume(
         "--rate RATE", "Maximum records per second; no limit by default.", min=0.001
     ),
     exit_at_end: bool = flag("-e, --exit", "Exit when the end of all partitions is reached."),
-    output_format: Output = option(
-        "-o, --output", "text: print values only. jsonl: print whole records as JSON.", Output.TEXT
+    output_format: ConsumeFormat = option(
+        "-o, --output",
+        "text: print values only. jsonl: print whole records as JSON.",
+        ConsumeFormat.TEXT,
     ),
     template: str | None = option(
         "-f, --format TEXT",
@@ -166,7 +168,7 @@ def consume(
     kcluster consume orders --from -100 -e --mask masks.toml -o jsonl > orders.jsonl
     kcluster consume orders -f '%p %o %k %s\\n'
     """
-    at = where(cluster, bootstrap)
+    at = target_options(cluster, bootstrap)
     command = f"kcluster consume {' '.join(topics)}{at}"
     fields = None if template is None else parse_template(template)
     is_uncommitted = isolation_level is Isolation.READ_UNCOMMITTED
@@ -176,79 +178,94 @@ def consume(
         from kcluster.cli.records import consume_share
 
         is_committed = isolation_level is Isolation.READ_COMMITTED
-        conflicts = {"-g": group, "-p": partition or None, "--grep": text, "-e": exit_at_end or None,
+        conflicts = {"-g": group, "-p": partition or None, "--grep": text,
+            "-e": exit_at_end or None,
                  "--isolation-level": is_committed or None}  # fmt: skip
-        consume_share.check(share, start, conflicts, command)
+        consume_share.check_options(share, start, conflicts, command)
     elif ack is not None or "d" in (fields or ()):
         raise InvalidInput(
             f"{'%d' if ack is None else '--ack'} needs --share",
             "only a share group counts deliveries and takes acknowledgements",
             f"{command} --share GROUP",
         )  # fmt: skip
-    position = positions.position(("end" if text is None else "start") if start is None else start)
-    if template is not None and output_format is Output.JSONL:
+    position = positions.parse_position(
+        ("end" if text is None else "start") if start is None else start
+    )
+    if template is not None and output_format is ConsumeFormat.JSONL:
         raise InvalidInput("-f and -o jsonl exclude each other", "-f prints text, not JSON",
                          "kcluster consume TOPIC -o jsonl")  # fmt: skip
     if group is not None and partition:
         raise InvalidInput(
             "-g and -p exclude each other",
             "the group decides which partitions this member reads",
-            f"kcluster consume {' '.join(topics)} -g {quoted(group)}",
+            f"kcluster consume {' '.join(topics)} -g {shell_quote(group)}",
         )
 
     _check_grep(text, group, command, ignores_case=ignores_case)
     decoder, grep = None, None
     needs_schemas = decode and (fields is None or text is not None)
     needs_registry = needs_schemas or mask is not None
-    client = connection_options.registry(cluster, bootstrap, registry) if needs_registry else None
+    client = (
+        connection_options.find_registry(cluster, bootstrap, registry) if needs_registry else None
+    )
     if needs_schemas and client is not None:
         from kcluster.registry import schema_records
 
-        decoder = schema_records.Decoder(client, output.note, is_patient=mask is not None)
+        decoder = schema_records.RecordFormatter(client, output.note, is_patient=mask is not None)
     if text is not None:
-        grep = Grep(text, decoder.for_search() if decoder else None, ignores_case=ignores_case)
-    line = _line_format(fields, decoder, is_json=output_format is Output.JSONL)
+        grep = GrepSearch(
+            text, decoder.search_decoder() if decoder else None, ignores_case=ignores_case
+        )
+    line = _record_formatter(fields, decoder, is_json=output_format is ConsumeFormat.JSONL)
 
     masking: AbstractContextManager[Change] = nullcontext(lambda taken: taken)
     if mask is not None:
         from kcluster.cli.records import consume_masked
-        from kcluster.tools.copy.request import Side
+        from kcluster.tools.copy.request import CopyEndpoint
 
-        brokers = connection_options.target(cluster, bootstrap)
-        source = Side(cluster if is_saved() else bootstrap or cluster, brokers, client, at.strip())
-        masking = consume_masked.masking(source, topics, position, mask, strict=strict)
+        brokers = connection_options.broker_target(cluster, bootstrap)
+        source = CopyEndpoint(
+            cluster if is_saved_cluster() else bootstrap or cluster, brokers, client, at.strip()
+        )
+        masking = consume_masked.open_masker(source, topics, position, mask, strict=strict)
 
-    def write(taken: Sequence[ConsumerRecord]) -> None:
-        output.raw(b"".join(map(line, change(taken))))
+    def print_records(taken: Sequence[ConsumerRecord]) -> None:
+        output.write_bytes(b"".join(map(line, change(taken))))
 
-    reading = Reading(
-        topics, position, at, write, count, rate, exits_at_end=exit_at_end,
+    reading = ConsumeSession(
+        topics, position, at, print_records, count, rate, exits_at_end=exit_at_end,
         isolation=isolation_level or default_level, grep=grep,
     )  # fmt: skip
-    with following(), options.reach(cluster, bootstrap) as transport, masking as change:
+    with (
+        until_terminated(),
+        options.open_transport(cluster, bootstrap) as transport,
+        masking as change,
+    ):
         try:
             if share is not None:
-                consume_share.prepare(reading, share, cluster, bootstrap, has_start=bool(start))
-                consume_share.read(transport, reading, share, ack or Ack.ACCEPT)
+                consume_share.prepare_group(
+                    reading, share, cluster, bootstrap, has_start=bool(start)
+                )
+                consume_share.read_share_group(transport, reading, share, ack or AckOption.ACCEPT)
             elif group is None:
-                _alone(transport, reading, partition)
+                _read_without_group(transport, reading, partition)
             else:
-                _as_member(transport, reading, group)
+                _read_in_group(transport, reading, group)
         except ApiError as problem:
             if group is not None and problem.code in _GROUP_ERRORS:
                 what = _GROUP_ERRORS[problem.code].format(group=group)
-                hint = naming("group describe", group, at)
+                hint = command_with_name("group describe", group, at)
                 raise UsageError(what, problem.code.name, hint) from None
             # Its consumers wait for a missing topic, but not for a partition of -p.
             refused = problem.code, str(problem), " ".join(topics), at
-            raise options.refusal(*refused, lacks_topic=not partition) from None
+            raise options.error_for_code(*refused, lacks_topic=not partition) from None
         except KeyboardInterrupt:
-            reading.report()
+            reading.print_count()
             raise
 
 
-def _line_format(
-    fields: Template | None, decoder: Decoder | None, *, is_json: bool
+def _record_formatter(
+    fields: Template | None, decoder: RecordFormatter | None, *, is_json: bool
 ) -> Callable[[ConsumerRecord], bytes]:
     """Return the function that formats a record for output. `fields` is the template of -f."""
     is_terminal = sys.stdout.isatty()
@@ -257,13 +274,15 @@ def _line_format(
             return partial(format_record, fields)
         # The user's own escape sequences between the fields stay, such as colours.
         return lambda consumed: b"".join(
-            part if isinstance(part, bytes) else for_terminal(format_record([part], consumed))
+            part
+            if isinstance(part, bytes)
+            else escape_for_terminal(format_record([part], consumed))
             for part in fields
         )
-    line: Callable[[ConsumerRecord], bytes] = json_line if is_json else _value_line
+    line: Callable[[ConsumerRecord], bytes] = format_json_line if is_json else _value_line
     if decoder is not None:
         line = decoder.json_line if is_json else decoder.text
-    return (lambda consumed: for_terminal(line(consumed))) if is_terminal else line
+    return (lambda consumed: escape_for_terminal(line(consumed))) if is_terminal else line
 
 
 def _value_line(consumed: ConsumerRecord) -> bytes:
@@ -297,7 +316,9 @@ def _check_grep(text: str | None, group: str | None, command: str, *, ignores_ca
         )
 
 
-def _alone(transport: Transport, reading: Reading, partitions: list[int] | None) -> None:
+def _read_without_group(
+    transport: Transport, reading: ConsumeSession, partitions: list[int] | None
+) -> None:
     consumer = Consumer(transport, isolation_level=reading.isolation.value, timeouts=WAIT_FOR_TOPIC)
     reading.check_topics(consumer.topics)
     with nullcontext() if reading.grep is None else reading.grep.searching(consumer):
@@ -305,11 +326,11 @@ def _alone(transport: Transport, reading: Reading, partitions: list[int] | None)
             consumer.assign(topic, partitions, reading.position)
         while not reading.is_over(consumer):
             reading.poll(consumer, ALONE_POLL_MS)
-    if reading.grep is not None and not reading.has_all:
+    if reading.grep is not None and not reading.has_reached_limit:
         reading.grep.check_complete()
 
 
-def _as_member(transport: Transport, reading: Reading, group: str) -> None:
+def _read_in_group(transport: Transport, reading: ConsumeSession, group: str) -> None:
     """Read as a member of a group, and leave the group at the end, also after Ctrl-C. A second
     Ctrl-C ends the command at once."""
     from kcluster.client_core.group_consumer import Assigned
@@ -322,7 +343,7 @@ def _as_member(transport: Transport, reading: Reading, group: str) -> None:
     """Whether the command has printed that this member has no partition."""
     try:
         reading.check_topics(consumer.topics)
-        with signals() as received:
+        with catch_signals() as received:
             while not received and not reading.is_over(consumer):
                 consumer.done(reading.poll(consumer, MEMBER_POLL_MS))
                 for event in consumer.take_events():
@@ -344,5 +365,5 @@ def _as_member(transport: Transport, reading: Reading, group: str) -> None:
     finally:
         consumer.close()
     if received:
-        reading.report()
+        reading.print_count()
         raise typer.Exit(128 + received[0])

@@ -31,7 +31,7 @@ from kcluster.errors import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.tools.copy.request import Side
+    from kcluster.tools.copy.request import CopyEndpoint
 
 app = typer.Typer()
 
@@ -102,37 +102,41 @@ def copy(
     """
     from kcluster.cli.reports import copy as copy_report
     from kcluster.cli.reports import waiting
-    from kcluster.tools.copy.request import Request
+    from kcluster.tools.copy.request import CopyRequest
     from kcluster.tools.copy.run import copy_topics
 
     if source is None and target is None and not (from_config or to_config):
         why = "--from names the source and --to the target; one of them is required"
         raise InvalidInput("a copy needs a second cluster", why, EXAMPLE)
-    request = Request(
+    request = CopyRequest(
         topics or (),
         last=last,
         since=since,
         keys=list(map(os.fsencode, key or ())),
-        sample=None if sample is None else quantities.percentage(sample, "--sample", "--sample 1%"),
+        sample=None
+        if sample is None
+        else quantities.parse_percentage(sample, "--sample", "--sample 1%"),
         mask=mask,
         strict=strict,
         schemas=not no_schemas,
         replicas=replicas,
-        config=options.settings(config),
+        config=options.parse_settings(config),
         acls=acls,
         follow=follow,
     )
     is_json = output_format is Format.JSON
-    with waiting.shown(), _with_our_options():
-        source_side = _side("--from", source, from_config, from_registry, cluster)
-        target_side = _side("--to", target, to_config, to_registry, cluster)
+    with waiting.show_reasons(), _copy_option_hints():
+        source_side = _resolve_side("--from", source, from_config, from_registry, cluster)
+        target_side = _resolve_side("--to", target, to_config, to_registry, cluster)
         if to_registry and source_side.registry is None and not no_schemas:
             why = "the source has no schema registry that kcluster knows"
             raise InvalidInput("--to-registry needs --from-registry", why)
         show_plan = partial(
             copy_report.show_plan, source=source_side.name, target=target_side.name, request=request
         )
-        meter = copy_report.Meter(copy_report.note_warnings if is_json else show_plan, follow)
+        meter = copy_report.CopyProgressPrinter(
+            copy_report.note_warnings if is_json else show_plan, follow
+        )
         report = copy_topics(source_side, target_side, request, dry_run=dry_run, watcher=meter)
     plan, result = report.plan, report.result
     if is_json:
@@ -140,7 +144,7 @@ def copy(
             source=source_side.name, target=target_side.name, plan=plan, result=result
         )
     if plan.refusals:
-        raise copy_report.refusal(plan)
+        raise copy_report.refusal_error(plan)
     if result is None:
         output.note("nothing was written (--dry-run)")
         return
@@ -154,7 +158,7 @@ def copy(
 
 
 @contextmanager
-def _with_our_options() -> Iterator[None]:
+def _copy_option_hints() -> Iterator[None]:
     """In errors, replace hints about the usual connection options with those of `copy`."""
     try:
         yield
@@ -166,16 +170,18 @@ def _with_our_options() -> Iterator[None]:
         raise
 
 
-def _side(flag: str, name: str | None, file: str | None, url: str | None, cluster: str) -> Side:
+def _resolve_side(
+    flag: str, name: str | None, file: str | None, url: str | None, cluster: str
+) -> CopyEndpoint:
     """Return the source or the target of a copy. `flag` is --from or --to; `file` and `url` are the
     values of its -config and -registry options."""
-    from kcluster.tools.copy.request import Side
+    from kcluster.tools.copy.request import CopyEndpoint
 
     if name == "":
         raise InvalidInput(f"{flag} is empty", "it needs a name or HOST:PORT")
     if name is None and file is None:
         name = cluster
-    brokers, registry = connection_options.side(name, file, url, flag)
+    brokers, registry = connection_options.resolve_copy_side(name, file, url, flag)
     name = name or str(brokers.where)
     words = ["-b" if ":" in name else "-c", name, *(["--client-config", file] if file else [])]
-    return Side(name.split(",")[0], brokers, registry, shlex.join(words))
+    return CopyEndpoint(name.split(",")[0], brokers, registry, shlex.join(words))

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.errors import EXIT_UNHEALTHY
 
 if TYPE_CHECKING:
-    from kcluster.processes.check_machine import Finding
+    from kcluster.processes.check_machine import DoctorFinding
 
 app = typer.Typer()
 
@@ -35,12 +35,12 @@ def doctor(
     from kcluster.supervisor_client.find import data_home, locate
 
     locate(cluster)  # raises UsageError for an invalid name before anything is printed
-    findings: list[Finding] = []
+    findings: list[DoctorFinding] = []
     for checks in (check_machine(data_home()), check_cluster(cluster)):
         for finding in checks:
             findings.append(finding)
             if output_format is not Format.JSON:
-                output.finding(finding.verdict, finding.check, finding.text, finding.hint)
+                output.print_check(finding.verdict, finding.check, finding.text, finding.hint)
     wrong = sum(finding.verdict == WRONG for finding in findings)
     if output_format is Format.JSON:
         output.json_result(cluster=cluster, checks=findings)
@@ -48,6 +48,6 @@ def doctor(
         warned = sum(finding.verdict == WARNING for finding in findings)
         fine = sum(finding.verdict == OK for finding in findings)
         output.note(
-            f"{counted(fine, 'check')} passed, {counted(warned, 'warning')}, {wrong} failed"
+            f"{pluralize(fine, 'check')} passed, {pluralize(warned, 'warning')}, {wrong} failed"
         )
     return EXIT_UNHEALTHY if wrong else 0

@@ -18,7 +18,7 @@ from kcluster.errors import EXIT_CHECK_FAILED, InvalidInput, UsageError
 
 if TYPE_CHECKING:
     from kcluster.observe.files.dump import Entry
-    from kcluster.observe.files.dump_log import Batch, Flaw
+    from kcluster.observe.files.dump_log import DumpedBatch, Flaw
 
 app = typer.Typer()
 
@@ -49,24 +49,24 @@ def dump_segment(
     kcluster segments orders-0 -o wide         # lists the files
     kcluster dump-segment --records 00000000000000000000.log
     """
-    from kcluster.observe.files.dump import dump, kind_of
+    from kcluster.observe.files.dump import dump_file, file_kind
 
     for path in file:
-        _check(path, kind_of(path.name))
+        _check_file(path, file_kind(path.name))
     is_damaged = False
     files: list[dict[str, Any]] = []
     for path in file:
         try:
-            entries = dump(path, with_records=records)
+            entries = dump_file(path, with_records=records)
             if output_format is Format.JSON:
-                content = _as_values(path, kind_of(path.name), entries)
+                content = _file_json(path, file_kind(path.name), entries)
                 files.append(content)
                 is_damaged |= bool(content["damage"])
                 continue
             if len(file) > 1:
-                output.line(f"{path}  ({kind_of(path.name)})")
+                output.line(f"{path}  ({file_kind(path.name)})")
             flaws: list[Flaw] = []
-            for line in _lines(entries, flaws, is_wide=output_format is Format.WIDE):
+            for line in _format_entries(entries, flaws, is_wide=output_format is Format.WIDE):
                 output.line(line)
             is_damaged |= bool(flaws)
         except BrokenPipeError:
@@ -80,7 +80,7 @@ def dump_segment(
     return EXIT_CHECK_FAILED if is_damaged else 0
 
 
-def _check(path: Path, kind: str) -> None:
+def _check_file(path: Path, kind: str) -> None:
     from kcluster.observe.files.dump import NAMES
 
     if not path.exists():
@@ -99,7 +99,7 @@ def _check(path: Path, kind: str) -> None:
         )
 
 
-def _as_values(path: Path, kind: str, entries: Iterator[Entry]) -> dict[str, Any]:
+def _file_json(path: Path, kind: str, entries: Iterator[Entry]) -> dict[str, Any]:
     from kcluster.observe.files.dump_log import Flaw, Remark
 
     content: dict[str, Any] = {
@@ -119,11 +119,11 @@ def _as_values(path: Path, kind: str, entries: Iterator[Entry]) -> dict[str, Any
 # --- as text --------------------------------------------------------------------------------
 
 
-def _lines(entries: Iterator[Entry], flaws: list[Flaw], *, is_wide: bool) -> Iterator[str]:
+def _format_entries(entries: Iterator[Entry], flaws: list[Flaw], *, is_wide: bool) -> Iterator[str]:
     """Yield the lines to print, one entry at a time, because a file may have many. Damaged entries
     are also added to `flaws`."""
-    from kcluster.observe.files.dump import Fact
-    from kcluster.observe.files.dump_log import Batch, Flaw, Remark
+    from kcluster.observe.files.dump import NamedValue
+    from kcluster.observe.files.dump_log import DumpedBatch, Flaw, Remark
 
     headed: type | None = None
     for entry in entries:
@@ -133,35 +133,35 @@ def _lines(entries: Iterator[Entry], flaws: list[Flaw], *, is_wide: bool) -> Ite
                 yield f"✗ byte {entry.position}: {entry.damage}"
             case Remark():
                 yield f"! {entry.remark}"
-            case Batch():
-                if headed is not Batch:
+            case DumpedBatch():
+                if headed is not DumpedBatch:
                     yield BATCH_LINE.format(*BATCH_COLUMNS).rstrip()
                 yield from _batch_lines(entry, is_wide=is_wide)
-            case Fact():
-                yield f"{entry.name}: {_plain(entry.value)}"
+            case NamedValue():
+                yield f"{entry.name}: {_format_value(entry.value)}"
             case _:
                 names = entry.__struct_fields__
                 if headed is not type(entry):
-                    yield _columns([name.upper().replace("_", " ") for name in names])
+                    yield _join_columns([name.upper().replace("_", " ") for name in names])
                 values = [getattr(entry, name) for name in names]
                 if "timestamp" in names:
                     at = names.index("timestamp")
-                    values[at] = output.moment(values[at])
-                yield _columns(values)
+                    values[at] = output.format_time(values[at])
+                yield _join_columns(values)
         headed = type(entry) if not isinstance(entry, Flaw | Remark) else headed
 
 
-def _columns(values: list[Any]) -> str:
+def _join_columns(values: list[Any]) -> str:
     return "  ".join(f"{value!s:>20}" for value in values)
 
 
-def _batch_lines(batch: Batch, *, is_wide: bool) -> Iterator[str]:
+def _batch_lines(batch: DumpedBatch, *, is_wide: bool) -> Iterator[str]:
     has_producer = batch.producer_id >= 0
     flags = ["control"] * batch.is_control + ["transactional"] * batch.is_transactional
     flags += ["log-append-time"] * batch.is_log_append_time
     crc = "ok" if batch.is_crc_ok else "WRONG"
     if is_wide:
-        crc += f" {batch.crc:08x}  from {output.moment(batch.base_timestamp)}"
+        crc += f" {batch.crc:08x}  from {output.format_time(batch.base_timestamp)}"
     yield BATCH_LINE.format(
         batch.position,
         f"{batch.base_offset}-{batch.last_offset}",
@@ -170,7 +170,7 @@ def _batch_lines(batch: Batch, *, is_wide: bool) -> Iterator[str]:
         f"{batch.producer_id}:{batch.producer_epoch}" if has_producer else "-",
         f"{batch.base_sequence}-{batch.last_sequence}" if has_producer else "-",
         batch.codec,
-        output.moment(batch.max_timestamp) if batch.max_timestamp >= 0 else "-",
+        output.format_time(batch.max_timestamp) if batch.max_timestamp >= 0 else "-",
         batch.size,
         " ".join([crc, *flags]),
     )
@@ -180,13 +180,13 @@ def _batch_lines(batch: Batch, *, is_wide: bool) -> Iterator[str]:
 def _record_line(record: dict[str, Any]) -> str:
     words = [f"{record['offset']:>12}"]
     if record["timestamp"] >= 0:
-        words.append(str(output.moment(record["timestamp"])))
+        words.append(str(output.format_time(record["timestamp"])))
     others = [name for name in record if name not in ("offset", "timestamp")]
-    words += [f"{name}={_plain(record[name])}" for name in others]
+    words += [f"{name}={_format_value(record[name])}" for name in others]
     return "           | " + " ".join(words)
 
 
-def _plain(value: Any) -> str:
+def _format_value(value: Any) -> str:
     """Return a value as one line of text, with control characters escaped."""
     if isinstance(value, dict | list):
         value = msgspec.json.encode(value).decode()

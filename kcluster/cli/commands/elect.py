@@ -10,7 +10,7 @@ from kcluster.cli.framework.options import (
     ClusterName,
     Format,
     OutputFormat,
-    milliseconds,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.client_core import operations
@@ -47,7 +47,7 @@ def elect_leaders(
     \b
     kcluster elect-leaders orders
     """
-    timeout_ms = milliseconds(timeout)
+    timeout_ms = parse_duration_ms(timeout)
     with kafka.local_admin(cluster, "no leader was elected", "kcluster status") as admin:
         partitions = kafka.find_partitions(admin, names) if names else None
         election = operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms)

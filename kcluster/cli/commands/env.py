@@ -10,7 +10,7 @@ from pathlib import Path
 
 import typer
 
-from kcluster.basics.command_hints import naming
+from kcluster.basics.command_hints import command_with_name
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -24,14 +24,14 @@ from kcluster.cli.framework.parameters import option
 app = typer.Typer()
 
 
-class Shell(enum.StrEnum):
+class EnvShell(enum.StrEnum):
     SH = "sh"
     BASH = "bash"
     ZSH = "zsh"
     FISH = "fish"
 
 
-class Client(enum.StrEnum):
+class ClientLibrary(enum.StrEnum):
     """The language, or the library, of a program that connects."""
 
     JAVA = "java"
@@ -44,11 +44,11 @@ class Client(enum.StrEnum):
 @app.command()
 def env(
     cluster: ClusterName = DEFAULT_CLUSTER,
-    shell: Shell | None = option("--shell", "Shell whose syntax to print ($SHELL by default)."),
+    shell: EnvShell | None = option("--shell", "Shell whose syntax to print ($SHELL by default)."),
     user: str | None = option(
         "--user NAME", "User that authenticates (admin by default, if the cluster requires it)."
     ),
-    client: Client | None = option(
+    client: ClientLibrary | None = option(
         "--for", "Print settings to paste into a program, in its language."
     ),
     output_format: OutputFormat = Format.TABLE,
@@ -83,15 +83,15 @@ def env(
     try:
         settings = client_settings(locate(cluster).absolute(), running_cluster(cluster), user)
     except UnknownPassword as error:
-        from kcluster.cli.commands.user import exists
+        from kcluster.cli.commands.user import user_exists
         from kcluster.supervisor_client.passwords import ADMIN
 
-        if not exists(user or ADMIN, cluster):
+        if not user_exists(user or ADMIN, cluster):
             raise
         raise error.reworded(
             why="the user exists, but kcluster keeps only the passwords that it has set. To keep"
             " the present one, give it with --password-file",
-            hint=naming("user password", user or ADMIN, f" -c {cluster}"),
+            hint=command_with_name("user password", user or ADMIN, f" -c {cluster}"),
         ) from None
     if client is not None:
         from kcluster.supervisor_client import pasted_settings
@@ -109,20 +109,22 @@ def env(
         return
     if shell is None:
         is_fish = Path(os.environ.get("SHELL", "")).name == "fish"
-        shell = Shell.FISH if is_fish else Shell.SH
+        shell = EnvShell.FISH if is_fish else EnvShell.SH
     for name in variables_of_other_cluster(os.environ):
         if name not in variables:
-            output.document(f"set -e {name}" if shell is Shell.FISH else f"unset {name}")
+            output.document(f"set -e {name}" if shell is EnvShell.FISH else f"unset {name}")
     for name, value in variables.items():
-        output.document(_line(name, value, shell))
+        output.document(_export_line(name, value, shell))
     if sys.stdout.isatty():
         command = f"kcluster env{cluster_option(cluster)}"
-        way = f"{command} --shell fish | source" if shell is Shell.FISH else f'eval "$({command})"'
+        way = (
+            f"{command} --shell fish | source" if shell is EnvShell.FISH else f'eval "$({command})"'
+        )
         output.note(f"to set them in this shell: {way}")
 
 
-def _line(name: str, value: str, shell: Shell) -> str:
-    if shell is Shell.FISH:
+def _export_line(name: str, value: str, shell: EnvShell) -> str:
+    if shell is EnvShell.FISH:
         quoted = value.replace("\\", "\\\\").replace("'", "\\'")
         return f"set -gx {name} '{quoted}'"
     return f"export {name}={shlex.quote(value)}"

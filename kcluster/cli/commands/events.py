@@ -12,14 +12,20 @@ from typing import NamedTuple
 
 import typer
 
-from kcluster.basics.clock import time_of_day
+from kcluster.basics.clock import format_time_of_day
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, process_ids, wall_time_ago
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.cli.framework.signal_handlers import following
+from kcluster.cli.framework.signal_handlers import until_terminated
 from kcluster.errors import InvalidInput, NotRunning
-from kcluster.observe.local_time import clock
-from kcluster.wire.bus.events import LASTING_TYPES, TYPES, ClusterEvent, first_after_loss, to_line
+from kcluster.observe.local_time import format_local_time
+from kcluster.wire.bus.events import (
+    LASTING_TYPES,
+    TYPES,
+    ClusterEvent,
+    first_after_loss,
+    to_journal_line,
+)
 
 app = typer.Typer()
 
@@ -32,7 +38,7 @@ class EventFormat(enum.StrEnum):
     JSONL = "jsonl"
 
 
-class Filter(NamedTuple):
+class EventFilter(NamedTuple):
     """The conditions that an event must meet to be printed."""
 
     types: frozenset[str]
@@ -57,7 +63,7 @@ class Filter(NamedTuple):
 
 
 @app.command()
-@following()
+@until_terminated()
 def events(
     what: str | None = argument(
         "[TOPIC[-PARTITION]]", "Only events of this topic or partition.", default=None
@@ -89,7 +95,7 @@ def events(
     \b
     kcluster events -f --type election,isr     # watch the brokers react to a failure
     """
-    from kcluster.supervisor_client.find import holder, recorded_cluster
+    from kcluster.supervisor_client.find import lock_holder_pid, recorded_cluster
 
     if report:
         if what or follow or types or broker or since or output_format is not EventFormat.TABLE:
@@ -98,27 +104,31 @@ def events(
         _print_report(cluster)
         return
     directory, cluster_file = recorded_cluster(cluster)
-    if follow and holder(directory) is None:
+    if follow and lock_holder_pid(directory) is None:
         raise NotRunning(
             f"cluster {cluster} is not running",
             "there are no new events to wait for",
             f"kcluster events -c {cluster}",
         )
-    wanted = _filter(
+    wanted = _parse_filter(
         what, types, process_ids(broker, [node.id for node in cluster_file.brokers]), since
     )
     last = -1
     newest: deque[ClusterEvent] = deque(maxlen=min(lines, sys.maxsize))
-    for event in _journal(directory):
+    for event in _read_journal(directory):
         last = event.seq
         if wanted.matches(event):
             newest.append(event)
     if lines:
-        _note_loss(directory, wanted, newest[0].at_ms if len(newest) == lines else wanted.since_ms)
-    _print(newest, output_format, cluster_file.first_id)
+        _warn_of_lost_events(
+            directory, wanted, newest[0].at_ms if len(newest) == lines else wanted.since_ms
+        )
+    _print_events(newest, output_format, cluster_file.first_id)
     if follow:
-        _print(
-            filter(wanted.matches, _new_events(cluster, last)), output_format, cluster_file.first_id
+        _print_events(
+            filter(wanted.matches, _follow_events(cluster, last)),
+            output_format,
+            cluster_file.first_id,
         )
 
 
@@ -128,18 +138,20 @@ def _print_report(name: str) -> None:
     import tempfile
 
     from kcluster.cluster import Cluster
-    from kcluster.cluster.project.origin import Origin
+    from kcluster.cluster.project.origin import ClusterOrigin
     from kcluster.cluster.report import report_lines
     from kcluster.supervisor_client.find import running_cluster
 
     is_ephemeral = running_cluster(name).is_ephemeral
     copies = Path(tempfile.mkdtemp(prefix="kcluster-logs-")) if is_ephemeral else None
     with Cluster.attach(name) as cluster:
-        for line in report_lines(cluster, Origin.of(cluster.directory).since_ns, copies):
+        for line in report_lines(cluster, ClusterOrigin.load(cluster.directory).since_ns, copies):
             output.data(line)
 
 
-def _filter(what: str | None, types: str | None, brokers: list[int], since: str | None) -> Filter:
+def _parse_filter(
+    what: str | None, types: str | None, brokers: list[int], since: str | None
+) -> EventFilter:
     chosen = frozenset(word.strip().lower() for word in (types or "").split(",") if word.strip())
     if unknown := sorted(chosen - TYPES.keys()):
         raise InvalidInput(
@@ -148,49 +160,53 @@ def _filter(what: str | None, types: str | None, brokers: list[int], since: str 
     topic, dash, number = (what or "").rpartition("-")
     is_partition = bool(dash and topic) and number.isdigit()
     topic, partition = (topic, int(number)) if is_partition else (what or "", -1)
-    return Filter(chosen, topic, partition, frozenset(brokers), wall_time_ago(since))
+    return EventFilter(chosen, topic, partition, frozenset(brokers), wall_time_ago(since))
 
 
-def _journal(directory: Path) -> Iterator[ClusterEvent]:
+def _read_journal(directory: Path) -> Iterator[ClusterEvent]:
     from kcluster.processes.datadir.journal import read_events
 
     return read_events(directory / "logs")
 
 
-def _note_loss(directory: Path, wanted: Filter, since_ms: int) -> None:
+def _warn_of_lost_events(directory: Path, wanted: EventFilter, since_ms: int) -> None:
     """Print a note if the journal has lost events that may belong to the output, which goes back to
     the wall time `since_ms`."""
-    complete = first_after_loss(_journal(directory))
+    complete = first_after_loss(_read_journal(directory))
     if complete is None:
         return
-    oldest = next(_journal(directory), complete)
+    oldest = next(_read_journal(directory), complete)
     if wanted.types and wanted.types <= LASTING_TYPES:
         if oldest.seq > 1 and since_ms < oldest.at_ms:
-            output.note(f"the journal is full: events before {clock(oldest.at_ms)} are gone")
+            output.note(
+                f"the journal is full: events before {format_local_time(oldest.at_ms)} are gone"
+            )
     elif since_ms < complete.at_ms:
-        text = f"the journal is full: events before {clock(complete.at_ms)} are gone"
+        text = f"the journal is full: events before {format_local_time(complete.at_ms)} are gone"
         if oldest.seq < complete.seq:
             text += f", except for those of the types {', '.join(sorted(LASTING_TYPES))}"
         output.note(text)
 
 
-def _new_events(cluster: str, last: int) -> Iterator[ClusterEvent]:
+def _follow_events(cluster: str, last: int) -> Iterator[ClusterEvent]:
     """Yield the events after the sequence number `last`, as they happen."""
     from kcluster.supervisor_client.find import connect
 
     with connect(cluster) as control:
-        yield from chain.from_iterable(control.follow(last, POLL_MS))
+        yield from chain.from_iterable(control.follow_events(last, POLL_MS))
 
 
-def _print(events: Iterable[ClusterEvent], output_format: EventFormat, first_id: int) -> None:
+def _print_events(
+    events: Iterable[ClusterEvent], output_format: EventFormat, first_id: int
+) -> None:
     for event in events:
         if output_format is EventFormat.JSONL:
-            output.document(to_line(event, first_id).decode().rstrip())
+            output.document(to_journal_line(event, first_id).decode().rstrip())
         else:
-            output.data(_line_of(event))
+            output.data(_format_event(event))
 
 
-def _line_of(event: ClusterEvent) -> str:
+def _format_event(event: ClusterEvent) -> str:
     by = f"   [broker {event.process}]" if event.process >= 0 and event.topic else ""
-    at = time_of_day(event.at_ms)
+    at = format_time_of_day(event.at_ms)
     return f"{at}  {event.type.upper():<10} {event.subject:<16} {event.text}{by}"

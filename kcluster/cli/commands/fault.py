@@ -8,20 +8,20 @@ from typing import Annotated
 
 import typer
 
-from kcluster.basics.model import counted, duration_text
+from kcluster.basics.model import duration_text, pluralize
 from kcluster.cli.commands.brokers import All, Ids, check_ids
 from kcluster.cli.framework import output
-from kcluster.cli.framework.numbers import percentage, size
+from kcluster.cli.framework.numbers import parse_percentage, parse_size
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
     Format,
     OutputFormat,
     broker_ids,
-    milliseconds,
+    parse_duration_ms,
     process_ids,
 )
-from kcluster.cli.framework.parameters import argument, flag, option, shared
+from kcluster.cli.framework.parameters import argument, flag, option, shared_option
 from kcluster.cluster.faults import BegunFault, Faults
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.find import connect
@@ -37,15 +37,16 @@ stopped. Several faults can be active at the same time.
     no_args_is_help=True,
 )
 
-Drop = Annotated[bool, shared("--drop", "Lose messages. This is the default.")]
-Delay = Annotated[str | None, shared("--delay TIME", "Deliver messages this much later.")]
+Drop = Annotated[bool, shared_option("--drop", "Lose messages. This is the default.")]
+Delay = Annotated[str | None, shared_option("--delay TIME", "Deliver messages this much later.")]
 Rate = Annotated[
-    str | None, shared("--rate BYTES", "Bytes per second to each receiver, such as 100k.")
+    str | None, shared_option("--rate BYTES", "Bytes per second to each receiver, such as 100k.")
 ]
 Share = Annotated[
-    str | None, shared("--share PERCENT", "Affect only this share of the messages, such as 10%.")
+    str | None,
+    shared_option("--share PERCENT", "Affect only this share of the messages, such as 10%."),
 ]
-ForTime = Annotated[str | None, shared("--for TIME", "End the fault after this time.")]
+ForTime = Annotated[str | None, shared_option("--for TIME", "End the fault after this time.")]
 
 
 @app.command()
@@ -97,16 +98,18 @@ def wait(
     kcluster fault wait 1
     kcluster fault wait 1 --times 3 --timeout 2m
     """
-    timeout_s = milliseconds(timeout) / 1000
+    timeout_s = parse_duration_ms(timeout) / 1000
     with connect(cluster) as control:
-        [fault] = control.command(DescribeFault(number)).faults
-        BegunFault(fault, control.command).wait(times, timeout_s)
-        [fault] = control.command(DescribeFault(number)).faults
+        [fault] = control.run_command(DescribeFault(number)).faults
+        BegunFault(fault, control.run_command).wait(times, timeout_s)
+        [fault] = control.run_command(DescribeFault(number)).faults
     if output_format is Format.JSON:
         output.json_result(faults=[fault])
     else:
         ids = ", ".join(map(repr, fault.client_ids))
-        output.tick(f"fault {number} has struck {counted(fault.struck or 0, 'request')}, of {ids}")
+        output.success(
+            f"fault {number} has struck {pluralize(fault.struck or 0, 'request')}, of {ids}"
+        )
 
 
 @app.command()
@@ -148,11 +151,12 @@ def link(
             "the shell takes 1>2 for a redirection to a file, unless it is in quotes",
             "kcluster fault link 1-2",
         )
-    begun = _faults(cluster).link(
-        between, one_way=one_way, drop=drop, delay=_seconds(delay), reorder=reorder,
-        rate=_rate(rate), repeat=repeat, share=_share(share), duration=_duration(for_time),
+    begun = _fault_injector(cluster).link(
+        between, one_way=one_way, drop=drop, delay=_seconds_or_zero(delay), reorder=reorder,
+        rate=_parse_rate(rate), repeat=repeat, share=_parse_share(share),
+        duration=_seconds_or_none(for_time),
     )  # fmt: skip
-    _show(begun, for_time, output_format)
+    _print_fault(begun, for_time, output_format)
 
 
 @app.command()
@@ -182,11 +186,12 @@ def clients(
     kcluster fault clients 2 --only answers    # requests are carried out, and nobody is told
     """
     check_ids(ids, "fault clients", is_enough=all)
-    begun = _faults(cluster).clients(
-        *broker_ids([] if all else ids), drop=drop, delay=_seconds(delay), rate=_rate(rate),
-        close=close, only=only, share=_share(share), duration=_duration(for_time),
+    begun = _fault_injector(cluster).clients(
+        *broker_ids([] if all else ids), drop=drop, delay=_seconds_or_zero(delay),
+        rate=_parse_rate(rate),
+        close=close, only=only, share=_parse_share(share), duration=_seconds_or_none(for_time),
     )  # fmt: skip
-    _show(begun, for_time, output_format)
+    _print_fault(begun, for_time, output_format)
 
 
 @app.command()
@@ -231,13 +236,13 @@ def request(
     kcluster fault request --api Produce --after --no-answer --times 1   # written, not acknowledged
     kcluster fault request 2 --delay 500ms --share 10%
     """
-    begun = _faults(cluster).request(
-        api or None, error=error, delay=_seconds(delay), no_answer=no_answer, close=close,
+    begun = _fault_injector(cluster).request(
+        api or None, error=error, delay=_seconds_or_zero(delay), no_answer=no_answer, close=close,
         after=after, topic=topic, partition=partition, client_id=client_id, first=first,
-        times=times or 0, share=_share(share), brokers=broker_ids(ids),
-        duration=_duration(for_time),
+        times=times or 0, share=_parse_share(share), brokers=broker_ids(ids),
+        duration=_seconds_or_none(for_time),
     )  # fmt: skip
-    _show(begun, for_time, output_format)
+    _print_fault(begun, for_time, output_format)
 
 
 @app.command()
@@ -273,37 +278,37 @@ def disk(
     """
     check_ids(ids, "fault disk", is_enough=all)
     chosen = [] if all else process_ids(ids, [0])  # The supervisor knows whether 0 is a broker.
-    begun = _faults(cluster).disk(
-        *chosen, full=full, slow=_seconds(slow), error=error, topic=topic,
-        duration=_duration(for_time),
+    begun = _fault_injector(cluster).disk(
+        *chosen, full=full, slow=_seconds_or_zero(slow), error=error, topic=topic,
+        duration=_seconds_or_none(for_time),
     )  # fmt: skip
-    _show(begun, for_time, output_format)
+    _print_fault(begun, for_time, output_format)
 
 
-def _faults(cluster: str) -> Faults:
+def _fault_injector(cluster: str) -> Faults:
     return Faults(partial(connect, cluster))
 
 
-def _seconds(time: str | None) -> float:
-    return _duration(time) or 0
+def _seconds_or_zero(time: str | None) -> float:
+    return _seconds_or_none(time) or 0
 
 
-def _duration(time: str | None) -> float | None:
-    return None if time is None else milliseconds(time) / 1000
+def _seconds_or_none(time: str | None) -> float | None:
+    return None if time is None else parse_duration_ms(time) / 1000
 
 
-def _rate(rate: str | None) -> int:
-    return 0 if rate is None else size(rate, "--rate", "--rate 100k")
+def _parse_rate(rate: str | None) -> int:
+    return 0 if rate is None else parse_size(rate, "--rate", "--rate 100k")
 
 
-def _share(share: str | None) -> float:
-    return 1.0 if share is None else percentage(share, "--share", "--share 10%")
+def _parse_share(share: str | None) -> float:
+    return 1.0 if share is None else parse_percentage(share, "--share", "--share 10%")
 
 
-def _show(begun: BegunFault, for_time: str | None, output_format: Format) -> None:
+def _print_fault(begun: BegunFault, for_time: str | None, output_format: Format) -> None:
     if output_format is Format.JSON:
         output.json_result(faults=[begun._shown])
     else:
-        until = "" if for_time is None else f", for {duration_text(milliseconds(for_time))}"
-        output.tick(f"fault {begun.number}: {begun.text}{until}")
+        until = "" if for_time is None else f", for {duration_text(parse_duration_ms(for_time))}"
+        output.success(f"fault {begun.number}: {begun.text}{until}")
         output.note(f"to end it: kcluster heal {begun.number}")

@@ -8,17 +8,17 @@ from typing import Annotated
 import msgspec
 import typer
 
-from kcluster.basics.command_hints import naming
-from kcluster.basics.model import TopicPartition, counted
+from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.kafka import (
-    admin_of,
-    as_objects,
     coordinators_admin,
-    note_deleted,
-    ranges,
-    refusing,
-    where,
+    explain_errors,
+    format_partitions,
+    note_deleted_records,
+    open_admin,
+    partitions_json,
+    target_options,
 )
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -27,15 +27,15 @@ from kcluster.cli.framework.options import (
     Format,
     IfExists,
     OutputFormat,
-    settings,
+    parse_settings,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.records import options as records
 from kcluster.cli.reports import streams_group
-from kcluster.cli.reports.settings import alter_configs, corrected, print_configs
+from kcluster.cli.reports.settings import alter_configs, corrected_options, print_configs
 from kcluster.client.admin import Admin
-from kcluster.client.positions import position
-from kcluster.client.resetting import new_offsets, refuse_active
+from kcluster.client.positions import parse_position
+from kcluster.client.resetting import compute_reset_offsets, require_inactive_group
 from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.results import SHARE, STREAMS, Group
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
@@ -49,20 +49,20 @@ Names = Annotated[list[str], argument("GROUP...", "Names of groups.")]
 Name = Annotated[str, argument("GROUP", "Name of the group.")]
 
 
-def _no_group(name: str, at: str) -> UsageError:
+def _group_not_found(name: str, at: str) -> UsageError:
     return NotFound(
         f"there is no group {name}", "no broker has a group of this name", f"kcluster group ls{at}"
     )
 
 
-def _described(
+def _describe_groups(
     admin: Admin, names: Sequence[str], at: str, *, with_offsets: bool = True
 ) -> list[Group]:
     groups = admin.describe_groups(names, with_offsets=with_offsets)
     existing = {group.group for group in groups}
     for name in names:
         if name not in existing:
-            raise _no_group(name, at)
+            raise _group_not_found(name, at)
     return groups
 
 
@@ -130,7 +130,7 @@ def describe(
     kcluster group describe billing
     """
     with coordinators_admin(cluster, bootstrap) as admin:
-        descriptions = _described(admin, names, where(cluster, bootstrap))
+        descriptions = _describe_groups(admin, names, target_options(cluster, bootstrap))
     in_flight = {}
     if shared := [group.group for group in descriptions if group.type == SHARE]:
         from kcluster.cli.reports import share_group
@@ -154,7 +154,7 @@ def describe(
     for place, group in enumerate(descriptions):
         if place:
             output.data("")
-        output.data(_headline(group))
+        output.data(_group_headline(group))
         if group.partitions and group.type == SHARE:
             is_wide = output_format is Format.WIDE
             states = in_flight.get(group.group)
@@ -170,11 +170,11 @@ def describe(
             output.table(columns[:count], [row[:count] for row in rows], numbers=columns[1:5])
         if group.type == STREAMS:
             streams_group.print_details(group)
-        note_deleted(
+        note_deleted_records(
             {TopicPartition(p.topic, p.partition): p.deleted for p in group.partitions if p.deleted}
         )
         if not group.are_members_known:
-            output.note(_unknown_members(group))
+            output.note(_unknown_members_text(group))
         elif group.why_not_ready:
             output.note(f"group {group.group} is not ready: {group.why_not_ready}")
         elif group.is_active and not any(p.member for p in group.partitions):
@@ -184,11 +184,11 @@ def describe(
             )
 
 
-def _unknown_members(group: Group) -> str:
+def _unknown_members_text(group: Group) -> str:
     return f"kcluster cannot read the members of group {group.group}, whose type is {group.type}"
 
 
-def _headline(group: Group) -> str:
+def _group_headline(group: Group) -> str:
     lags = [p.lag for p in group.partitions if p.lag is not None]
     protocol = f"  {group.protocol}" if group.protocol else ""
     if group.epoch is not None:
@@ -221,14 +221,21 @@ def members(
     kcluster group members billing
     """
     with coordinators_admin(cluster, bootstrap) as admin:
-        [group] = _described(admin, [name], where(cluster, bootstrap), with_offsets=False)
+        [group] = _describe_groups(
+            admin, [name], target_options(cluster, bootstrap), with_offsets=False
+        )
     if not group.are_members_known:
-        hint = naming("group describe", name, where(cluster, bootstrap))
-        raise UsageError(_unknown_members(group), "no request that it knows describes them", hint)
+        hint = command_with_name("group describe", name, target_options(cluster, bootstrap))
+        raise UsageError(
+            _unknown_members_text(group), "no request that it knows describes them", hint
+        )
     if output_format is Format.JSON:
         members = [
             msgspec.structs.asdict(member)
-            | {"partitions": as_objects(member.partitions), "target": as_objects(member.target)}
+            | {
+                "partitions": partitions_json(member.partitions),
+                "target": partitions_json(member.target),
+            }
             for member in group.members
         ]
         output.json_result(group=name, state=group.state, members=members)
@@ -242,7 +249,8 @@ def members(
     columns = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS", "ASSIGNED"]
     rows = [
         [member.member, member.instance_id, member.client_id, member.host or None,
-         len(member.partitions), ranges(member.partitions) or None] for member in group.members
+         len(member.partitions),
+         format_partitions(member.partitions) or None] for member in group.members
     ]  # fmt: skip
     if group.epoch is None or group.type == SHARE:
         output.table(columns, rows, numbers=["PARTITIONS"])
@@ -251,7 +259,7 @@ def members(
         [
             member.epoch,
             member.protocol,
-            None if member.is_reconciled else ranges(member.target) or "none",
+            None if member.is_reconciled else format_partitions(member.target) or "none",
         ]
         for member in group.members
     ]
@@ -283,12 +291,12 @@ def evict(
     kcluster group evict billing worker-1
     kcluster group evict billing --all
     """
-    at = where(cluster, bootstrap)
-    hint = naming("group members", name, at)
+    at = target_options(cluster, bootstrap)
+    hint = command_with_name("group members", name, at)
     if all == bool(ids):
         raise InvalidInput("group evict needs either members or --all", "", hint)
     with coordinators_admin(cluster, bootstrap) as admin:
-        _described(admin, [name], at, with_offsets=False)
+        _describe_groups(admin, [name], at, with_offsets=False)
         try:
             evicted = admin.remove_members(name, ids or None)
         except ApiError as error:
@@ -298,7 +306,7 @@ def evict(
     if output_format is Format.JSON:
         output.json_result(group=name, evicted=evicted)
     else:
-        output.tick(f"group {name}: {counted(len(evicted), 'member')} evicted")
+        output.success(f"group {name}: {pluralize(len(evicted), 'member')} evicted")
 
 
 @app.command()
@@ -320,23 +328,25 @@ def config(
     kcluster group config jobs -X share.auto.offset.reset=earliest
     kcluster group config jobs -o wide
     """
-    changes = settings(pairs)
+    changes = parse_settings(pairs)
 
-    def hint(error: ApiError) -> str:
-        options = corrected("group", changes, removed or [], error) or " -o wide"
-        return naming("group config", name, f"{options}{where(cluster, bootstrap)}")
+    def hint_for_error(error: ApiError) -> str:
+        options = corrected_options("group", changes, removed or [], error) or " -o wide"
+        return command_with_name(
+            "group config", name, f"{options}{target_options(cluster, bootstrap)}"
+        )
 
-    with admin_of(cluster, bootstrap) as admin:
+    with open_admin(cluster, bootstrap) as admin:
         if changes or removed:
-            with refusing(f"the settings of group {name} were not changed", hint):
+            with explain_errors(f"the settings of group {name} were not changed", hint_for_error):
                 alter_configs(admin, "group", name, changes, removed or [])
-            output.tick(f"group {name} changed")
+            output.success(f"group {name} changed")
             from kcluster.cli.reports.share_group import warn_of_lost_letters
             from kcluster.config.groups import DEAD_LETTER_TOPIC
 
             if topic := changes.get(DEAD_LETTER_TOPIC):
                 warn_of_lost_letters(admin, topic)
-        with refusing(f"cannot read the settings of group {name}", ""):
+        with explain_errors(f"cannot read the settings of group {name}", ""):
             configs = admin.configs(name, "group")
     print_configs("group", name, configs, output_format)
 
@@ -373,24 +383,26 @@ def reset(
         raise InvalidInput(
             "group reset needs either --to or --shift",
             "--to sets a position, and --shift moves the committed offset",
-            naming("group reset", name, " --to earliest --dry-run"),
+            command_with_name("group reset", name, " --to earliest --dry-run"),
         )  # fmt: skip
-    target = position(to, "--to start") if to is not None else shift or 0
-    at = where(cluster, bootstrap)
+    target = parse_position(to, "--to start") if to is not None else shift or 0
+    at = target_options(cluster, bootstrap)
     with coordinators_admin(cluster, bootstrap) as admin:
         committed = {}
-        for group in admin.describe_groups([name]) if topic else _described(admin, [name], at):
+        for group in (
+            admin.describe_groups([name]) if topic else _describe_groups(admin, [name], at)
+        ):
             if share and group.type != SHARE:
                 why = f"its type is {group.type}; leave out --share, or choose another name"
                 hint = f"kcluster group ls{at}"
                 raise InvalidInput(f"group {name} is not a share group", why, hint)
             share = group.type == SHARE
-            refuse_active(group, naming("group members", name, at))
+            require_inactive_group(group, command_with_name("group members", name, at))
             committed = {
                 TopicPartition(p.topic, p.partition): p.committed for p in group.partitions
             }
-        wanted = _wanted(admin, topic, at) if topic else sorted(committed)
-        plan = new_offsets(admin, wanted, committed, target)
+        wanted = _parse_topic_options(admin, topic, at) if topic else sorted(committed)
+        plan = compute_reset_offsets(admin, wanted, committed, target)
         if plan and not dry_run:
             admin.commit(name, plan, share=share)
     rows = [{**tp._asdict(), "before": committed.get(tp), "after": plan.get(tp)} for tp in wanted]
@@ -402,10 +414,10 @@ def reset(
     if dry_run:
         output.note("nothing was changed; run it without --dry-run to change the offsets")
     else:
-        output.tick(f"group {name}: offsets of {counted(len(plan), 'partition')} reset")
+        output.success(f"group {name}: offsets of {pluralize(len(plan), 'partition')} reset")
 
 
-def _wanted(admin: Admin, texts: Sequence[str], at: str) -> list[TopicPartition]:
+def _parse_topic_options(admin: Admin, texts: Sequence[str], at: str) -> list[TopicPartition]:
     """Return the partitions that `--topic` names: TOPIC for all of its partitions, TOPIC:0,2 for
     some."""
     wanted: set[TopicPartition] = set()
@@ -414,7 +426,7 @@ def _wanted(admin: Admin, texts: Sequence[str], at: str) -> list[TopicPartition]
         try:
             [described] = admin.topics([name])
         except ApiError as error:
-            raise records.refusal(error.code, "", name, at) from None
+            raise records.error_for_code(error.code, "", name, at) from None
         existing = [TopicPartition(name, p.index) for p in described.partitions]
         if not colon:
             wanted.update(existing)
@@ -455,16 +467,16 @@ def delete(
         errors = admin.do(try_delete_groups(names))
         deleted = [name for name in names if name not in errors]
         for name in deleted:
-            output.tick(f"group {name} deleted")
+            output.success(f"group {name} deleted")
         for name, error in errors.items():
             if error.code is ErrorCode.NON_EMPTY_GROUP:
-                hint = naming("group members", name, where(cluster, bootstrap))
+                hint = command_with_name("group members", name, target_options(cluster, bootstrap))
                 why = "it has members; stop them first"
                 raise UsageError(f"group {name} was not deleted", why, hint)
             if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
                 raise error
             if not if_exists:
-                raise _no_group(name, where(cluster, bootstrap))
+                raise _group_not_found(name, target_options(cluster, bootstrap))
             output.note(f"there is no group {name}")
     if output_format is Format.JSON:
         output.json_result(deleted=deleted)

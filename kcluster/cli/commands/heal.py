@@ -12,10 +12,10 @@ from kcluster.cli.framework.options import (
     ClusterName,
     Format,
     OutputFormat,
-    milliseconds,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument
-from kcluster.cli.reports.recovery import recoveries_shown
+from kcluster.cli.reports.recovery import show_recoveries
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.find import connect
 from kcluster.supervisor_client.process_commands import process_names
@@ -42,17 +42,17 @@ def heal(
     kcluster heal
     kcluster heal 2
     """
-    command = c.Heal(_numbers(numbers or []), milliseconds(timeout))
-    with connect(cluster) as control, recoveries_shown(control):
-        done = control.command(command)
+    command = c.Heal(_parse_fault_numbers(numbers or []), parse_duration_ms(timeout))
+    with connect(cluster) as control, show_recoveries(control):
+        done = control.run_command(command)
         down = [info.id for info in control.states() if info.state in ("killed", "stopped")]
     if output_format is Format.JSON:
         output.json_result(healed=done.faults)
         return
     for fault in done.faults:
-        output.tick(f"fault {fault.number} has ended: {fault.text}")
+        output.success(f"fault {fault.number} has ended: {fault.text}")
     if done.ids:
-        output.tick(f"{process_names(done.ids)}: running")
+        output.success(f"{process_names(done.ids)}: running")
     if not done.faults and not done.ids:
         output.note("no fault was active")
     if down and not command.numbers:
@@ -69,12 +69,12 @@ def repair(cluster: ClusterName = DEFAULT_CLUSTER, timeout: wait.Timeout = None)
     \b
     kcluster repair
     """
-    with wait.attached(cluster, timeout) as (running, seconds):
+    with wait.attach_with_timeout(cluster, timeout) as (running, seconds):
         running.repair(seconds)
-    output.tick(f"cluster {cluster} has no fault, and all its replicas are in sync")
+    output.success(f"cluster {cluster} has no fault, and all its replicas are in sync")
 
 
-def _numbers(words: list[str]) -> list[int]:
+def _parse_fault_numbers(words: list[str]) -> list[int]:
     """Return the numbers of the faults to heal. An empty list means all faults."""
     texts = [text.strip().lower() for word in words for text in word.split(",")]
     if "all" in texts:

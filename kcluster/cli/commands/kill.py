@@ -15,40 +15,52 @@ from typing import TYPE_CHECKING, Any
 import typer
 from msgspec.structs import asdict
 
-from kcluster.basics.model import COORDINATOR, counted, duration_text, output_id, time_text
-from kcluster.cli.commands.brokers import Coordinator, Ids, check_ids, selected
+from kcluster.basics.model import (
+    COORDINATOR,
+    duration_text,
+    format_duration,
+    pluralize,
+    process_output_id,
+)
+from kcluster.cli.commands.brokers import Coordinator, Ids, check_ids, selected_ids
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
     Format,
     OutputFormat,
-    milliseconds,
+    parse_duration_ms,
     parse_partition,
     process_ids,
 )
 from kcluster.cli.framework.parameters import flag, option
-from kcluster.cli.reports.verdict import as_json, command_of, exit_code, print_report, store_report
+from kcluster.cli.reports.verdict import (
+    as_json,
+    exit_code,
+    print_report,
+    rebuild_command_line,
+    store_report,
+)
 from kcluster.cluster.operations.kill import (
     LEADER_EXAMPLE,
     STEPS,
     KillPlan,
     KillResult,
-    carry_out,
+    execute_plan,
     is_finished,
-    moment_ms,
-    spreads,
     steps_of,
+    summarize_stages,
+    time_to_stage_ms,
 )
-from kcluster.cluster.operations.leader_ahead import KilledAhead
+from kcluster.cluster.operations.leader_ahead import LeaderAheadResult
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
-from kcluster.observe.timeline import Step, Timeline
+from kcluster.observe.timeline import FailoverStep, Timeline
 from kcluster.supervisor_client.find import running_cluster
 from kcluster.supervisor_client.process_commands import process_names
 
 if TYPE_CHECKING:
-    from kcluster.tools.chaos.reports.report import Report
+    from kcluster.tools.chaos.reports.report import LoadReport
 
 app = typer.Typer()
 
@@ -144,38 +156,38 @@ def kill_broker(
         signal=signal_name,
         loses_power=power_loss,
         is_silent=silent,
-        restart_after_ms=None if restart_after is None else milliseconds(restart_after),
+        restart_after_ms=None if restart_after is None else parse_duration_ms(restart_after),
         until=wait,
-        timeout_ms=None if timeout is None else milliseconds(timeout),
+        timeout_ms=None if timeout is None else parse_duration_ms(timeout),
         times=times,
-        interval_ms=milliseconds(interval),
+        interval_ms=parse_duration_ms(interval),
     )
     check_ids(ids, "kill-broker", is_enough=coordinator or random_one or leader_of is not None)
     recorded = running_cluster(cluster)
-    unnoticed_ms, has_summary = plan.unnoticed_ms(recorded), check or times > 1
+    unnoticed_ms, has_summary = plan.detection_delay_ms(recorded), check or times > 1
     if check and unnoticed_ms and plan.until == "none":
         plan.until = "elected"  # The load would end before the failover.
     if has_summary and plan.seed is not None:
         output.note(f"to choose the same brokers again: --seed {plan.seed}")
     with (
-        ProcessConnections.to(cluster) as connections,
-        _until_interrupted(has_summary or plan.until != "none") as is_over,
+        ProcessConnections.for_cluster(cluster) as connections,
+        _watch_for_interrupt(has_summary or plan.until != "none") as is_over,
     ):
-        plan.ids = selected(connections.control, ids, coordinator=coordinator)
-        on_step = (lambda _: None) if is_json else _printer(plan, has_summary=has_summary)
-        kill, report = partial(carry_out, connections, recorded, plan, on_step, is_over), None
+        plan.ids = selected_ids(connections.control, ids, coordinator=coordinator)
+        on_step = (lambda _: None) if is_json else _make_step_printer(plan, has_summary=has_summary)
+        kill, report = partial(execute_plan, connections, recorded, plan, on_step, is_over), None
         if check:
-            from kcluster.tools.chaos.checked_kills import under_load
+            from kcluster.tools.chaos.checked_kills import kill_under_load
 
-            command = command_of(context, **({"seed": seed} if random_one else {}))
-            result, report = under_load(cluster, plan, kill, output.note, is_over, command)
+            command = rebuild_command_line(context, **({"seed": seed} if random_one else {}))
+            result, report = kill_under_load(cluster, plan, kill, output.note, is_over, command)
             report = store_report(report, cluster, None, command)
         else:
             result = kill()
     if is_json and result.ahead is not None:
         output.json_result(**asdict(result.ahead))
     elif is_json and (result.timelines or check):
-        output.json(_as_json(plan, result, report, recorded.first_id))
+        output.json(_result_json(plan, result, report, recorded.first_id))
     elif has_summary and (result.timelines or check):
         _print_summary(plan, result, report)
     has_killed_broker = result.timelines and not result.error and (ids or random_one or leader_of)
@@ -190,24 +202,29 @@ def _compare_with_kafka(plan: KillPlan, session_ms: int) -> None:
         output.note("Apache Kafka needs about 10 s to notice a kill; see --silent, --like-kafka")
     elif plan.is_silent and session_ms < KAFKA_SESSION_MS:
         output.note(
-            f"the session is {time_text(session_ms)} (broker.session.timeout.ms of this cluster);"
-            f" in Apache Kafka it is {time_text(KAFKA_SESSION_MS)}, as with up --like-kafka"
+            f"the session is {format_duration(session_ms)} (broker.session.timeout.ms"
+            " of this cluster);"
+            f" in Apache Kafka it is {format_duration(KAFKA_SESSION_MS)}, as with up --like-kafka"
         )
 
 
-def _printer(plan: KillPlan, *, has_summary: bool) -> Callable[[Timeline | KilledAhead], None]:
+def _make_step_printer(
+    plan: KillPlan, *, has_summary: bool
+) -> Callable[[Timeline | LeaderAheadResult], None]:
     """Return a function that prints each kill: in one line with `has_summary`, and otherwise with a
     line for each step."""
     numbers = itertools.count(1)
     printed: list[str] = []
 
-    def print_step(step: Timeline | KilledAhead) -> None:
-        if isinstance(step, KilledAhead):
-            lines = step.texts[len(printed) :]
+    def print_step(step: Timeline | LeaderAheadResult) -> None:
+        if isinstance(step, LeaderAheadResult):
+            lines = step.sentences[len(printed) :]
             printed.extend(lines)
         else:
             lines = (
-                [_line(next(numbers), plan, step)] if has_summary else [*map(line_of, step.steps())]
+                [_format_kill(next(numbers), plan, step)]
+                if has_summary
+                else [*map(format_step, step.steps())]
             )
         for line in lines:
             output.data(line)
@@ -215,7 +232,7 @@ def _printer(plan: KillPlan, *, has_summary: bool) -> Callable[[Timeline | Kille
     return print_step
 
 
-def _exit_code(result: KillResult, report: Report | None) -> int:
+def _exit_code(result: KillResult, report: LoadReport | None) -> int:
     """Return the exit code of the run, or raise its error. Lost records take precedence over other
     errors."""
     check_code = 0 if report is None else exit_code(report)
@@ -228,11 +245,11 @@ def _exit_code(result: KillResult, report: Report | None) -> int:
     return EXIT_INTERRUPTED if result.is_interrupted else check_code
 
 
-def _print_summary(plan: KillPlan, result: KillResult, report: Report | None) -> None:
+def _print_summary(plan: KillPlan, result: KillResult, report: LoadReport | None) -> None:
     seed = "" if plan.seed is None else f", --seed {plan.seed}"
     of = f" of {plan.times}" if len(result.timelines) < plan.times else ""
     output.data(f"{len(result.timelines)}{of} kill{'s' * (plan.times > 1)}{seed}")
-    for name, spread in spreads(result.timelines).items():
+    for name, spread in summarize_stages(result.timelines).items():
         output.data(
             f"  {name.replace('_', ' '):<12}"
             f" p50 {spread.p50_ms:>8,.1f} ms   worst {spread.worst_ms:>8,.1f} ms"
@@ -241,8 +258,8 @@ def _print_summary(plan: KillPlan, result: KillResult, report: Report | None) ->
         print_report(report)
 
 
-def _as_json(
-    plan: KillPlan, result: KillResult, report: Report | None, first_id: int
+def _result_json(
+    plan: KillPlan, result: KillResult, report: LoadReport | None, first_id: int
 ) -> dict[str, Any]:
     head = {"schema": 1, "signal": plan.signal, "seed": plan.seed}
     if report is None and plan.times == 1:
@@ -252,20 +269,20 @@ def _as_json(
         **head,
         "kills": [
             {
-                "ids": [output_id(id, first_id) for id in timeline.victims],
-                **{f"{step}_ms": moment_ms(timeline, step) for step in STEPS},
+                "ids": [process_output_id(id, first_id) for id in timeline.victims],
+                **{f"{step}_ms": time_to_stage_ms(timeline, step) for step in STEPS},
                 "timeline": steps_of(timeline, first_id),
             }
             for timeline in result.timelines
         ],
-        "summary": spreads(result.timelines),
+        "summary": summarize_stages(result.timelines),
         "is_interrupted": result.is_interrupted,
         "check": None if report is None else as_json(report),
     }
 
 
 @contextlib.contextmanager
-def _until_interrupted(has_report: bool) -> Iterator[Callable[[], bool]]:
+def _watch_for_interrupt(has_report: bool) -> Iterator[Callable[[], bool]]:
     """Yield a function that says whether Ctrl-C was pressed.
 
     With `has_report`, Ctrl-C does not end the command at once, so that it can print its report.
@@ -273,36 +290,36 @@ def _until_interrupted(has_report: bool) -> Iterator[Callable[[], bool]]:
     if not has_report:
         yield lambda: False
         return
-    from kcluster.cli.commands.load import interrupts
+    from kcluster.cli.commands.load import catch_interrupts
 
-    with interrupts() as interrupted:
+    with catch_interrupts() as interrupted:
         yield interrupted.is_set
 
 
 # --- texts of the steps ---------------------------------------------------------------------
 
 
-def _line(number: int, plan: KillPlan, timeline: Timeline) -> str:
+def _format_kill(number: int, plan: KillPlan, timeline: Timeline) -> str:
     width = len(str(plan.times))
     parts = [f"kill {number:>{width}} of {plan.times}  {process_names(list(timeline.victims))}"]
     for step in STEPS:
-        ms = moment_ms(timeline, step)
+        ms = time_to_stage_ms(timeline, step)
         if ms is not None:
             parts.append(f"{step.replace('_', ' ')} {ms:,.1f} ms")
     if not is_finished(timeline, plan.until):
-        parts.append(f"last step: {timeline.reached()}")
+        parts.append(f"last step: {timeline.describe_stage()}")
     return "  ".join(parts)
 
 
-def line_of(step: Step) -> str:
+def format_step(step: FailoverStep) -> str:
     """Return the line for one failover step: the time since the signal, the process, and the
     event."""
     late = "   (its event was missed; this is the time of the next check)" if step.is_late else ""
-    return f"{step.ms:>9,.1f} ms  {process_names([step.id]):<16} {_description(step)}{late}"
+    return f"{step.ms:>9,.1f} ms  {process_names([step.id]):<16} {_describe_step(step)}{late}"
 
 
-def _description(step: Step) -> str:
-    count = counted(step.partitions or 0, "partition")
+def _describe_step(step: FailoverStep) -> str:
+    count = pluralize(step.partitions or 0, "partition")
     after = ""
     if step.first_ms is not None and step.first_ms != step.ms:
         after = f", the first after {step.first_ms:,.1f} ms, the last {step.partition}"

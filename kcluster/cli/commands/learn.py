@@ -9,11 +9,11 @@ from typing import Final
 import typer
 
 from kcluster.basics import command_hints, interpreter
-from kcluster.basics.model import COORDINATOR, counted
+from kcluster.basics.model import COORDINATOR, pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.framework.parameters import flag, option
-from kcluster.cli.framework.signal_handlers import following
+from kcluster.cli.framework.signal_handlers import until_terminated
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import connect
 
@@ -45,12 +45,12 @@ def learn(
     kcluster learn --list
     kcluster learn --text
     """
-    from kcluster.cli.commands.top import show, why_no_tui
+    from kcluster.cli.commands.top import run_tui, why_no_tui
     from kcluster.tools.learn import files, progress
 
-    course = files.read_all(lessons or files.shipped())
+    course = files.read_lessons(lessons or files.builtin_lessons_dir())
     if is_list:
-        done = progress.load(progress.path_of()).done
+        done = progress.load_progress(progress.progress_path()).done
         output.table(
             ["LESSON", "TITLE", "DONE"],
             [[number, entry.lesson.title, "yes" if entry.name in done else None]
@@ -59,48 +59,49 @@ def learn(
         )  # fmt: skip
         return
     if text:
-        from kcluster.cli.reports.lesson import carry_out
+        from kcluster.cli.reports.lesson import run_lessons
 
-        name = _usable(cluster)
-        with following(has_children=True):
-            carry_out(name, course)
+        name = _ensure_course_cluster(cluster)
+        with until_terminated(has_children=True):
+            run_lessons(name, course)
         output.note(f"cluster {name} is still running; to stop it: kcluster down")
         return
     problem = why_no_tui()
     if problem:
         raise UsageError("the TUI needs a terminal", problem, "kcluster learn --text")
-    name = _usable(cluster)
+    name = _ensure_course_cluster(cluster)
     from kcluster.tui.pages.learn import Learn
 
     Learn.directory = lessons
-    show(name, is_ascii=ascii, first="Learn")
+    run_tui(name, is_ascii=ascii, first="Learn")
 
 
-def _usable(cluster: str) -> str:
+def _ensure_course_cluster(cluster: str) -> str:
     """Return `cluster` if it has enough brokers. Otherwise return the name of the course's own
     cluster, and start that if it is not running."""
-    brokers = _brokers(cluster)
+    brokers = _count_brokers(cluster)
     if brokers >= BROKERS_MIN:
         return cluster
-    if _brokers(OWN_CLUSTER) < BROKERS_MIN:
+    if _count_brokers(OWN_CLUSTER) < BROKERS_MIN:
         if brokers:
-            output.note(f"cluster {cluster} has only {counted(brokers, 'broker')}")
+            output.note(f"cluster {cluster} has only {pluralize(brokers, 'broker')}")
         output.note(f"starting a cluster of {BROKERS_MIN} brokers for the course: {OWN_CLUSTER}")
         start = [
             "up", "-c", OWN_CLUSTER, "--brokers", str(BROKERS_MIN), "--any-port",
             "--detach", "--quiet",
         ]  # fmt: skip
         done = subprocess.run(
-            interpreter.command("kcluster.cli.main", *start), env=interpreter.environment(),
+            interpreter.python_command("kcluster.cli.main", *start),
+            env=interpreter.child_environment(),
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=False,
         )  # fmt: skip
         if done.returncode:
             raise typer.Exit(done.returncode)
-    command_hints.remember(["-c", OWN_CLUSTER])
+    command_hints.remember_command_line(["-c", OWN_CLUSTER])
     return OWN_CLUSTER
 
 
-def _brokers(cluster: str) -> int:
+def _count_brokers(cluster: str) -> int:
     """Return the number of brokers in the cluster, or 0 if it is not running."""
     try:
         with connect(cluster) as control:

@@ -19,16 +19,22 @@ from kcluster.cli.framework.options import (
     AcksOption,
     Bootstrap,
     ClusterName,
-    milliseconds,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import flag, option
-from kcluster.cli.framework.signal_handlers import handling
-from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, command_of, exit_code, show
+from kcluster.cli.framework.signal_handlers import handle_signals
+from kcluster.cli.reports.verdict import (
+    VerdictFormat,
+    VerdictOutput,
+    exit_code,
+    print_verdict,
+    rebuild_command_line,
+)
 from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
     from kcluster.tools.chaos.load.run import Progress
-    from kcluster.tools.chaos.reports.report import Figures
+    from kcluster.tools.chaos.reports.report import LoadFigures
 
 app = typer.Typer()
 
@@ -115,7 +121,7 @@ def load(
     from kcluster.tools.chaos.load.run import run_load
 
     output.be_quiet_if(output_format is VerdictFormat.JSON)
-    duration_ms = milliseconds(duration)
+    duration_ms = parse_duration_ms(duration)
     plan = LoadPlan(
         topic=topic,
         partitions=partitions,
@@ -129,7 +135,7 @@ def load(
         group=group,
         is_idempotent=idempotent,
         has_transactions=transactions,
-        settle_s=milliseconds(settle) / 1000,
+        settle_s=parse_duration_ms(settle) / 1000,
         has_share_group=share,
         retention_bytes=retention_bytes,
     )
@@ -149,29 +155,33 @@ def load(
         name = "--share" if share else "--group"
         raise InvalidInput(f"{name} needs readers", "--readers is 0", "--readers 2")
     task = LoadTask(
-        plan, command_of(context), cluster, bootstrap, connection_options.target(cluster, bootstrap)
+        plan,
+        rebuild_command_line(context),
+        cluster,
+        bootstrap,
+        connection_options.broker_target(cluster, bootstrap),
     )
     printer = _ProgressPrinter(
         as_json=progress and output_format is VerdictFormat.JSON, has_transactions=transactions
     )
-    with waiting.shown():
-        report = run_load(task, printer.print, interrupts)
-    show(report, output_format)
+    with waiting.show_reasons():
+        report = run_load(task, printer.print, catch_interrupts)
+    print_verdict(report, output_format)
     return exit_code(report)
 
 
 @contextmanager
-def interrupts() -> Iterator[threading.Event]:
+def catch_interrupts() -> Iterator[threading.Event]:
     """Yield an event that the first Ctrl-C or SIGTERM sets, so that the load stops writing. A
     second signal raises KeyboardInterrupt."""
     interrupted = threading.Event()
 
-    def note(number: int, _: object) -> None:
+    def on_signal(number: int, _: object) -> None:
         if interrupted.is_set():
             raise KeyboardInterrupt
         interrupted.set()
 
-    with handling((signal.SIGINT, signal.SIGTERM), note):
+    with handle_signals((signal.SIGINT, signal.SIGTERM), on_signal):
         yield interrupted
 
 
@@ -193,37 +203,37 @@ class _ProgressPrinter:
             output.note(progress)
         elif isinstance(progress, WritingEnded):
             if self._is_live:
-                output.live("")
-            output.note(self._line(progress.figures, progress.figures.acknowledged, 0.0))
+                output.show_progress("")
+            output.note(self._format_progress(progress.figures, progress.figures.acknowledged, 0.0))
         else:
-            self._tick(progress)
+            self._on_tick(progress)
 
-    def _tick(self, figures: Figures) -> None:
+    def _on_tick(self, figures: LoadFigures) -> None:
         self._ticks += 1
         self._recent += figures.recent
         if self._as_json and not self._ticks % JSON_TICKS:
             output.json(figures)
         if self._is_live or not self._ticks % PLAIN_TICKS:
-            line = self._line(figures, self._recent, self._printed_s)
-            output.live(line) if self._is_live else output.note(line)
+            line = self._format_progress(figures, self._recent, self._printed_s)
+            output.show_progress(line) if self._is_live else output.note(line)
             self._recent, self._printed_s = 0, figures.seconds
 
-    def _line(self, figures: Figures, records: int, since_s: float) -> str:
+    def _format_progress(self, figures: LoadFigures, records: int, since_s: float) -> str:
         """Return a progress line. Its rate is that of `records` records since the time
         `since_s`."""
 
-        def ms(value: float | None) -> str:
+        def format_ms(value: float | None) -> str:
             return "-" if value is None else duration_text(value)
 
         parts = [
             f"{figures.seconds:.0f} s",
             f"{records / max(figures.seconds - since_s, 0.001):,.0f}/s",
-            f"p50 {ms(figures.p50_ms)}",
-            f"p99 {ms(figures.p99_ms)}",
+            f"p50 {format_ms(figures.p50_ms)}",
+            f"p99 {format_ms(figures.p99_ms)}",
             f"acknowledged {figures.acknowledged:,}",
             f"in flight {figures.under_way:,}",
             f"{'not committed' if self._has_transactions else 'unknown'} {figures.unknown:,}",
-            f"gap {ms(figures.longest_gap_ms)}",
+            f"gap {format_ms(figures.longest_gap_ms)}",
         ]
         if figures.failed:
             parts.append(f"failed {figures.failed:,}")

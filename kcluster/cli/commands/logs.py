@@ -7,12 +7,12 @@ from pathlib import Path
 
 import typer
 
-from kcluster.basics.clock import time_of_day
+from kcluster.basics.clock import format_time_of_day
 from kcluster.basics.model import CONTROLLER_NAMES
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.cli.framework.signal_handlers import following
+from kcluster.cli.framework.signal_handlers import until_terminated
 from kcluster.errors import NotFound
 from kcluster.processes.datadir.workdir import process_name
 from kcluster.supervisor_client.find import recorded_cluster
@@ -25,7 +25,7 @@ TAIL_BYTES = 4 << 20
 
 
 @app.command()
-@following()
+@until_terminated()
 def logs(
     who: list[str] | None = argument(
         "[ID|coordinator|controller|supervisor|registry]...",
@@ -58,17 +58,19 @@ def logs(
                 f"there are logs of {', '.join(valid)}",
                 "kcluster logs",
             )
-    tails = [_Tail(directory / "logs" / f"{name}.log", name) for name in names]
-    merged = sorted((line for tail in tails for line in tail.read()), key=lambda line: line[0])
+    tails = [_LogFileTail(directory / "logs" / f"{name}.log", name) for name in names]
+    merged = sorted(
+        (line for tail in tails for line in tail.read_new_lines()), key=lambda line: line[0]
+    )
     for _, text in merged[-lines:] if lines else []:
         output.data(text)
     while follow:
         time.sleep(FOLLOW_S)
-        for _, text in sorted(line for tail in tails for line in tail.read()):
+        for _, text in sorted(line for tail in tails for line in tail.read_new_lines()):
             output.data(text)
 
 
-class _Tail:
+class _LogFileTail:
     """Reads one log file while it grows."""
 
     def __init__(self, path: Path, name: str) -> None:
@@ -77,7 +79,7 @@ class _Tail:
         self._position = -1
         self._last_ms = 0
 
-    def read(self) -> list[tuple[int, str]]:
+    def read_new_lines(self) -> list[tuple[int, str]]:
         """Return the new complete lines, each with its wall time in ms. A line without a time, such
         as one of a traceback, gets that of the line before it."""
         try:
@@ -93,12 +95,14 @@ class _Tail:
             return []
         end = data.rfind(b"\n") + 1
         self._position += end
-        return [self._line(line) for line in data[:end].decode("utf-8", "replace").splitlines()]
+        return [
+            self._parse_line(line) for line in data[:end].decode("utf-8", "replace").splitlines()
+        ]
 
-    def _line(self, line: str) -> tuple[int, str]:
+    def _parse_line(self, line: str) -> tuple[int, str]:
         stamp, _, text = line.partition(" ")
         if stamp.isdigit() and len(stamp) >= 13:
             self._last_ms = int(stamp)
         else:
             text = line
-        return self._last_ms, f"{time_of_day(self._last_ms)} {self._name:<12} {text}"
+        return self._last_ms, f"{format_time_of_day(self._last_ms)} {self._name:<12} {text}"

@@ -34,26 +34,26 @@ def metrics(
     """
     from prometheus_client import generate_latest
 
-    from kcluster.observe.metrics_server import ClusterCollector, serving
+    from kcluster.observe.metrics_server import ClusterCollector, serve_metrics
 
     if once:
         with ClusterCollector(cluster) as collector:
             output.document(generate_latest(collector).decode().rstrip())
         return
-    with serving(cluster, port, host) as (url, collector):
+    with serve_metrics(cluster, port, host) as (url, collector):
         output.data(url)
         collector.wait()
 
 
-def serve_beside(cluster: str, port: int) -> str:
+def start_metrics_process(cluster: str, port: int) -> str:
     """Start a separate process that serves the metrics as long as the cluster runs, and return
     their address. Raises UsageError if it does not start."""
     import subprocess
 
     command = ["metrics", "-c", cluster, "--port", str(port)]
     server = subprocess.Popen(
-        interpreter.command("kcluster.cli.main", *command),
-        env=interpreter.environment(),
+        interpreter.python_command("kcluster.cli.main", *command),
+        env=interpreter.child_environment(),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

@@ -16,7 +16,7 @@ from kcluster.cli.framework.options import (
     ClusterName,
     Format,
     OutputFormat,
-    milliseconds,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.client import positions, trimming
@@ -53,14 +53,14 @@ def offsets(
     \b
     kcluster topic offsets orders --at @-5m
     """
-    time = None if at is None else _position(at, "--at @-5m", Place.TIME)
-    with kafka.admin_of(cluster, bootstrap) as admin:
-        partitions = kafka.find_partitions(admin, [name], kafka.where(cluster, bootstrap))
+    time = None if at is None else _parse_position(at, "--at @-5m", Place.TIME)
+    with kafka.open_admin(cluster, bootstrap) as admin:
+        partitions = kafka.find_partitions(admin, [name], kafka.target_options(cluster, bootstrap))
         topic = partitions[0].topic
-        with _reading_offsets(topic):
+        with _report_offset_errors(topic):
             earliest = admin.offsets(partitions, EARLIEST)
             latest = admin.offsets(partitions, LATEST)
-            newest = _newest(admin, partitions)
+            newest = _max_timestamp_offsets(admin, partitions)
             since = admin.offsets(partitions, time.value) if time is not None else {}
     rows: list[dict[str, Any]] = [
         {
@@ -68,9 +68,9 @@ def offsets(
             "leader": latest[tp].leader,
             "earliest": earliest[tp].offset,
             "latest": latest[tp].offset,
-            "max_timestamp_offset": _known(newest[tp].offset),
-            "max_timestamp": _known(newest[tp].timestamp),
-            **({"at": _known(since[tp].offset)} if since else {}),
+            "max_timestamp_offset": _none_if_negative(newest[tp].offset),
+            "max_timestamp": _none_if_negative(newest[tp].timestamp),
+            **({"at": _none_if_negative(since[tp].offset)} if since else {}),
         }
         for tp in partitions
     ]
@@ -79,17 +79,17 @@ def offsets(
         return
     numbers = ["PARTITION", "LEADER", "EARLIEST", "LATEST", "NEWEST"]
     columns = [*numbers, "TIME OF NEWEST", *(["AT"] if at else [])]
-    shown = [row | {"max_timestamp": output.moment(row["max_timestamp"])} for row in rows]
+    shown = [row | {"max_timestamp": output.format_time(row["max_timestamp"])} for row in rows]
     output.table(columns, [[*row.values()] for row in shown], numbers=[*numbers, *columns[6:]])
 
 
-def _known(value: int) -> int | None:
+def _none_if_negative(value: int) -> int | None:
     return value if value >= 0 else None
 
 
-def _position(text: str, example: str, *places: Place) -> From:
+def _parse_position(text: str, example: str, *places: Place) -> From:
     """Parse a position from the command line. Raises UsageError if its type is not in `places`."""
-    parsed = positions.position(text, example)
+    parsed = positions.parse_position(text, example)
     if parsed.place not in places:
         known = {Place.END: "end", Place.OFFSET: "an offset", Place.TIME: "@TIME"}
         raise InvalidInput(f"{text!r} cannot be used here",
@@ -98,7 +98,9 @@ def _position(text: str, example: str, *places: Place) -> From:
     return parsed
 
 
-def _newest(admin: Admin, partitions: list[TopicPartition]) -> dict[TopicPartition, Offset]:
+def _max_timestamp_offsets(
+    admin: Admin, partitions: list[TopicPartition]
+) -> dict[TopicPartition, Offset]:
     """Return the offset of the record with the largest timestamp in each partition. If a leader is
     too old for this lookup, print a note and return the offset -1 for all."""
     try:
@@ -111,7 +113,7 @@ def _newest(admin: Admin, partitions: list[TopicPartition]) -> dict[TopicPartiti
 
 
 @contextmanager
-def _reading_offsets(topic: str) -> Iterator[None]:
+def _report_offset_errors(topic: str) -> Iterator[None]:
     """Turn an ApiError in the `with` block into a UsageError."""
     try:
         yield
@@ -142,9 +144,11 @@ def trim(
     \b
     kcluster topic trim orders-0 --before 1000
     """
-    position = _position(before, "kcluster topic trim --help", Place.END, Place.OFFSET, Place.TIME)
-    with kafka.admin_of(cluster, bootstrap) as admin:
-        partitions = kafka.find_partitions(admin, [name], kafka.where(cluster, bootstrap))
+    position = _parse_position(
+        before, "kcluster topic trim --help", Place.END, Place.OFFSET, Place.TIME
+    )
+    with kafka.open_admin(cluster, bootstrap) as admin:
+        partitions = kafka.find_partitions(admin, [name], kafka.target_options(cluster, bootstrap))
         topic = partitions[0].topic
         if position.place is Place.OFFSET and len(partitions) > 1:
             raise InvalidInput(
@@ -152,14 +156,14 @@ def trim(
                 f"{name} has {len(partitions)} partitions, and each has its own offsets",
                 f"kcluster topic trim {name}-0 --before {before}",
             )
-        with _reading_offsets(topic):
+        with _report_offset_errors(topic):
             wanted = trimming.offsets_at(admin, partitions, position)
-        results = trimming.trim(admin, wanted, milliseconds(timeout)).items()
+        results = trimming.trim_partitions(admin, wanted, parse_duration_ms(timeout)).items()
     rows = [
         {
             "partition": tp.partition,
             "before": wanted[tp],
-            "log_start": None if isinstance(result, ApiError) else _known(result),
+            "log_start": None if isinstance(result, ApiError) else _none_if_negative(result),
             "error": result.code.name if isinstance(result, ApiError) else None,
         }
         for tp, result in results
@@ -171,5 +175,5 @@ def trim(
         output.table(columns, [[*row.values()] for row in rows], numbers=columns[:3])
     for tp, result in results:
         if isinstance(result, ApiError):
-            hint = f"kcluster topic offsets {topic}{kafka.where(cluster, bootstrap)}"
-            raise kafka.refusal(f"{tp} was not trimmed", result, hint)
+            hint = f"kcluster topic offsets {topic}{kafka.target_options(cluster, bootstrap)}"
+            raise kafka.to_usage_error(f"{tp} was not trimmed", result, hint)

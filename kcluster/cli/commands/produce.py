@@ -11,8 +11,8 @@ from contextlib import closing, nullcontext, suppress
 import typer
 
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.kafka import where
-from kcluster.cli.framework.numbers import milliseconds
+from kcluster.cli.framework.kafka import target_options
+from kcluster.cli.framework.numbers import parse_duration_ms
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Acks,
@@ -28,8 +28,8 @@ from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.errors import ApiError, InvalidInput, UsageError
 from kcluster.observe.files import encodings
-from kcluster.observe.files.jsonl import Input, Parse, parsed
-from kcluster.observe.files.record_template import unescaped
+from kcluster.observe.files.jsonl import InputRecord, Parse, parse_record
+from kcluster.observe.files.record_template import expand_escapes
 from kcluster.wire.records.batches import Header
 from kcluster.wire.records.compression import Compression
 from kcluster.wire.records.schema_ids import HEADER_ENDING
@@ -152,16 +152,16 @@ def produce(
     kcluster produce orders --schema orders-value.avsc < orders.jsonl
     kcluster produce accounts -K : --transaction transfer
     """
-    at = where(cluster, bootstrap)
-    delimiter = _delimiter(key_delimiter, key, input_format)
-    headers = _headers(header or [])
+    at = target_options(cluster, bootstrap)
+    delimiter = _parse_delimiter(key_delimiter, key, input_format)
+    headers = _parse_headers(header or [])
     reader = encodings.LineReader(
-        encodings.codec_named(encoding),
+        encodings.normalize_encoding(encoding),
         is_json=input_format is InputFormat.JSONL or schema is not None,
         source=f"kcluster produce {topic}{at}",
     )
     is_typed = value is None and sys.stdin is not None and sys.stdin.isatty()
-    delivery_timeout_ms = _timeout_ms("--delivery-timeout", delivery_timeout)
+    delivery_timeout_ms = _parse_timeout_ms("--delivery-timeout", delivery_timeout)
     _check_transaction(transaction, acks, enable_idempotence=idempotence, aborts=abort)
     settings = ProducerSettings(
         acks=acks.number,
@@ -170,12 +170,14 @@ def produce(
         # A line typed on a terminal is sent at once, not held back to fill a batch.
         linger_ms=0 if value is not None or is_typed else 5,
         delivery_timeout_ms=delivery_timeout_ms,
-        request_ms=min(delivery_timeout_ms, _timeout_ms("--request-timeout", request_timeout)),
+        request_ms=min(
+            delivery_timeout_ms, _parse_timeout_ms("--request-timeout", request_timeout)
+        ),
         transactional_id=transaction,
-        transaction_timeout_ms=_timeout_ms("--transaction-timeout", transaction_timeout),
+        transaction_timeout_ms=_parse_timeout_ms("--transaction-timeout", transaction_timeout),
     )
     key_bytes = None if key is None else os.fsencode(key)
-    parse = _parser(input_format, delimiter)
+    parse = _make_line_parser(input_format, delimiter)
     schemas = {"key": (key_schema, key_message), "value": (schema, message)}
     if any(pair != (None, None) for pair in schemas.values()):
         from kcluster.registry.schema_records import encoding_parser
@@ -185,7 +187,7 @@ def produce(
         key_bytes = None
     checks_subject = schema is None
     with (
-        options.reach(cluster, bootstrap) as transport,
+        options.open_transport(cluster, bootstrap) as transport,
         # Its background thread must not use the transport while that is closed.
         closing(Producer(transport, settings)) as producer,
     ):
@@ -193,13 +195,13 @@ def produce(
         producer._on_created(lambda _: output.note(is_new))
         sender = Sender(producer, settings, topic, at, rate)
 
-        def lines() -> Iterator[bytes]:
+        def input_lines() -> Iterator[bytes]:
             if value is not None:
                 yield os.fsencode(value)
                 return
             is_last = False
             while not is_last:
-                chunk = sender.read()
+                chunk = sender.read_input()
                 is_last = not chunk
                 yield from reader.feed(chunk, is_last=is_last)
                 if reader.problem is not None:
@@ -213,35 +215,37 @@ def produce(
                         output.note(
                             f"transaction {transaction}: Ctrl-D {ends} it, Ctrl-C aborts it"
                         )
-                    for number, line in enumerate(lines(), 1):
+                    for number, line in enumerate(input_lines(), 1):
                         if (record := parse(line, number)) is not None:
-                            if checks_subject and _is_plain(record):
+                            if checks_subject and _lacks_schema_id(record):
                                 checks_subject = False
-                                _note_subject(topic, cluster, bootstrap, registry)
+                                _warn_if_subject_exists(topic, cluster, bootstrap, registry)
                             sender.send(record, key_bytes, headers, partition)
             except KeyboardInterrupt:
                 output.note("")
-                sender.give_up()
+                sender.finish_interrupted()
             except (UsageError, ApiError) as problem:
                 sender.fail(problem)
             else:
                 sender.finish()
 
 
-def _is_plain(record: Input) -> bool:
+def _lacks_schema_id(record: InputRecord) -> bool:
     """Return whether the record has a value, but no schema id in that value or in a header."""
     if not record.value or record.value[0] == 0:
         return False
     return not any(name.endswith(HEADER_ENDING.decode()) for name, _ in record.headers)
 
 
-def _note_subject(topic: str, cluster: str, bootstrap: str | None, url: str | None) -> None:
+def _warn_if_subject_exists(
+    topic: str, cluster: str, bootstrap: str | None, url: str | None
+) -> None:
     """Print a note if the topic has a subject, because deserializers fail on values without a
     schema."""
     subject = f"{topic}-value"
     with (
         suppress(UsageError),
-        connection_options.registry(cluster, bootstrap, url) or nullcontext() as client,
+        connection_options.find_registry(cluster, bootstrap, url) or nullcontext() as client,
     ):
         if client is not None:
             client.timeout_s, client.patience_s = REGISTRY_S, 0
@@ -252,8 +256,8 @@ def _note_subject(topic: str, cluster: str, bootstrap: str | None, url: str | No
             )
 
 
-def _timeout_ms(option: str, text: str) -> int:
-    timeout_ms = milliseconds(text)
+def _parse_timeout_ms(option: str, text: str) -> int:
+    timeout_ms = parse_duration_ms(text)
     if not 0 < timeout_ms <= TIMEOUT_MS_MAX:
         raise InvalidInput(
             f"{option} cannot be {text}", "it must be at least 1ms and at most 24d", f"{option} 10s"
@@ -282,13 +286,13 @@ def _check_transaction(
 # --- from lines to records ------------------------------------------------------------------
 
 
-def _parser(input_format: InputFormat, delimiter: bytes | None) -> Parse:
+def _make_line_parser(input_format: InputFormat, delimiter: bytes | None) -> Parse:
     if input_format is InputFormat.JSONL:
-        return lambda line, number: parsed(line, number) if line.strip() else None
+        return lambda line, number: parse_record(line, number) if line.strip() else None
     if delimiter is None:
-        return lambda line, number: Input(number, line)
+        return lambda line, number: InputRecord(number, line)
 
-    def with_key(line: bytes, number: int) -> Input | None:
+    def split_key_and_value(line: bytes, number: int) -> InputRecord | None:
         key, found, value = line.partition(delimiter)
         if not found:
             if not line.strip():
@@ -299,12 +303,12 @@ def _parser(input_format: InputFormat, delimiter: bytes | None) -> Parse:
                 " value",
                 f"the line is {excerpt!r}",
             )
-        return Input(number, value, key)
+        return InputRecord(number, value, key)
 
-    return with_key
+    return split_key_and_value
 
 
-def _delimiter(text: str | None, key: str | None, input_format: InputFormat) -> bytes | None:
+def _parse_delimiter(text: str | None, key: str | None, input_format: InputFormat) -> bytes | None:
     if text is None:
         return None
     why = ""
@@ -312,7 +316,7 @@ def _delimiter(text: str | None, key: str | None, input_format: InputFormat) -> 
         why = "-k sets the key of every record, and -K takes it from each line"
     elif input_format is InputFormat.JSONL:
         why = 'with -i jsonl, the key is the field "key" of the line'
-    delimiter = unescaped(text)
+    delimiter = expand_escapes(text)
     if not delimiter or b"\n" in delimiter:
         why = "it must not be empty or contain a newline"
     if why:
@@ -320,7 +324,7 @@ def _delimiter(text: str | None, key: str | None, input_format: InputFormat) -> 
     return delimiter
 
 
-def _headers(texts: list[str]) -> list[Header]:
+def _parse_headers(texts: list[str]) -> list[Header]:
     headers: list[Header] = []
     for text in texts:
         name, equals, value = text.partition("=")

@@ -9,9 +9,9 @@ import typer
 
 from kcluster.cli.framework import output
 from kcluster.cli.framework.kafka import local_admin
-from kcluster.cli.framework.numbers import number, size
+from kcluster.cli.framework.numbers import parse_number, parse_size
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
-from kcluster.cli.framework.parameters import flag, option, shared
+from kcluster.cli.framework.parameters import flag, option, shared_option
 from kcluster.client_core.results import ClientQuota
 from kcluster.core.metadata.quotas import (
     CLIENT_ID,
@@ -44,14 +44,14 @@ DEFAULT_NAME = "(default)"
 EXAMPLE = "kcluster quota set --client-id app --produce 1M"
 
 ClientId = Annotated[
-    str | None, shared("--client-id NAME", "Quotas of clients with this client id.")
+    str | None, shared_option("--client-id NAME", "Quotas of clients with this client id.")
 ]
-User = Annotated[str | None, shared("--user NAME", "Quotas of this user.")]
+User = Annotated[str | None, shared_option("--user NAME", "Quotas of this user.")]
 Default = Annotated[
-    bool, shared("--default", "Quotas of all client ids without quotas of their own.")
+    bool, shared_option("--default", "Quotas of all client ids without quotas of their own.")
 ]
 DefaultUser = Annotated[
-    bool, shared("--default-user", "Quotas of all users without quotas of their own.")
+    bool, shared_option("--default-user", "Quotas of all users without quotas of their own.")
 ]
 
 
@@ -75,8 +75,8 @@ def ls(
         output.json_result(quotas=rows)
     elif rows:
         cells = [
-            [_shown(row.entity, kind) for kind in (USER, CLIENT_ID)]
-            + [_figure(key, row.quotas.get(key)) for key in KEYS]
+            [_entity_name(row.entity, kind) for kind in (USER, CLIENT_ID)]
+            + [_format_quota(key, row.quotas.get(key)) for key in KEYS]
             for row in rows
         ]
         columns = ["USER", "CLIENT ID", "PRODUCE", "CONSUME", "REQUEST"]
@@ -95,14 +95,14 @@ def _sort_key(row: ClientQuota) -> list[tuple[bool, bool, str]]:
     ]
 
 
-def _shown(entity: dict[str, str | None], kind: str) -> str | None:
+def _entity_name(entity: dict[str, str | None], kind: str) -> str | None:
     if kind not in entity:
         return None
     name = entity[kind]
     return DEFAULT_NAME if name is None else name
 
 
-def _figure(key: str, value: float | None) -> str | None:
+def _format_quota(key: str, value: float | None) -> str | None:
     if value is None:
         return None
     return f"{value:g}%" if key == REQUEST_PERCENTAGE else f"{output.size(int(value))}/s"
@@ -132,20 +132,20 @@ def set_(
     \b
     kcluster quota set --client-id app --produce 1M --consume 2M --request 50
     """
-    entity = _entity(client_id, user, default, default_user, EXAMPLE)
+    entity = _parse_entity(client_id, user, default, default_user, EXAMPLE)
     values = {
-        PRODUCER_BYTE_RATE: _rate("--produce", produce),
-        CONSUMER_BYTE_RATE: _rate("--consume", consume),
-        REQUEST_PERCENTAGE: _percentage(request),
+        PRODUCER_BYTE_RATE: _parse_rate("--produce", produce),
+        CONSUMER_BYTE_RATE: _parse_rate("--consume", consume),
+        REQUEST_PERCENTAGE: _parse_percentage(request),
     }
     changes = {key: value for key, value in values.items() if value is not None}
     if not changes:
         raise InvalidInput(
             "no quota is given", "--produce, --consume or --request is required", EXAMPLE
         )
-    _alter(cluster, entity, changes, [])
-    quotas = ", ".join(f"{KEYS[key]} {_figure(key, value)}" for key, value in changes.items())
-    output.tick(f"{_named(entity)}: {quotas}")
+    _alter_quotas(cluster, entity, changes, [])
+    quotas = ", ".join(f"{KEYS[key]} {_format_quota(key, value)}" for key, value in changes.items())
+    output.success(f"{_format_entity(entity)}: {quotas}")
 
 
 @app.command()
@@ -166,22 +166,24 @@ def unset(
     \b
     kcluster quota unset --client-id app
     """
-    entity = _entity(client_id, user, default, default_user, "kcluster quota unset --client-id app")
+    entity = _parse_entity(
+        client_id, user, default, default_user, "kcluster quota unset --client-id app"
+    )
     named = [
         key for key, is_named in zip(KEYS, (produce, consume, request), strict=True) if is_named
     ]
-    _alter(cluster, entity, {}, named or list(KEYS))
+    _alter_quotas(cluster, entity, {}, named or list(KEYS))
     removed = ", ".join(KEYS[key] for key in named or KEYS)
-    output.tick(f"{_named(entity)}: removed {removed}")
+    output.success(f"{_format_entity(entity)}: removed {removed}")
 
 
-def _named(entity: Entity) -> str:
+def _format_entity(entity: Entity) -> str:
     return ", ".join(
         f"{kind} {DEFAULT_NAME if name is None else name}" for kind, name in reversed(entity)
     )
 
 
-def _entity(
+def _parse_entity(
     client_id: str | None, user: str | None, default: bool, default_user: bool, example: str
 ) -> Entity:
     twice = (default and client_id is not None) or (default_user and user is not None)
@@ -202,15 +204,15 @@ def _entity(
     return entity_of(None if default_user else user or "", None if default else client_id or "")
 
 
-def _rate(option: str, text: str | None) -> float | None:
-    return None if text is None else float(size(text, option, EXAMPLE))
+def _parse_rate(option: str, text: str | None) -> float | None:
+    return None if text is None else float(parse_size(text, option, EXAMPLE))
 
 
-def _percentage(text: str | None) -> float | None:
+def _parse_percentage(text: str | None) -> float | None:
     if text is None:
         return None
     try:
-        share = float(number(text.removesuffix("%")))
+        share = float(parse_number(text.removesuffix("%")))
     except ValueError:
         share = -1
     if not 0 < share < 1e6:
@@ -222,7 +224,9 @@ def _percentage(text: str | None) -> float | None:
     return share
 
 
-def _alter(cluster: str, entity: Entity, values: dict[str, float], removed: Sequence[str]) -> None:
-    what = f"the quotas of {_named(entity)} were not changed"
+def _alter_quotas(
+    cluster: str, entity: Entity, values: dict[str, float], removed: Sequence[str]
+) -> None:
+    what = f"the quotas of {_format_entity(entity)} were not changed"
     with local_admin(cluster, what, f"kcluster quota ls -c {cluster}") as admin:
         admin.alter_client_quotas(dict(entity), values, removed)

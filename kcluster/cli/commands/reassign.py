@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from kcluster.basics.model import TopicPartition, counted, duration_text
+from kcluster.basics.model import TopicPartition, duration_text, pluralize
 from kcluster.cli.framework import output
-from kcluster.cli.framework.numbers import size
+from kcluster.cli.framework.numbers import parse_size
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -21,13 +21,19 @@ from kcluster.cli.framework.options import (
     OutputFormat,
     Throttle,
     broker_ids,
-    milliseconds,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from kcluster.cluster.operations.reassigner import Cancelled, Copying, Planned, Reassigner, Step
+    from kcluster.cluster.operations.reassigner import (
+        MovesCancelled,
+        MovesInProgress,
+        MovesPlanned,
+        Reassigner,
+        Step,
+    )
 
 app = typer.Typer()
 
@@ -99,11 +105,11 @@ def reassign(
         partitions_named,
     )
 
-    with reassigner_of(cluster, output_format) as reassigner:
+    with open_reassigner(cluster, output_format) as reassigner:
         moves = []
         if is_plan:
             brokers = broker_ids(to), broker_ids(from_broker)
-            assignment = None if file is None else _read(file)
+            assignment = None if file is None else _read_assignment(file)
             if assignment and dry_run:  # Otherwise the controller refuses wrong replicas.
                 check_assignment(assignment, reassigner.image(), cluster)
             moves = choose_moves(reassigner, names or [], *brokers, replicas, assignment=assignment)
@@ -114,12 +120,12 @@ def reassign(
             reassigner.cancel(partitions_named(names or [], reassigner.image(), cluster))
         elif rate:
             reassigner.throttle_ongoing(rate)
-            output.tick(f"copying is limited to {output.size(rate)}/s to and from each broker")
+            output.success(f"copying is limited to {output.size(rate)}/s to and from each broker")
         elif rate is not None:
             was_set = reassigner.unthrottle()
-            output.tick("the throttle is removed" if was_set else "no throttle was set")
+            output.success("the throttle is removed" if was_set else "no throttle was set")
         if wait:
-            reassigner.wait(moves, milliseconds(timeout))
+            reassigner.wait(moves, parse_duration_ms(timeout))
         elif status:
             _print_status(reassigner, output_format)
         elif throttle is not None and reassigner.throttles():
@@ -127,31 +133,31 @@ def reassign(
 
 
 @contextmanager
-def reassigner_of(cluster: str, output_format: Format) -> Iterator[Reassigner]:
+def open_reassigner(cluster: str, output_format: Format) -> Iterator[Reassigner]:
     """Connect a Reassigner that prints its steps."""
     from kcluster.cluster.operations.reassigner import (
-        Cancelled,
-        Completed,
-        Copying,
-        Planned,
+        MovesCancelled,
+        MovesCompleted,
+        MovesInProgress,
+        MovesPlanned,
         Reassigner,
     )
     from kcluster.cluster.process_connections import ProcessConnections
 
     def print_step(step: Step) -> None:
         match step:
-            case Planned():
+            case MovesPlanned():
                 _print_plan(step, output_format)
-            case Copying():
+            case MovesInProgress():
                 bar.draw(step)
-            case Completed(elapsed_s):
+            case MovesCompleted(elapsed_s):
                 bar.close()
                 took = duration_text(elapsed_s * 1000)
-                output.tick(f"all reassignments are complete after {took}")
-            case Cancelled():
+                output.success(f"all reassignments are complete after {took}")
+            case MovesCancelled():
                 _print_cancelled(step, output_format)
 
-    with ProcessConnections.to(cluster) as connections, closing(_Bar()) as bar:
+    with ProcessConnections.for_cluster(cluster) as connections, closing(_CopyProgressBar()) as bar:
         yield Reassigner(connections, print_step)
 
 
@@ -162,10 +168,10 @@ def throttle_rate(text: str | None) -> int | None:
         return None
     if text == "none":
         return 0
-    return size(text, "--throttle", "kcluster reassign --balance --throttle 10M")
+    return parse_size(text, "--throttle", "kcluster reassign --balance --throttle 10M")
 
 
-def _read(file: Path) -> dict[TopicPartition, list[int]]:
+def _read_assignment(file: Path) -> dict[TopicPartition, list[int]]:
     from kcluster.cluster.operations.reassignment_plan import from_json
 
     if str(file) == "-":
@@ -177,7 +183,7 @@ def _read(file: Path) -> dict[TopicPartition, list[int]]:
         raise InvalidInput(f"cannot read {file}", why, "kcluster reassign --help") from None
 
 
-def _print_plan(plan: Planned, output_format: Format) -> None:
+def _print_plan(plan: MovesPlanned, output_format: Format) -> None:
     moves, rate = plan.moves, plan.bytes_per_s
     if output_format is Format.JSON:
         partitions = [
@@ -195,20 +201,20 @@ def _print_plan(plan: Planned, output_format: Format) -> None:
     rows = [[str(m.tp), m.before, m.target, output.size(m.copy_bytes)] for m in shown]
     output.table(["PARTITION", "REPLICAS", "NEW REPLICAS", "TO COPY"], rows, numbers=["TO COPY"])
     if hidden := len(moves) - len(shown):
-        output.note(f"and {counted(hidden, 'more partition')}, which -o wide shows")
-    replicas = counted(sum(len(move.adding) for move in moves), "replica")
+        output.note(f"and {pluralize(hidden, 'more partition')}, which -o wide shows")
+    replicas = pluralize(sum(len(move.adding) for move in moves), "replica")
     copied = output.size(sum(move.copy_bytes for move in moves))
     limit = f", at most {output.size(rate)}/s to and from each broker" if rate else ""
     dry = "; nothing was changed (--dry-run)" if plan.is_dry_run else ""
-    output.note(f"{counted(len(moves), 'partition')}, {replicas} to copy: {copied}{limit}{dry}")
+    output.note(f"{pluralize(len(moves), 'partition')}, {replicas} to copy: {copied}{limit}{dry}")
 
 
-def _print_cancelled(step: Cancelled, output_format: Format) -> None:
+def _print_cancelled(step: MovesCancelled, output_format: Format) -> None:
     if output_format is Format.JSON:
         names = [str(tp) for tp in step.partitions]
         output.json_result(cancelled=names, refused=step.refused)
     elif step.partitions:
-        output.tick(f"{len(step.partitions) - len(step.refused)} reassignments are cancelled")
+        output.success(f"{len(step.partitions) - len(step.refused)} reassignments are cancelled")
     else:
         output.note("no partition is being reassigned")
 
@@ -232,14 +238,14 @@ def _print_status(reassigner: Reassigner, output_format: Format) -> None:
     output.table(columns, rows, numbers=["COPIED", "DONE"])
 
 
-class _Bar:
+class _CopyProgressBar:
     """A progress bar on a terminal. Partitions that are complete still count with their size."""
 
     def __init__(self) -> None:
         self._sizes: dict[TopicPartition, int] = {}
         self._is_drawn = False
 
-    def draw(self, step: Copying) -> None:
+    def draw(self, step: MovesInProgress) -> None:
         if not sys.stderr.isatty():
             return
         self._is_drawn = True
@@ -249,12 +255,12 @@ class _Bar:
         part = done / whole if whole else 0.0
         filled = round(BAR_CHARS * part)
         speed = output.size(int(done / step.elapsed_s)) if step.elapsed_s > 1 else "-"
-        output.live(
+        output.show_progress(
             f"{'█' * filled}{'░' * (BAR_CHARS - filled)} {part:4.0%}  {output.size(done)} of"
             f" {output.size(whole)}  partitions left: {len(step.ongoing)}  {speed}/s"
         )
 
     def close(self) -> None:
         if self._is_drawn:
-            output.live("")
+            output.show_progress("")
             self._is_drawn = False

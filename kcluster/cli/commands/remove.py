@@ -14,7 +14,7 @@ from kcluster.cli.framework.options import (
     OutputFormat,
     Throttle,
     broker_ids,
-    milliseconds,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.errors import InvalidInput
@@ -49,8 +49,8 @@ def remove(
             "brokers are removed one at a time, because the others take over their replicas",
             f"kcluster remove-broker {chosen[0]}",
         )
-    rate, timeout_ms = reassign.throttle_rate(throttle), milliseconds(timeout)
-    with reassign.reassigner_of(cluster, output_format) as reassigner:
+    rate, timeout_ms = reassign.throttle_rate(throttle), parse_duration_ms(timeout)
+    with reassign.open_reassigner(cluster, output_format) as reassigner:
         remove_broker(reassigner, chosen[0], rate, timeout_ms, is_dry_run=dry_run)
     if not dry_run:
-        output.tick(f"broker {chosen[0]} is removed")
+        output.success(f"broker {chosen[0]} is removed")

@@ -17,7 +17,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import TYPED, option, source_of
 from kcluster.cluster.project.content import cluster_named_in
-from kcluster.cluster.project.origin import Origin
+from kcluster.cluster.project.origin import ClusterOrigin
 from kcluster.cluster.reset import consumers_warning
 from kcluster.supervisor_client.find import locate, running_cluster
 
@@ -52,8 +52,8 @@ def reset(
     from kcluster.cluster import Cluster
 
     is_ephemeral = running_cluster(cluster).is_ephemeral
-    added = _new_file(cluster, is_named=source_of(context, "cluster") == TYPED)
-    files = Origin.of(locate(cluster)).files_for_reset(added)
+    added = _new_project_file(cluster, is_named=source_of(context, "cluster") == TYPED)
+    files = ClusterOrigin.load(locate(cluster)).files_for_reset(added)
     for file in files:
         output.note(f"the reset applies {file}")
     if not is_ephemeral or confirm is not None:
@@ -75,14 +75,14 @@ def reset(
         )
     else:
         stays = f"; its clock stays {duration_text(ahead_ms)} ahead" if ahead_ms else ""
-        output.tick(f"cluster {cluster} is reset{stays}")
+        output.success(f"cluster {cluster} is reset{stays}")
 
 
-def _new_file(cluster: str, *, is_named: bool) -> Path | None:
+def _new_project_file(cluster: str, *, is_named: bool) -> Path | None:
     """Return ./kcluster.toml if it is meant for this cluster, and was written after its start.
     `is_named` says whether the command line has chosen the cluster."""
     file, directory = defaults.PROJECT_FILE.absolute(), locate(cluster)
-    applied = filter(Path.is_file, Origin.of(directory).files)
+    applied = filter(Path.is_file, ClusterOrigin.load(directory).files)
     if not file.is_file() or any(map(file.samefile, applied)):
         return None
     meant = cluster_named_in(file) or (DEFAULT_CLUSTER if is_named else cluster)

@@ -9,7 +9,7 @@ from functools import partial
 import typer
 
 from kcluster.basics.model import duration_text
-from kcluster.cli.commands.brokers import brokers
+from kcluster.cli.commands.brokers import all_broker_ids
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -17,10 +17,10 @@ from kcluster.cli.framework.options import (
     Format,
     OutputFormat,
     broker_ids,
-    milliseconds,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.cli.reports.recovery import RecoveryLine, recoveries_shown
+from kcluster.cli.reports.recovery import RecoveryLine, show_recoveries
 from kcluster.cluster.operations.restart import RestartedBroker, rolling_restart
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.wire.bus import control as c
@@ -49,22 +49,22 @@ def restart(
     kcluster restart --rolling
     kcluster restart 2 3
     """
-    timeout_ms = milliseconds(timeout)
-    with ProcessConnections.to(cluster) as connections:
+    timeout_ms = parse_duration_ms(timeout)
+    with ProcessConnections.for_cluster(cluster) as connections:
         control = connections.control
-        chosen = broker_ids(ids) or brokers(control)
+        chosen = broker_ids(ids) or all_broker_ids(control)
         begun = time.monotonic()
         steps: Sequence[object] = [{"id": id} for id in chosen]
-        with recoveries_shown(control) as line:
+        with show_recoveries(control) as line:
             if rolling:
                 steps = rolling_restart(connections, chosen, timeout_ms, partial(_print_step, line))
             else:
-                control.command(c.Restart(chosen, timeout_ms))
+                control.run_command(c.Restart(chosen, timeout_ms))
         total_ms = round((time.monotonic() - begun) * 1000, 1)
     if output_format is Format.JSON:
         output.json_result(rolling=rolling, ms=total_ms, brokers=steps)
     else:
-        output.tick(f"{len(steps)} broker(s) restarted in {duration_text(total_ms)}")
+        output.success(f"{len(steps)} broker(s) restarted in {duration_text(total_ms)}")
 
 
 def _print_step(line: RecoveryLine, broker: RestartedBroker) -> None:

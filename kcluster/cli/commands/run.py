@@ -21,9 +21,9 @@ import typer
 from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.cli.framework import output
 from kcluster.cli.framework import start_options as start
-from kcluster.cli.framework.options import milliseconds
+from kcluster.cli.framework.options import parse_duration_ms
 from kcluster.cli.framework.parameters import argument, option
-from kcluster.cli.framework.signal_handlers import handling
+from kcluster.cli.framework.signal_handlers import handle_signals
 from kcluster.errors import UsageError
 
 app = typer.Typer()
@@ -72,21 +72,23 @@ def run(
     kcluster run -- sh -c 'kcluster kill-broker 1 && ./check.sh'
     """
     from kcluster.cluster import Cluster
-    from kcluster.cluster.description import Description, new_topic
-    from kcluster.cluster.of_run import environment_of
-    from kcluster.processes.programs import Programs, shell_status
+    from kcluster.cluster.description import ClusterSpec, parse_topic_option
+    from kcluster.cluster.of_run import program_environment
+    from kcluster.processes.programs import ProgramRunner, shell_exit_code
 
     check_program(program, "kcluster run -- COMMAND")
-    description = Description(
+    description = ClusterSpec(
         name=name or f"run-{os.getpid()}", reader="run", warn=output.warning,
-        topics=[*map(new_topic, topic or ())], timeout=milliseconds(timeout) / 1000,
+        topics=[*map(parse_topic_option, topic or ())], timeout=parse_duration_ms(timeout) / 1000,
         **start.cluster_arguments(context),
     )  # fmt: skip
-    with Cluster._described(description) as cluster, closing(Programs()) as programs:
+    with Cluster._from_description(description) as cluster, closing(ProgramRunner()) as programs:
         output.note(f"cluster {cluster.name} accepts writes at {cluster.bootstrap}")
-        process = programs.start(program, environment_of(cluster, env or ()), in_foreground=True)
-        with passing_on_signals(process):
-            return shell_status(process.wait())
+        process = programs.start(
+            program, program_environment(cluster, env or ()), in_foreground=True
+        )
+        with forward_signals(process):
+            return shell_exit_code(process.wait())
 
 
 def check_program(program: list[str], hint: str) -> None:
@@ -97,19 +99,19 @@ def check_program(program: list[str], hint: str) -> None:
 
 
 @contextmanager
-def passing_on_signals(process: subprocess.Popen[bytes]) -> Iterator[None]:
+def forward_signals(process: subprocess.Popen[bytes]) -> Iterator[None]:
     """Forward signals to the program, so that it decides when to exit."""
 
-    def pass_on(number: int, frame: FrameType | None) -> None:
-        if number in (signal.SIGINT, signal.SIGQUIT) and _has_terminal():
+    def forward_signal(number: int, frame: FrameType | None) -> None:
+        if number in (signal.SIGINT, signal.SIGQUIT) and _is_in_foreground():
             return  # the terminal sends Ctrl-C and Ctrl-\ to the program, too
         process.send_signal(number)
 
-    with handling(PASSED_ON, pass_on):
+    with handle_signals(PASSED_ON, forward_signal):
         yield
 
 
-def _has_terminal() -> bool:
+def _is_in_foreground() -> bool:
     """Whether this process runs in the foreground of a terminal."""
     try:
         return os.tcgetpgrp(sys.stdin.fileno()) == os.getpgrp()

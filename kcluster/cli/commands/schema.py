@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import msgspec
 import typer
 
-from kcluster.basics.command_hints import quoted
+from kcluster.basics.command_hints import shell_quote
 from kcluster.basics.model import printable
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.options import (
@@ -22,14 +22,14 @@ from kcluster.cli.framework.options import (
     OutputFormat,
     RegistryUrl,
 )
-from kcluster.cli.framework.parameters import argument, flag, option, shared
+from kcluster.cli.framework.parameters import argument, flag, option, shared_option
 from kcluster.errors import InvalidInput, NotFound
-from kcluster.registry.client import Entry, Refused
+from kcluster.registry.client import RegistryRefused, SchemaEntry
 from kcluster.registry.errors import Code
-from kcluster.registry.file_checks import CheckedFiles, compare
+from kcluster.registry.file_checks import CheckedFiles, compare_schema_files
 from kcluster.registry.find_version import find_version
 from kcluster.registry.formats.schema import SchemaType
-from kcluster.registry.schema_files import Checked, SchemaFiles
+from kcluster.registry.schema_files import FileCheckResult, SchemaFiles
 from kcluster.registry.subjects import LEVELS
 
 app = typer.Typer(
@@ -44,10 +44,12 @@ registry with --registry URL. A request that fails for a temporary reason, such 
 )
 
 Subject = Annotated[
-    str | None, shared("--subject NAME", "Subject of the file, instead of the name of the file.")
+    str | None,
+    shared_option("--subject NAME", "Subject of the file, instead of the name of the file."),
 ]
 Type = Annotated[
-    SchemaType | None, shared("--type", "Type of the schemas, instead of the ending of the file.")
+    SchemaType | None,
+    shared_option("--type", "Type of the schemas, instead of the ending of the file."),
 ]
 FILES = "Files that end with .avsc, .json or .proto, or directories with such files."
 
@@ -69,9 +71,9 @@ def ls(
     kcluster schema ls --registry https://registry.example.com -o json
     """
     with connection_options.required_registry(cluster, bootstrap, registry) as client:
-        entries = client.latest()
+        entries = client.latest_versions()
     if output_format is Format.JSON:
-        output.json_result(subjects=[_fields(entry) for entry in entries])
+        output.json_result(subjects=[_schema_fields(entry) for entry in entries])
     elif entries:
         rows = [
             [
@@ -111,11 +113,14 @@ def show(
     with connection_options.required_registry(cluster, bootstrap, registry) as client:
         if subject:
             entry = find_version(client, subject, version)
-            more = {"versions": client.versions(subject), "compatibility": client.level(subject)}
+            more = {
+                "versions": client.versions(subject),
+                "compatibility": client.compatibility_level(subject),
+            }
         else:
-            entry = msgspec.structs.replace(client.by_id(id or 0), id=id)
+            entry = msgspec.structs.replace(client.schema_by_id(id or 0), id=id)
     if output_format is Format.JSON:
-        output.json_result(**_fields(entry), **more, text=entry.schema)
+        output.json_result(**_schema_fields(entry), **more, text=entry.schema)
         return
     about = f"{entry.type}, id {entry.id}"
     if more:
@@ -208,8 +213,10 @@ def check(
     earlier: dict[str, Path] = {}
     same: dict[str, dict[str, list[str]]] = {}
     if against is not None:
-        level = _level("BACKWARD" if level is None else level, [e for e in LEVELS if e != "NONE"])
-        results, earlier = compare(files, against, level, subject, kind, output.note)
+        level = _parse_level(
+            "BACKWARD" if level is None else level, [e for e in LEVELS if e != "NONE"]
+        )
+        results, earlier = compare_schema_files(files, against, level, subject, kind, output.note)
     elif level is not None:
         why = "a registry applies the level of each subject"
         raise InvalidInput("--level needs --against", why, "kcluster schema config")
@@ -220,7 +227,7 @@ def check(
                 output.note(note)
             results = list(checked.check())
             same = {
-                result.subject: checked.same_types(result.subject)
+                result.subject: checked.subjects_sharing_types(result.subject)
                 for result in results
                 if result.is_first
             }
@@ -240,7 +247,7 @@ def check(
         output.json_result(is_compatible=is_compatible, files=rows, **more)
     else:
         for result in results:
-            for line in _verdict(result, earlier, same.get(result.subject, {})):
+            for line in _compatibility_lines(result, earlier, same.get(result.subject, {})):
                 output.data(line)
         for path in only_old:
             output.data(f"! {path} has no new file, and was not compared")
@@ -267,15 +274,17 @@ def delete(
     kcluster schema delete orders-value --version 2
     kcluster schema delete orders-value --permanent
     """
-    _ensure_named(subject)
+    _refuse_empty_subject(subject)
     name = f"subject {subject}" if version is None else f"version {version} of {subject}"
     versions: list[int] = []
     with connection_options.required_registry(cluster, bootstrap, registry) as client:
         for is_permanent in (False, True) if permanent else (False,):
             try:
                 versions = client.delete(subject, version, permanent=is_permanent)
-                output.tick(f"{name} {'permanently deleted' if is_permanent else 'soft-deleted'}")
-            except Refused as refusal:
+                output.success(
+                    f"{name} {'permanently deleted' if is_permanent else 'soft-deleted'}"
+                )
+            except RegistryRefused as refusal:
                 if refusal.code not in MISSING:
                     raise
                 if is_permanent != permanent:
@@ -311,8 +320,8 @@ def config(
     kcluster schema config
     kcluster schema config orders-value --level FULL
     """
-    _ensure_named(subject)
-    level = None if level is None else _level(level, LEVELS)
+    _refuse_empty_subject(subject)
+    level = None if level is None else _parse_level(level, LEVELS)
     if level and reset:
         why = "one sets the level, and the other removes it"
         raise InvalidInput("--level cannot be used with --reset", why)
@@ -323,16 +332,16 @@ def config(
             find_version(client, subject)  # A mistyped subject would show the registry's level.
         if level or reset:
             client.set_level(subject, level)
-            output.tick(f"level of {subject or 'the registry'} {'set' if level else 'reset'}")
+            output.success(f"level of {subject or 'the registry'} {'set' if level else 'reset'}")
         source = "subject" if subject and client.has_own_level(subject) else "registry"
-        level = client.level(subject)
+        level = client.compatibility_level(subject)
     if output_format is Format.JSON:
         output.json_result(subject=subject, compatibility=level, source=source)
     else:
         output.table(["SUBJECT", "COMPATIBILITY", "SOURCE"], [[subject, level, source]])
 
 
-def _ensure_named(subject: str | None) -> None:
+def _refuse_empty_subject(subject: str | None) -> None:
     """Raise UsageError for an empty subject, so that an unset variable in a script does not turn a
     request into one for the whole registry."""
     if subject is not None and not subject.strip():
@@ -340,15 +349,15 @@ def _ensure_named(subject: str | None) -> None:
         raise InvalidInput("the subject is empty", why, "kcluster schema ls")
 
 
-def _level(text: str, levels: Sequence[str]) -> str:
+def _parse_level(text: str, levels: Sequence[str]) -> str:
     if (level := text.upper().replace("-", "_")) not in levels:
         why = f"it has to be one of {', '.join(levels)}"
         raise InvalidInput(f"--level {text!r} cannot be used", why, "--level BACKWARD")
     return level
 
 
-def _verdict(
-    result: Checked, earlier: dict[str, Path], same_types: dict[str, list[str]]
+def _compatibility_lines(
+    result: FileCheckResult, earlier: dict[str, Path], same_types: dict[str, list[str]]
 ) -> Iterator[str]:
     other = earlier.get(result.subject, result.subject)
     if result.incompatibilities:
@@ -363,7 +372,7 @@ def _verdict(
     else:
         yield f"✓ {result.path} is compatible with {other}"
     for subject, names in same_types.items():
-        hint = f"--subject {quoted(subject)} compares the file with it"
+        hint = f"--subject {shell_quote(subject)} compares the file with it"
         yield f"  The subject {subject} also has {', '.join(names)}; {hint}."
 
 
@@ -373,7 +382,7 @@ def _ensure_one_file(paths: list[Path], subject: str | None) -> None:
         raise InvalidInput("--subject cannot be used here", why)
 
 
-def _fields(entry: Entry) -> dict[str, Any]:
+def _schema_fields(entry: SchemaEntry) -> dict[str, Any]:
     return {
         "subject": entry.subject,
         "version": entry.version,

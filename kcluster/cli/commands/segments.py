@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import typer
 
-from kcluster.basics.model import COORDINATOR, duration_text, output_id
+from kcluster.basics.model import COORDINATOR, duration_text, process_output_id
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -58,16 +58,18 @@ def segments(
     kcluster segments -o wide                  # with file names for kcluster dump-segment
     """
     from kcluster.observe.files.segments import read_clock, read_segments
-    from kcluster.supervisor_client.find import holder, recorded_cluster
+    from kcluster.supervisor_client.find import lock_holder_pid, recorded_cluster
 
     directory, cluster_file = recorded_cluster(cluster)
     known_ids = [node.id for node in cluster_file.brokers]
-    wanted = _wanted(directory, known_ids, process_ids(broker, known_ids), what, cluster)
+    wanted = _select_replicas(directory, known_ids, process_ids(broker, known_ids), what, cluster)
     now_ms, clock = time.time_ns() // 1_000_000, read_clock(directory)
     files = [file for tp, id in wanted for file in read_segments(directory, id, tp, now_ms, clock)]
     if output_format is Format.JSON:
         listed = [
-            msgspec.structs.replace(file, broker=output_id(file.broker, cluster_file.first_id))
+            msgspec.structs.replace(
+                file, broker=process_output_id(file.broker, cluster_file.first_id)
+            )
             for file in files
         ]
         output.json_result(cluster=cluster, segments=listed)
@@ -80,24 +82,24 @@ def segments(
     left = {"PARTITION", "STATE", "EPOCHS", "FILE"}
     output.table(
         columns,
-        [_row(segment, is_wide=is_wide) for segment in files],
+        [_segment_row(segment, is_wide=is_wide) for segment in files],
         numbers=[column for column in columns if column not in left],
         is_whole=is_wide,
     )
-    is_running = holder(directory) is not None
+    is_running = lock_holder_pid(directory) is not None
     for segment in files:
         # The end of an active segment may look damaged while its broker is writing there.
         if segment.problem and not (segment.is_active and is_running):
             output.note(f"{segment.path}: {segment.problem}; try kcluster verify -c {cluster}")
 
 
-def _wanted(
+def _select_replicas(
     directory: Path, known_ids: list[int], brokers: list[int], what: str | None, cluster: str
 ) -> list[tuple[TopicPartition, int]]:
     """Return the replicas to list, as (partition, broker), sorted by partition. Raises NotFound for
     a broker or topic that does not exist."""
     from kcluster.core.metadata.metadata_log import DIRECTORY
-    from kcluster.observe.files.segments import partitions_of
+    from kcluster.observe.files.segments import list_stored_partitions
 
     for id in brokers:
         if id not in (COORDINATOR, *known_ids):
@@ -108,7 +110,7 @@ def _wanted(
             )
     is_metadata = what is not None and DIRECTORY in (what, f"{what}-0")
     processes = brokers or ([COORDINATOR] if is_metadata else known_ids)
-    on_disk = [(tp, id) for id in processes for tp in partitions_of(directory, id)]
+    on_disk = [(tp, id) for id in processes for tp in list_stored_partitions(directory, id)]
     replicas = [(tp, id) for tp, id in on_disk if what is None or what in (tp.topic, str(tp))]
     if what is not None and not replicas:
         topics = sorted({tp.topic for tp, _ in on_disk})
@@ -120,7 +122,7 @@ def _wanted(
     return sorted(replicas)
 
 
-def _row(segment: SegmentFile, *, is_wide: bool) -> list[Any]:
+def _segment_row(segment: SegmentFile, *, is_wide: bool) -> list[Any]:
     row: list[Any] = [
         f"{segment.topic}-{segment.partition}",
         "coord" if segment.broker == COORDINATOR else segment.broker,
@@ -138,8 +140,8 @@ def _row(segment: SegmentFile, *, is_wide: bool) -> list[Any]:
         row += [
             segment.batches,
             segment.bytes,
-            output.moment(segment.first_timestamp),
-            output.moment(segment.last_timestamp),
+            output.format_time(segment.first_timestamp),
+            output.format_time(segment.last_timestamp),
             segment.path,
         ]
     return row

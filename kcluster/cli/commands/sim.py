@@ -17,18 +17,18 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
-from kcluster.basics.model import counted, duration_text
+from kcluster.basics.model import duration_text, pluralize
 from kcluster.cli.framework import output
-from kcluster.cli.framework.options import Format, OutputFormat, milliseconds
+from kcluster.cli.framework.options import Format, OutputFormat, parse_duration_ms
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
 
 if TYPE_CHECKING:
     from rich.progress import Progress
 
-    from kcluster.sim.results import Failed, Summary
-    from kcluster.sim.shrink import Attempt, Shrunk
-    from kcluster.sim.trial import Trial, TrialOutcome
+    from kcluster.sim.results import FailedSeed, SimRunSummary
+    from kcluster.sim.shrink import ShrinkAttempt, ShrinkResult
+    from kcluster.sim.trial import SimTrial, TrialOutcome
 
 app = typer.Typer()
 
@@ -123,22 +123,22 @@ def sim(
     single = {"--seed": seed, "--trace": trace, "--shrink": shrink, "--without": without}
     many = {"--seeds": seeds, "--from": first, "--jobs": jobs, "--resume": resume,
             "--exit-first": exit_first}  # fmt: skip
-    _refuse_both(single, many)
-    _refuse_both({"--trace": trace}, {"--shrink": shrink})
+    _refuse_mixed_options(single, many)
+    _refuse_mixed_options({"--trace": trace}, {"--shrink": shrink})
     if shrink_runs is not None and not shrink:
         raise InvalidInput("--shrink-runs needs --shrink", "it limits the runs of --shrink",
                          "kcluster sim --seed 7 --shrink")  # fmt: skip
-    limit_s = milliseconds(timeout) / 1000
+    limit_s = parse_duration_ms(timeout) / 1000
     if limit_s <= 0:
         raise InvalidInput("--timeout must be more than 0", "", "--timeout 5m")
 
-    from kcluster.sim.trial import FAULT_MS, Numbers, Trial, find_mutant
-    from kcluster.world.platform import processors
+    from kcluster.sim.trial import FAULT_MS, NumberRanges, SimTrial, find_mutant
+    from kcluster.world.platform import usable_cpu_count
 
-    trial = Trial(
+    trial = SimTrial(
         seed or 0,
         FAULT_MS if fault_ms is None else fault_ms,
-        str(Numbers.parse(without)),
+        str(NumberRanges.parse(without)),
         find_mutant(mutant).name if mutant else "",
         share_groups,
         streams_groups,
@@ -146,16 +146,16 @@ def sim(
     if seeds is not None:
         start = 1 if first is None else first
         many_seeds = range(start, start + seeds)
-        return _many(
-            trial, many_seeds, jobs or processors(), limit_s, resume,
+        return _run_many_seeds(
+            trial, many_seeds, jobs or usable_cpu_count(), limit_s, resume,
             is_exit_first=exit_first, is_json=is_json,
         )  # fmt: skip
     if shrink:
-        return _shrink(trial, shrink_runs or 200, limit_s, is_json=is_json)
-    return _one(trial, is_traced=trace, is_json=is_json)
+        return _shrink_failure(trial, shrink_runs or 200, limit_s, is_json=is_json)
+    return _run_one_seed(trial, is_traced=trace, is_json=is_json)
 
 
-def _refuse_both(some: dict[str, Any], others: dict[str, Any]) -> None:
+def _refuse_mixed_options(some: dict[str, Any], others: dict[str, Any]) -> None:
     given = [
         [
             name
@@ -187,7 +187,7 @@ def _list_mutants(*, is_json: bool) -> int:
 # --- one seed ---------------------------------------------------------------------------------
 
 
-def _one(trial: Trial, *, is_traced: bool, is_json: bool) -> int:
+def _run_one_seed(trial: SimTrial, *, is_traced: bool, is_json: bool) -> int:
     from kcluster.sim.trial import run
 
     journal: list[str] = []
@@ -200,7 +200,7 @@ def _one(trial: Trial, *, is_traced: bool, is_json: bool) -> int:
         output.note(f"stopped at {at_ms} ms of simulated time")
         return EXIT_INTERRUPTED
     if is_json:
-        result = _as_json(trial, outcome)
+        result = _outcome_json(trial, outcome)
         output.json({**result, "trace": journal} if is_traced else result)
     else:
         if is_traced:
@@ -214,7 +214,7 @@ def _print_lines(lines: list[str]) -> None:
         output.document("\n".join(lines))
 
 
-def _as_json(trial: Trial, outcome: TrialOutcome) -> dict[str, Any]:
+def _outcome_json(trial: SimTrial, outcome: TrialOutcome) -> dict[str, Any]:
     import msgspec
 
     from kcluster.sim.results import SCHEMA
@@ -231,14 +231,16 @@ def _as_json(trial: Trial, outcome: TrialOutcome) -> dict[str, Any]:
     }
 
 
-def _print_outcome(trial: Trial, outcome: TrialOutcome) -> None:
-    what = "passed" if outcome.failure is None else f"failed: {_kinds(outcome.failure.kinds)}"
+def _print_outcome(trial: SimTrial, outcome: TrialOutcome) -> None:
+    what = (
+        "passed" if outcome.failure is None else f"failed: {_format_kinds(outcome.failure.kinds)}"
+    )
     output.data(
         f"seed {outcome.seed}: {what}; {outcome.simulated_ms:,} ms simulated in"
         f" {outcome.steps:,} steps, trace {outcome.digest[:12]}"
     )
-    output.data(f"faults: {_counts(outcome.faults)}")
-    output.data(f"rare states: {_counts(outcome.reached)}")
+    output.data(f"faults: {_format_counts(outcome.faults)}")
+    output.data(f"rare states: {_format_counts(outcome.reached)}")
     if outcome.failure is None:
         output.data(f"recovered {duration_text(outcome.converged_ms)} after the end of the faults")
         return
@@ -247,52 +249,52 @@ def _print_outcome(trial: Trial, outcome: TrialOutcome) -> None:
     output.note(f"find the fewest faults: {trial.command('--shrink')}")
 
 
-def _kinds(kinds: list[str]) -> str:
+def _format_kinds(kinds: list[str]) -> str:
     return ", ".join(kinds)
 
 
-def _counts(counts: dict[str, int]) -> str:
+def _format_counts(counts: dict[str, int]) -> str:
     return ", ".join(f"{name} {count}" for name, count in sorted(counts.items())) or "none"
 
 
 # --- shrink -----------------------------------------------------------------------------------
 
 
-def _shrink(trial: Trial, runs_max: int, limit_s: float, *, is_json: bool) -> int:
-    from kcluster.sim.runner import Workers
+def _shrink_failure(trial: SimTrial, runs_max: int, limit_s: float, *, is_json: bool) -> int:
+    from kcluster.sim.runner import WorkerPool
     from kcluster.sim.shrink import shrink
 
     smallest = trial
 
-    def show(attempt: Attempt) -> None:
+    def print_attempt(attempt: ShrinkAttempt) -> None:
         nonlocal smallest
         if attempt.fails:
             smallest = attempt.trial
         output.note(
-            f"run {attempt.number}: {counted(attempt.faults, 'fault')},"
+            f"run {attempt.number}: {pluralize(attempt.faults, 'fault')},"
             f" {attempt.trial.fault_ms:,} ms:"
             f" {'same failure' if attempt.fails else 'not the same failure'}"
         )
 
     try:
-        with Workers(1, limit_s) as workers:
+        with WorkerPool(1, limit_s) as workers:
 
-            def attempt(each: Trial) -> TrialOutcome:
+            def attempt(each: SimTrial) -> TrialOutcome:
                 [(_, outcome)] = workers.run([each])
                 return outcome
 
-            shrunk = shrink(trial, attempt, runs_max=runs_max, tell=show)
+            shrunk = shrink(trial, attempt, runs_max=runs_max, tell=print_attempt)
     except KeyboardInterrupt:
         output.note(f"stopped; fewest faults so far: {smallest.command('--trace')}")
         return EXIT_INTERRUPTED
     if is_json:
         output.json(
             {
-                **_as_json(shrunk.trial, shrunk.outcome),
+                **_outcome_json(shrunk.trial, shrunk.outcome),
                 "runs": shrunk.runs,
                 "is_done": shrunk.is_done,
                 "is_repeatable": shrunk.is_repeatable,
-                "first": _as_json(trial, shrunk.first),
+                "first": _outcome_json(trial, shrunk.first),
             }
         )
     else:
@@ -300,10 +302,10 @@ def _shrink(trial: Trial, runs_max: int, limit_s: float, *, is_json: bool) -> in
     return EXIT_CHECK_FAILED
 
 
-def _print_shrunk(trial: Trial, shrunk: Shrunk, runs_max: int) -> None:
+def _print_shrunk(trial: SimTrial, shrunk: ShrinkResult, runs_max: int) -> None:
     if not shrunk.is_done:
         output.note(
-            f"stopped after {counted(runs_max, 'run')}; more --shrink-runs may find fewer faults"
+            f"stopped after {pluralize(runs_max, 'run')}; more --shrink-runs may find fewer faults"
         )
     if not shrunk.is_repeatable:
         output.note("this failure is not repeatable: a second run did not end in the same way")
@@ -311,8 +313,8 @@ def _print_shrunk(trial: Trial, shrunk: Shrunk, runs_max: int) -> None:
     assert failure is not None
     reports = shrunk.outcome.fault_reports
     output.data(
-        f"seed {trial.seed}: {_kinds(failure.kinds)}, with {len(reports)} of"
-        f" {counted(len(shrunk.first.fault_reports), 'fault')}, in {shrunk.trial.fault_ms:,} of"
+        f"seed {trial.seed}: {_format_kinds(failure.kinds)}, with {len(reports)} of"
+        f" {pluralize(len(shrunk.first.fault_reports), 'fault')}, in {shrunk.trial.fault_ms:,} of"
         f" {trial.fault_ms:,} ms"
     )
     for report in reports:
@@ -324,8 +326,8 @@ def _print_shrunk(trial: Trial, shrunk: Shrunk, runs_max: int) -> None:
 # --- many seeds -------------------------------------------------------------------------------
 
 
-def _many(
-    trial: Trial,
+def _run_many_seeds(
+    trial: SimTrial,
     seeds: range,
     jobs: int,
     limit_s: float,
@@ -336,37 +338,44 @@ def _many(
 ) -> int:
     import msgspec
 
-    from kcluster.sim.results import ResultsFile, failed, header, summarize
-    from kcluster.sim.runner import Workers
+    from kcluster.sim.results import (
+        ResultsFile,
+        describe_failed_seed,
+        make_results_header,
+        summarize,
+    )
+    from kcluster.sim.runner import WorkerPool
 
     path = _new_results_file() if resume is None else resume
     is_interrupted = False
     began_s = time.monotonic()
     now = 0
-    with ResultsFile.open(path, header(trial)) as results:
+    with ResultsFile.open(path, make_results_header(trial)) as results:
         todo = [seed for seed in seeds if seed not in results.outcomes]
         if len(todo) < len(seeds):
             output.note(
-                f"{len(seeds) - len(todo)} of {counted(len(seeds), 'seed')} already in {path}"
+                f"{len(seeds) - len(todo)} of {pluralize(len(seeds), 'seed')} already in {path}"
             )
         bad = sum(results.outcomes[seed].failure is not None
                   for seed in seeds if seed in results.outcomes)  # fmt: skip
         trials = (msgspec.structs.replace(trial, seed=seed) for seed in todo)
         try:
-            with Workers(jobs, limit_s) as workers, _progress(len(seeds)) as bar:
+            with WorkerPool(jobs, limit_s) as workers, _open_progress(len(seeds)) as bar:
                 bar.show(len(seeds) - len(todo), bad, 0.0)
                 for _, outcome in workers.run(trials if not (bad and is_exit_first) else ()):
                     results.add(outcome)
                     now += 1
                     if outcome.failure is not None:
                         bad += 1
-                        bar.say(failed(trial, outcome.seed, outcome.failure))
-                    bar.show(len(seeds) - len(todo) + now, bad, now / _passed(began_s))
+                        bar.print_failure(
+                            describe_failed_seed(trial, outcome.seed, outcome.failure)
+                        )
+                    bar.show(len(seeds) - len(todo) + now, bad, now / _elapsed_s(began_s))
                     if bad and is_exit_first:
                         break
         except KeyboardInterrupt:
             is_interrupted = True
-        summary = summarize(trial, seeds, results.outcomes.values(), now, _passed(began_s))
+        summary = summarize(trial, seeds, results.outcomes.values(), now, _elapsed_s(began_s))
         is_over = summary.seeds == len(seeds) or bool(bad and is_exit_first)
         if resume is None and (is_over or not results.outcomes):
             path.unlink()
@@ -381,7 +390,7 @@ def _many(
     return EXIT_CHECK_FAILED if summary.failures else 0
 
 
-def _passed(began_s: float) -> float:
+def _elapsed_s(began_s: float) -> float:
     return max(time.monotonic() - began_s, 1e-6)
 
 
@@ -395,7 +404,7 @@ def _new_results_file() -> Path:
     return directory / f"{time.strftime('%Y%m%dT%H%M%S')}-{os.getpid()}.jsonl"
 
 
-class _Bar:
+class _SeedProgress:
     """Prints the progress on standard error: a bar on a terminal, otherwise a line from time to
     time."""
 
@@ -411,10 +420,10 @@ class _Bar:
             self._progress.update(self._task, completed=done, description=text, refresh=True)
         elif time.monotonic() - self._shown_s >= PROGRESS_S:
             self._shown_s = time.monotonic()
-            output.note(f"{done:,} of {counted(self._total, 'seed')}, {text}")
+            output.note(f"{done:,} of {pluralize(self._total, 'seed')}, {text}")
 
-    def say(self, failed: Failed) -> None:
-        text = f"seed {failed.seed}: {_kinds(failed.kinds)}; replay: {failed.replay}"
+    def print_failure(self, failed: FailedSeed) -> None:
+        text = f"seed {failed.seed}: {_format_kinds(failed.kinds)}; replay: {failed.replay}"
         if self._progress is not None:
             self._progress.console.print(text, markup=False, soft_wrap=True)
         else:
@@ -422,9 +431,9 @@ class _Bar:
 
 
 @contextmanager
-def _progress(total: int) -> Iterator[_Bar]:
+def _open_progress(total: int) -> Iterator[_SeedProgress]:
     if output.is_quiet() or not sys.stderr.isatty():
-        yield _Bar(total, None)
+        yield _SeedProgress(total, None)
         return
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn
     from rich.progress import TimeRemainingColumn as Remaining
@@ -434,12 +443,12 @@ def _progress(total: int) -> Iterator[_Bar]:
         BarColumn(), MofNCompleteColumn(), TextColumn("seeds  {task.description}"), Remaining(),
         console=output.console(is_error=True), auto_refresh=False, transient=True,
     ) as progress:  # fmt: skip
-        yield _Bar(total, progress)
+        yield _SeedProgress(total, progress)
 
 
-def _print_summary(summary: Summary) -> None:
+def _print_summary(summary: SimRunSummary) -> None:
     output.data(
-        f"{summary.seeds:,} of {counted(summary.seeds_wanted, 'seed')} from {summary.first_seed},"
+        f"{summary.seeds:,} of {pluralize(summary.seeds_wanted, 'seed')} from {summary.first_seed},"
         f" {len(summary.failures)} failed; {summary.seeds_now:,} of them in this run, at"
         f" {summary.seeds_per_minute:,.0f} per minute"
     )
@@ -450,6 +459,6 @@ def _print_summary(summary: Summary) -> None:
         output.table([heading, "TIMES"], rows, numbers=["TIMES"])
     for failure in summary.failures:
         lines = failure.message.splitlines()
-        output.document(f"\nseed {failure.seed}: {_kinds(failure.kinds)}")
+        output.document(f"\nseed {failure.seed}: {_format_kinds(failure.kinds)}")
         output.document("\n".join(f"  {line}" for line in lines[:SHOWN_LINES]))
         output.data(f"  replay: {failure.replay}")

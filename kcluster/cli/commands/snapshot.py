@@ -14,9 +14,9 @@ from kcluster.cli.framework.options import (
     IfExists,
     IfNotExists,
     OutputFormat,
-    milliseconds,
+    parse_duration_ms,
 )
-from kcluster.cli.framework.parameters import argument, shared
+from kcluster.cli.framework.parameters import argument, shared_option
 
 app = typer.Typer(
     name="snapshot",
@@ -29,7 +29,9 @@ brokers, so it takes little room at first, and is saved and restored in a fracti
 )
 
 Name = Annotated[str, argument("SNAPSHOT", "Name of the snapshot.")]
-Timeout = Annotated[str, shared("--timeout TIME", "Longest time to wait for starting processes.")]
+Timeout = Annotated[
+    str, shared_option("--timeout TIME", "Longest time to wait for starting processes.")
+]
 
 
 @app.command()
@@ -49,15 +51,15 @@ def save(
     from kcluster.supervisor_client.find import connect
     from kcluster.wire.bus import control as c
 
-    if if_not_exists and _exists(name, cluster):
+    if if_not_exists and _snapshot_exists(name, cluster):
         output.note(f"snapshot {name} already exists, and was not saved again")
         return
     with connect(cluster) as control:
-        control.command(c.SaveSnapshot(name, milliseconds(timeout)))
-    output.tick(f"snapshot {name} is saved")
+        control.run_command(c.SaveSnapshot(name, parse_duration_ms(timeout)))
+    output.success(f"snapshot {name} is saved")
 
 
-def _exists(name: str, cluster: str) -> bool:
+def _snapshot_exists(name: str, cluster: str) -> bool:
     from kcluster.processes.datadir.snapshot_files import list_snapshots
     from kcluster.supervisor_client.find import recorded_cluster
 
@@ -78,13 +80,13 @@ def restore(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout
     \b
     kcluster snapshot restore before-the-test
     """
-    from kcluster.cli.reports.recovery import recoveries_shown
+    from kcluster.cli.reports.recovery import show_recoveries
     from kcluster.supervisor_client.find import connect
     from kcluster.wire.bus import control as c
 
-    with connect(cluster) as control, recoveries_shown(control):
-        control.command(c.RestoreSnapshot(name, milliseconds(timeout)))
-    output.tick(f"snapshot {name} is restored")
+    with connect(cluster) as control, show_recoveries(control):
+        control.run_command(c.RestoreSnapshot(name, parse_duration_ms(timeout)))
+    output.success(f"snapshot {name} is restored")
 
 
 @app.command()
@@ -96,12 +98,12 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
     \b
     kcluster snapshot ls
     """
-    from kcluster.processes.datadir.snapshot_files import list_snapshots, size_bytes
+    from kcluster.processes.datadir.snapshot_files import list_snapshots, snapshot_size_bytes
     from kcluster.supervisor_client.find import recorded_cluster
 
     directory, _ = recorded_cluster(cluster)
     rows = [
-        (saved.name, saved.saved_ms, len(saved.brokers), size_bytes(directory, saved))
+        (saved.name, saved.saved_ms, len(saved.brokers), snapshot_size_bytes(directory, saved))
         for saved in list_snapshots(directory)
     ]
     if output_format is Format.JSON:
@@ -110,7 +112,8 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
         output.json_result(snapshots=snapshots)
     elif rows:
         cells = [
-            [name, output.moment(ms), count, output.size(size)] for name, ms, count, size in rows
+            [name, output.format_time(ms), count, output.size(size)]
+            for name, ms, count, size in rows
         ]
         output.table(["NAME", "SAVED", "BROKERS", "SIZE"], cells, numbers=["BROKERS", "SIZE"])
     else:
@@ -127,9 +130,9 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists =
     from kcluster.processes.datadir.snapshot_files import delete_snapshot
     from kcluster.supervisor_client.find import recorded_cluster
 
-    if if_exists and not _exists(name, cluster):
+    if if_exists and not _snapshot_exists(name, cluster):
         output.note(f"there is no snapshot {name}")
         return
     directory, _ = recorded_cluster(cluster)
     delete_snapshot(directory, name)
-    output.tick(f"snapshot {name} is deleted")
+    output.success(f"snapshot {name} is deleted")

@@ -9,8 +9,14 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import typer
 
-from kcluster.basics.command_hints import typed
-from kcluster.basics.model import NO_LEADER, address_text, counted, duration_text, time_text
+from kcluster.basics.command_hints import rewrite_commands
+from kcluster.basics.model import (
+    NO_LEADER,
+    duration_text,
+    format_address,
+    format_duration,
+    pluralize,
+)
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -20,15 +26,15 @@ from kcluster.cli.framework.options import (
     OutputFormat,
     SaveAs,
     SaveReadOnlyAs,
-    milliseconds,
+    parse_duration_ms,
 )
-from kcluster.cli.framework.output import styled
+from kcluster.cli.framework.output import styled_line
 from kcluster.cli.framework.parameters import flag, option
-from kcluster.cli.framework.signal_handlers import following
+from kcluster.cli.framework.signal_handlers import until_terminated
 from kcluster.errors import EXIT_UNHEALTHY, TimedOut
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.held_back_texts import held_back_texts
-from kcluster.observe.progress import STALLED_S, RecoveryDeadline, distances_of
+from kcluster.observe.progress import STALLED_S, RecoveryDeadline, distances_from_healthy
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
@@ -93,19 +99,19 @@ def status(
     kcluster status --watch
     kcluster status --wait-healthy --timeout 1m
     """
-    timeout_s = None if timeout is None else milliseconds(timeout) / 1000
-    cluster, external = connection_options.external(
-        cluster, bootstrap, connection_options.new_name(save, save_read_only)
+    timeout_s = None if timeout is None else parse_duration_ms(timeout) / 1000
+    cluster, external = connection_options.resolve_external(
+        cluster, bootstrap, connection_options.parse_save_options(save, save_read_only)
     )
     if watch:
-        with following():
-            _watch(cluster, external, output_format)
-    with _snapshots(cluster, external) as next_snapshot:
+        with until_terminated():
+            _watch_status(cluster, external, output_format)
+    with _open_snapshot_source(cluster, external) as next_snapshot:
         requested_s = time.monotonic()
         snapshot = next_snapshot()
         deadline = RecoveryDeadline(time.monotonic(), timeout_s)
         while wait_healthy and not snapshot.is_healthy:
-            if deadline.has_passed(time.monotonic(), distances_of(snapshot)):
+            if deadline.has_passed(time.monotonic(), distances_from_healthy(snapshot)):
                 waited = timeout or f"{STALLED_S:g}s without progress"
                 raise TimedOut(
                     f"cluster {cluster} is still {snapshot.health} after {waited}",
@@ -116,19 +122,19 @@ def status(
             time.sleep(min(max(HEALTHY_POLL_S, time.monotonic() - requested_s), HEALTHY_POLL_MAX_S))
             requested_s = time.monotonic()
             snapshot = next_snapshot()
-    _print(snapshot, output_format)
+    _print_status(snapshot, output_format)
     return 0 if snapshot.is_healthy else EXIT_UNHEALTHY
 
 
-def _print(snapshot: ClusterSnapshot, output_format: Format) -> None:
+def _print_status(snapshot: ClusterSnapshot, output_format: Format) -> None:
     if output_format is Format.JSON:
         output.json(snapshot)
     else:
-        output.console().print(_report(snapshot, is_wide=output_format is Format.WIDE))
+        output.console().print(_render_status(snapshot, is_wide=output_format is Format.WIDE))
 
 
 @contextmanager
-def _snapshots(
+def _open_snapshot_source(
     cluster: str, external: Target | None, interval_ms: int | None = None
 ) -> Iterator[Callable[[], ClusterSnapshot]]:
     """Yield a function that returns the next status snapshot: after `interval_ms`, or at once if
@@ -146,7 +152,7 @@ def _snapshots(
             yield lambda: watching.look().snapshot
 
 
-def _watch(cluster: str, external: Target | None, output_format: Format) -> NoReturn:
+def _watch_status(cluster: str, external: Target | None, output_format: Format) -> NoReturn:
     """Print the status until Ctrl-C.
 
     On a terminal, a table is updated in place. Otherwise a new table is printed every second, or
@@ -154,22 +160,22 @@ def _watch(cluster: str, external: Target | None, output_format: Format) -> NoRe
     """
     console = output.console()
     if output_format is Format.JSON or not console.is_terminal:
-        with _snapshots(cluster, external, 1_000) as next_snapshot:
+        with _open_snapshot_source(cluster, external, 1_000) as next_snapshot:
             while True:
-                _print(next_snapshot(), output_format)
+                _print_status(next_snapshot(), output_format)
     from rich.live import Live
 
     with (
-        _snapshots(cluster, external, WATCH_MS) as next_snapshot,
+        _open_snapshot_source(cluster, external, WATCH_MS) as next_snapshot,
         Live(console=console, auto_refresh=False, screen=True) as live,
     ):
         while True:
             live.update(
-                _report(next_snapshot(), is_wide=output_format is Format.WIDE), refresh=True
+                _render_status(next_snapshot(), is_wide=output_format is Format.WIDE), refresh=True
             )
 
 
-def _report(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
+def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
     from rich.console import Group
     from rich.text import Text
 
@@ -181,67 +187,81 @@ def _report(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
         "  ",
         (snapshot.health.upper(), style),
         f"  brokers {running}/{len(snapshot.brokers)}",
-        _controller(snapshot),
+        _controller_text(snapshot),
         f"  like Kafka {snapshot.like_kafka}" if snapshot.like_kafka else "",
-        f"  clock {time_text(snapshot.clock_ahead_ms)} ahead" if snapshot.clock_ahead_ms else "",
+        f"  clock {format_duration(snapshot.clock_ahead_ms)} ahead"
+        if snapshot.clock_ahead_ms
+        else "",
     )
-    parts: list[Any] = [head, styled(f"bootstrap {snapshot.bootstrap}")]
+    parts: list[Any] = [head, styled_line(f"bootstrap {snapshot.bootstrap}")]
     if snapshot.security.text:
-        parts.append(styled(f"security  {snapshot.security.text}"))
+        parts.append(styled_line(f"security  {snapshot.security.text}"))
     if (registry := snapshot.schema_registry) is not None:
         process = f"  pid {registry.pid}  {output.size(registry.rss)}" if registry.pid else ""
-        parts.append(styled(f"registry  {registry.url}  {registry.state}{process}"))
-    parts += [styled(f"! {problem}", "yellow") for problem in snapshot.problems]
+        parts.append(styled_line(f"registry  {registry.url}  {registry.state}{process}"))
+    parts += [styled_line(f"! {problem}", "yellow") for problem in snapshot.problems]
     parts += [
-        styled(f"fault {_fault(fault, snapshot.at_ms)}", "yellow") for fault in snapshot.faults
+        styled_line(f"fault {_format_fault(fault, snapshot.at_ms)}", "yellow")
+        for fault in snapshot.faults
     ]
     notices = snapshot.notices if is_wide else snapshot.notices[:NOTICES_SHOWN]
-    parts += [styled(f"· {notice}", "dim") for notice in notices]
+    parts += [styled_line(f"· {notice}", "dim") for notice in notices]
     if len(notices) < len(snapshot.notices):
         more = len(snapshot.notices) - len(notices)
-        parts.append(styled(typed(f"· {more} more: kcluster status -o wide"), "dim"))
+        parts.append(
+            styled_line(rewrite_commands(f"· {more} more: kcluster status -o wide"), "dim")
+        )
     waits = held_back_texts(snapshot)
     if len(waits) > NOTICES_SHOWN:
-        others = counted(len(waits) - NOTICES_SHOWN, "other transaction")
+        others = pluralize(len(waits) - NOTICES_SHOWN, "other transaction")
         waits[NOTICES_SHOWN:] = [f"{others}: kcluster transaction ls"]
-    parts += [styled(typed(f"· {text}")) for text in waits]
+    parts += [styled_line(rewrite_commands(f"· {text}")) for text in waits]
     if snapshot.external is None:
-        parts += [styled(""), _brokers(snapshot, is_wide=is_wide)]
+        parts += [styled_line(""), _broker_table(snapshot, is_wide=is_wide)]
     else:
         parts += [
-            styled(f"· not known: {names}, because {why}", "dim")
+            styled_line(f"· not known: {names}, because {why}", "dim")
             for why, names in snapshot.external.unknown_by_reason().items()
         ]
         if snapshot.brokers:
-            parts += [styled(""), _external_brokers(snapshot, silent, is_wide=is_wide)]
+            parts += [styled_line(""), _external_broker_table(snapshot, silent, is_wide=is_wide)]
     if snapshot.partitions:
         moving = sum(partition.is_reassigning for partition in snapshot.partitions)
         legend = LEGEND + (REASSIGNMENT_LEGEND if moving else "")
-        parts += [styled(""), _partitions(snapshot, is_wide=is_wide), styled(legend, "dim")]
+        parts += [
+            styled_line(""),
+            _partition_table(snapshot, is_wide=is_wide),
+            styled_line(legend, "dim"),
+        ]
         if moving:
-            text = f"{counted(moving, 'partition')} being reassigned"
+            text = f"{pluralize(moving, 'partition')} being reassigned"
             text += "" if snapshot.external else ": kcluster reassign --status"
-            parts.append(styled(typed(text), "dim"))
+            parts.append(styled_line(rewrite_commands(text), "dim"))
     elif snapshot.external and snapshot.brokers:
-        parts += [styled(""), styled("There are no topics that this user may describe.", "dim")]
+        parts += [
+            styled_line(""),
+            styled_line("There are no topics that this user may describe.", "dim"),
+        ]
     return Group(*parts)
 
 
-def _controller(snapshot: ClusterSnapshot) -> str:
+def _controller_text(snapshot: ClusterSnapshot) -> str:
     if snapshot.external is None:
         return f"  coordinator {snapshot.coordinator.state}  up {duration_text(snapshot.up_ms)}"
     controller = snapshot.external.controller
     return "" if controller is None else f"  controller {controller}"
 
 
-def _fault(fault: ActiveFault, now_ms: int) -> str:
+def _format_fault(fault: ActiveFault, now_ms: int) -> str:
     if fault.ends_ms is None:
-        return typed(f"{fault.number}: {fault.text}; to end it: kcluster heal {fault.number}")
+        return rewrite_commands(
+            f"{fault.number}: {fault.text}; to end it: kcluster heal {fault.number}"
+        )
     left_ms = max(0, fault.ends_ms - now_ms)
     return f"{fault.number}: {fault.text}; ends in {duration_text(left_ms)}"
 
 
-def _brokers(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
+def _broker_table(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
     columns = ["ID", "STATE", "PID", "ADDRESS", "RSS", "LEADS", "REPLICAS", "SIZE", "SEGMENTS",
                "MAX LAG"]  # fmt: skip
     rows: list[list[Any]] = [
@@ -251,7 +271,7 @@ def _brokers(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
     ]  # fmt: skip
     for broker in snapshot.brokers:
         rows.append(
-            [broker.id, _state(broker), broker.pid, address_text(broker.host, broker.port),
+            [broker.id, _broker_state(broker), broker.pid, format_address(broker.host, broker.port),
              output.size(broker.rss) if broker.pid else None, broker.leads, broker.replicas,
              output.size(broker.size), broker.segments, broker.max_lag]
         )  # fmt: skip
@@ -274,25 +294,28 @@ def _brokers(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
     )  # fmt: skip
 
 
-def _external_brokers(snapshot: ClusterSnapshot, silent: Container[int], *, is_wide: bool) -> Any:
+def _external_broker_table(
+    snapshot: ClusterSnapshot, silent: Container[int], *, is_wide: bool
+) -> Any:
     columns = ["ID", "STATE", "ADDRESS", "LEADS", "REPLICAS", "SIZE", "MAX LAG", "RACK",
                "DISK USED", "DISK FREE"]  # fmt: skip
     rows = [
         [node.id, "no response" if node.id in silent else node.state,
-         address_text(node.host, node.port) if node.host else None, node.leads, node.replicas,
-         _size(node.size), node.max_lag, node.rack,
-         *((_size(node.disk_used), _size(node.disk_free)) if is_wide else (None, None))]
+         format_address(node.host, node.port) if node.host else None, node.leads, node.replicas,
+         _format_size(node.size), node.max_lag, node.rack,
+         *((_format_size(node.disk_used), _format_size(node.disk_free)) if is_wide else (None,
+             None))]
         for node in snapshot.brokers
     ]  # fmt: skip
     numbers = ["LEADS", "REPLICAS", "SIZE", "MAX LAG", "DISK USED", "DISK FREE"]
-    return _known_columns(columns, rows, numbers)
+    return _table_of_known_columns(columns, rows, numbers)
 
 
-def _size(count: int | None) -> str | None:
+def _format_size(count: int | None) -> str | None:
     return None if count is None else output.size(count)
 
 
-def _known_columns(columns: list[str], rows: list[list[Any]], numbers: list[str]) -> Any:
+def _table_of_known_columns(columns: list[str], rows: list[list[Any]], numbers: list[str]) -> Any:
     """Return a table without the columns whose values are all None."""
     kept = [at for at in range(len(columns)) if any(row[at] is not None for row in rows)]
     return output.make_table(
@@ -300,18 +323,18 @@ def _known_columns(columns: list[str], rows: list[list[Any]], numbers: list[str]
     )
 
 
-def _state(broker: BrokerStatus) -> str:
+def _broker_state(broker: BrokerStatus) -> str:
     return "fenced" if broker.state == "running" and broker.is_fenced else broker.state
 
 
-def _partitions(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
+def _partition_table(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
     """Return a table with a row for each partition and a column for each broker.
 
     A cell shows the role, segments, size and lag of the broker's replica.
     """
     columns = ["PARTITION", "LEADER", "EPOCH", "ISR", "HIGH WATERMARK"]
     columns += [f"BROKER {broker.id}" for broker in snapshot.brokers]
-    cell = _replica if snapshot.external is None else _external_replica
+    cell = _replica_cell if snapshot.external is None else _external_replica_cell
     has_isr = snapshot.external is None or "ISR" not in snapshot.external.unknown
     rows = []
     for partition in snapshot.partitions:
@@ -327,24 +350,24 @@ def _partitions(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
         for broker in snapshot.brokers:
             replica = replicas.get(broker.id)
             text = "" if replica is None else cell(replica, is_wide=is_wide)
-            row.append(_change_mark(broker.id, partition) + text)
+            row.append(_reassignment_mark(broker.id, partition) + text)
         rows.append(row)
     numbers = ["LEADER", "EPOCH", "HIGH WATERMARK"]
     if snapshot.external is None:
         return output.make_table(columns, rows, numbers=numbers)
-    return _known_columns(columns, rows, numbers)
+    return _table_of_known_columns(columns, rows, numbers)
 
 
-def _external_replica(replica: ReplicaStatus, *, is_wide: bool) -> str:
+def _external_replica_cell(replica: ReplicaStatus, *, is_wide: bool) -> str:
     """Return the table cell for a replica, with those parts of "F 12M lag 17" that are known."""
-    words = [MARKS[replica.role], _size(replica.size), replica.lag and f"lag {replica.lag}"]
+    words = [MARKS[replica.role], _format_size(replica.size), replica.lag and f"lag {replica.lag}"]
     if is_wide and replica.log_end is not None:
         start = "" if replica.log_start is None else replica.log_start
         words.append(f"[{start}..{replica.log_end})")
     return " ".join(str(word) for word in words if word)
 
 
-def _replica(replica: ReplicaStatus, *, is_wide: bool) -> str:
+def _replica_cell(replica: ReplicaStatus, *, is_wide: bool) -> str:
     """Return the table cell for a replica, such as "F 3 seg 12M lag 17"."""
     mark = MARKS[replica.role]
     if replica.log_end is None:
@@ -370,7 +393,7 @@ def partition_rows(partitions: list[PartitionStatus]) -> list[list[Any]]:
                 partition.leader if partition.leader != NO_LEADER else "none",
                 partition.leader_epoch,
                 [
-                    f"{replica.broker}{_change_mark(replica.broker, partition)}"
+                    f"{replica.broker}{_reassignment_mark(replica.broker, partition)}"
                     for replica in partition.replicas
                 ],
                 partition.isr,
@@ -382,6 +405,6 @@ def partition_rows(partitions: list[PartitionStatus]) -> list[list[Any]]:
     return rows
 
 
-def _change_mark(broker: int, partition: PartitionStatus) -> str:
+def _reassignment_mark(broker: int, partition: PartitionStatus) -> str:
     """Return "+" while the broker's replica is being added, "-" while it is being removed."""
     return "+" if broker in partition.adding else "-" if broker in partition.removing else ""

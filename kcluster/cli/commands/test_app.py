@@ -13,12 +13,12 @@ from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.cli.commands.run import check_program
 from kcluster.cli.framework import output
 from kcluster.cli.framework import start_options as start
-from kcluster.cli.framework.options import milliseconds
+from kcluster.cli.framework.options import parse_duration_ms
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.cli.framework.signal_handlers import handling
+from kcluster.cli.framework.signal_handlers import handle_signals
 from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput
 from kcluster.cluster import starting
-from kcluster.cluster.description import Description, new_topic
+from kcluster.cluster.description import ClusterSpec, parse_topic_option
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, InvalidInput, UsageError
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ app = typer.Typer()
 EXIT_CODES = {"ok": 0, "broken": EXIT_CHECK_FAILED, "incomplete": EXIT_UNHEALTHY}
 
 
-class Expect(enum.StrEnum):
+class ExpectedGuarantee(enum.StrEnum):
     AT_LEAST_ONCE = "at-least-once"
     EXACTLY_ONCE = "exactly-once"
 
@@ -45,7 +45,9 @@ def test_app(
         " A file has 10 to 20,000 records, and at most 16 MiB. They replace the topic's records in"
         " kcluster.toml. Can be repeated. With --feed, only FILE.",
     ),
-    expect: Expect = option("--expect", "What the program promises.", Expect.AT_LEAST_ONCE),
+    expect: ExpectedGuarantee = option(
+        "--expect", "What the program promises.", ExpectedGuarantee.AT_LEAST_ONCE
+    ),
     strict: bool = flag("--strict", "Fail at warnings, too."),
     fail_on: list[str] | None = option(
         "--fail-on KIND",
@@ -179,19 +181,19 @@ def test_app(
     kcluster test-app -i in=orders.jsonl --http-sink WEBHOOK_URL -- node notify.js
     kcluster test-app -i in=orders.jsonl --trial hold-one --keep -- python app.py
     """
-    from kcluster.tools.trials.engine import try_program
-    from kcluster.tools.trials.plan import EXAMPLE, Plan
+    from kcluster.tools.trials.engine import run_test_plan
+    from kcluster.tools.trials.plan import EXAMPLE, TrialPlan
 
     check_program(program, EXAMPLE)
     output.be_quiet_if(output_format is VerdictFormat.JSON)
-    plan = Plan(
+    plan = TrialPlan(
         program=program,
-        inputs=_files("--input", input, has_topics=not feed),
-        expect="exactly-once" if expect is Expect.EXACTLY_ONCE else "at-least-once",
+        inputs=_parse_topic_files("--input", input, has_topics=not feed),
+        expect="exactly-once" if expect is ExpectedGuarantee.EXACTLY_ONCE else "at-least-once",
         strict=strict,
         fail_on=fail_on or (),
         trials=trial or (),
-        lookups=_files("--lookup", lookup, has_topics=True),
+        lookups=_parse_topic_files("--lookup", lookup, has_topics=True),
         outputs=results or (),
         last_value=last_value or (),
         ignore=ignore or (),
@@ -202,25 +204,25 @@ def test_app(
         http_sinks=http_sink or (),
         break_command=break_command,
         repair_command=repair,
-        topics=[new_topic(text) for text in topic or []],
+        topics=[parse_topic_option(text) for text in topic or []],
         env=env or (),
         cluster=start.cluster_arguments(context),
-        timeout=milliseconds(timeout) / 1000,
-        settle=milliseconds(settle) / 1000,
-        refuse_for=milliseconds(refuse_for) / 1000,
+        timeout=parse_duration_ms(timeout) / 1000,
+        settle=parse_duration_ms(settle) / 1000,
+        refuse_for=parse_duration_ms(refuse_for) / 1000,
         jobs=jobs,
         keep=keep,
     )
-    with handling(ENDING_SIGNALS, signal.default_int_handler):
-        report = try_program(plan, output.note)
-    _show(report, output_format)
+    with handle_signals(ENDING_SIGNALS, signal.default_int_handler):
+        report = run_test_plan(plan, output.note)
+    _print_report(report, output_format)
     for result in report.trials:
         if result.cluster:
-            _start_kept(result.cluster)
+            _restart_kept_cluster(result.cluster)
     return EXIT_CODES[report.verdict]
 
 
-def _files(name: str, texts: list[str] | None, *, has_topics: bool) -> dict[str, str]:
+def _parse_topic_files(name: str, texts: list[str] | None, *, has_topics: bool) -> dict[str, str]:
     """Parse the TOPIC=FILE values of the option `name`, and return the file of each topic."""
     files: dict[str, str] = {}
     for text in texts or ():
@@ -232,7 +234,7 @@ def _files(name: str, texts: list[str] | None, *, has_topics: bool) -> dict[str,
     return files
 
 
-def _show(report: Report, output_format: VerdictFormat) -> None:
+def _print_report(report: Report, output_format: VerdictFormat) -> None:
     from kcluster.tools.trials import documents
 
     match output_format:
@@ -243,19 +245,19 @@ def _show(report: Report, output_format: VerdictFormat) -> None:
         case VerdictFormat.HTML:
             output.document(documents.html_document(report))
         case _:
-            lines = [*documents.lines(report, is_wide=output_format is VerdictFormat.WIDE)]
+            lines = [*documents.report_lines(report, is_wide=output_format is VerdictFormat.WIDE)]
             conclusion = documents.conclusion(report)
             for line in [conclusion, *lines] if report.problem else [*lines, conclusion]:
                 output.data(line)
 
 
-def _start_kept(name: str) -> None:
+def _restart_kept_cluster(name: str) -> None:
     """Start the cluster of a trial again, in the background."""
-    from kcluster.processes.launch import Launch
+    from kcluster.processes.launch import SupervisorProcess
 
     is_up = False
-    with closing(Launch()) as launch, suppress(UsageError):
-        description = Description(
+    with closing(SupervisorProcess()) as launch, suppress(UsageError):
+        description = ClusterSpec(
             name=name, reader="up", warn=output.note, file=False, ephemeral=False, detached=True
         )
         starting.start(description, launch, lambda _: None)

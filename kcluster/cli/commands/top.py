@@ -21,7 +21,7 @@ from kcluster.cli.framework.options import (
     SaveAs,
     SaveReadOnlyAs,
     cluster_option,
-    milliseconds,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.errors import InvalidInput, UsageError
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from kcluster.registry.client import RegistryClient
     from kcluster.tui.app import Top
     from kcluster.tui.feeds import LoadFeed
-    from kcluster.tui.terminal.ending import TuiEnding
+    from kcluster.tui.terminal.ending import TuiShutdownGuard
 
 app = typer.Typer()
 
@@ -85,7 +85,7 @@ def top(
     kcluster top --web
     kcluster top --bootstrap kafka.example.com:9092 --save-read-only prod
     """
-    interval_ms = milliseconds(refresh)
+    interval_ms = parse_duration_ms(refresh)
     if not REFRESH_MS_MIN <= interval_ms <= REFRESH_MS_MAX:
         raise InvalidInput(
             f"{refresh!r} is out of range for --refresh", "the range is 50ms to 60s", "250ms"
@@ -96,8 +96,8 @@ def top(
         other = "--read-only" if read_only else "--save-read-only"
         why = "the one disables the keys that the other enables"
         raise InvalidInput(f"{other} cannot be used with --allow-changes", why)
-    name, new = cluster, connection_options.new_name(save, save_read_only)
-    cluster, external = connection_options.external(
+    name, new = cluster, connection_options.parse_save_options(save, save_read_only)
+    cluster, external = connection_options.resolve_external(
         name, bootstrap, None if IS_TAB else new, registry
     )
     problem = "" if web or IS_TAB else why_no_tui()
@@ -111,15 +111,15 @@ def top(
         running_cluster(cluster)
     else:
         read_only = not allow_changes
-    client = connection_options.registry(name, bootstrap, registry) if decode else None
+    client = connection_options.find_registry(name, bootstrap, registry) if decode else None
     if web and not IS_TAB:
-        from kcluster.cli.commands.top_web import serve
+        from kcluster.cli.commands.top_web import serve_web_tui
 
         if external is not None:
-            external.reach().close()  # a wrong address or password is an error here, not in a tab
-        serve(cluster, host, port, is_read_only=read_only)
+            external.connect().close()  # a wrong address or password is an error here, not in a tab
+        serve_web_tui(cluster, host, port, is_read_only=read_only)
         return
-    show(
+    run_tui(
         cluster,
         external=external,
         registry=client,
@@ -139,7 +139,7 @@ def why_no_tui() -> str:
     return ""
 
 
-def show(
+def run_tui(
     cluster: str,
     *,
     external: Target | None = None,
@@ -156,38 +156,40 @@ def show(
     for name in () if IS_TAB else ("COLUMNS", "LINES"):
         # Some shells export an outdated size of the terminal, which Rich and Textual would use.
         os.environ.pop(name, None)
-    from kcluster.tui.terminal.background import Background
-    from kcluster.tui.terminal.ending import TuiEnding
+    from kcluster.tui.terminal.background import BackgroundQuery
+    from kcluster.tui.terminal.ending import TuiShutdownGuard
 
-    with TuiEnding(is_tab=IS_TAB) as ending:
-        with contextlib.nullcontext() if IS_TAB else Background() as background:
+    with TuiShutdownGuard(is_tab=IS_TAB) as ending:
+        with contextlib.nullcontext() if IS_TAB else BackgroundQuery() as background:
             gc.disable()  # as in `main`: these imports take longer than all others
             from kcluster.tui.watch_feed import WatchFeed
 
             watch = WatchFeed(cluster, interval_ms, external=external)
             watch.start()  # the cluster responds while we import
             from kcluster.tui.first_picture import FirstPicture
-            from kcluster.tui.start import Opening
-            from kcluster.tui.widgets.colours import DARK, fitting
+            from kcluster.tui.start import TuiLauncher
+            from kcluster.tui.widgets.colours import DARK, palette_for
 
-            palette = DARK if background is None else fitting(background.colour())
-            opening = Opening(
+            palette = DARK if background is None else palette_for(background.read_colour())
+            opening = TuiLauncher(
                 watch, palette, is_read_only=is_read_only, is_ascii=is_ascii, registry=registry
             )
             with FirstPicture() as picture:
                 if first == "Overview" and not IS_TAB:
                     opening.draw(picture)
-                app = opening.application(first, is_drawn=picture.is_shown, ending=ending)
+                app = opening.create_app(first, is_drawn=picture.is_shown, ending=ending)
             gc.freeze()
             gc.enable()
         app.run(mouse=has_mouse)
         ending.is_drawing = False
         if ending.signal == signal.SIGINT:
             raise KeyboardInterrupt
-        _conclude(app, ending, cluster, is_external=external is not None)
+        _handle_tui_exit(app, ending, cluster, is_external=external is not None)
 
 
-def _conclude(app: Top, ending: TuiEnding, cluster: str, *, is_external: bool) -> None:
+def _handle_tui_exit(
+    app: Top, ending: TuiShutdownGuard, cluster: str, *, is_external: bool
+) -> None:
     """Do what the user chose on leaving the TUI, and say whether the cluster still runs."""
     from kcluster.tui.app import STOP_CLUSTER
 
@@ -202,17 +204,17 @@ def _conclude(app: Top, ending: TuiEnding, cluster: str, *, is_external: bool) -
     if app.load_left is not None:
         _print_verdict(app.load_left, ending)
     if app.return_value == STOP_CLUSTER:
-        from kcluster.cli.commands.clusters import end
+        from kcluster.cli.commands.clusters import stop_cluster
 
         output.note(f"stopping cluster {cluster}")
-        end(cluster)
+        stop_cluster(cluster)
         output.note(f"cluster {cluster} is down; its data is kept")
     else:
         down = f"kcluster down{cluster_option(cluster)}"
         output.note(f"cluster {cluster} is still running; to stop it: {down}")
 
 
-def _print_verdict(load: LoadFeed, ending: TuiEnding) -> None:
+def _print_verdict(load: LoadFeed, ending: TuiShutdownGuard) -> None:
     """Wait until the load that the user started in the TUI ends, and print its report.
 
     The report is that of `kcluster load`.

@@ -11,34 +11,36 @@ import socket
 import sys
 
 from kcluster.basics import extras, interpreter
-from kcluster.basics.model import address_text
+from kcluster.basics.model import format_address
 from kcluster.cli.framework import output
 from kcluster.errors import InvalidInput, UsageError
 
 LOOPBACK = "127.0.0.1"
 
 
-def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) -> None:
+def serve_web_tui(name: str, host: str | None, port: int | None, *, is_read_only: bool) -> None:
     """Serve the TUI to browsers until Ctrl-C. `name` is the cluster's name in the page title. Each
     tab runs the command line of this process again, so that all other options of `top` apply to
     it."""
-    extras.require("web", "--web")
+    extras.require_extra("web", "--web")
     from kcluster.basics.signals import ENDING_SIGNALS
-    from kcluster.tui.terminal.ending import Ending
-    from kcluster.tui.web.server import Server
+    from kcluster.tui.terminal.ending import ShutdownGuard
+    from kcluster.tui.web.server import TuiWebServer
 
     host = (host or LOOPBACK).removeprefix("[").removesuffix("]")
-    with listen(host, port or 0, is_read_only=is_read_only) as listener:
+    with open_listener(host, port or 0, is_read_only=is_read_only) as listener:
         bound, port = ipaddress.ip_address(listener.getsockname()[0]), listener.getsockname()[1]
         if bound.is_unspecified:
             host = socket.gethostname()
         # The option may come from a config file, which may be changed while the server runs.
         words = [word for word in sys.argv[1:] if word != "--"] + ["--read-only"] * is_read_only
-        command = interpreter.command("kcluster.cli.main", *words)
-        server = Server(command, host, title=f"kcluster top: {name}", is_read_only=is_read_only)
+        command = interpreter.python_command("kcluster.cli.main", *words)
+        server = TuiWebServer(
+            command, host, title=f"kcluster top: {name}", is_read_only=is_read_only
+        )
 
-        def announce() -> None:
-            output.data(f"http://{address_text(host, port)}/{server.token}")
+        def print_address() -> None:
+            output.data(f"http://{format_address(host, port)}/{server.token}")
             may = "read all records" if is_read_only else "do all that the TUI can do"
             output.note(f"open this address in a browser; whoever has it can {may}")
             if not bound.is_loopback:
@@ -49,11 +51,11 @@ def serve(name: str, host: str | None, port: int | None, *, is_read_only: bool) 
 
         # A signal that is ignored, as under nohup, stays so.
         numbers = [sig for sig in ENDING_SIGNALS if signal.getsignal(sig) is not signal.SIG_IGN]
-        with Ending(numbers, exit_code=0) as ending:
-            asyncio.run(server.serve(listener, ending, announce))
+        with ShutdownGuard(numbers, exit_code=0) as ending:
+            asyncio.run(server.serve(listener, ending, print_address))
 
 
-def listen(host: str, port: int, *, is_read_only: bool) -> socket.socket:
+def open_listener(host: str, port: int, *, is_read_only: bool) -> socket.socket:
     """Return a listening socket. Raises UsageError if that is not possible, or if other machines
     could then change the cluster."""
     try:

@@ -8,12 +8,18 @@ from typing import Annotated, Any, NamedTuple
 
 import typer
 
-from kcluster.basics.command_hints import naming
-from kcluster.basics.model import NO_LEADER, TopicPartition, counted
+from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.model import NO_LEADER, TopicPartition, pluralize
 from kcluster.cli.commands import cleanup, offsets
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.broker_settings import note_topic_settings
-from kcluster.cli.framework.kafka import admin_of, refusal, refusing, unless_missing, where
+from kcluster.cli.framework.broker_settings import note_ineffective_configs
+from kcluster.cli.framework.kafka import (
+    explain_errors,
+    ignore_missing_topic,
+    open_admin,
+    target_options,
+    to_usage_error,
+)
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -22,10 +28,15 @@ from kcluster.cli.framework.options import (
     IfExists,
     IfNotExists,
     OutputFormat,
-    settings,
+    parse_settings,
 )
-from kcluster.cli.framework.parameters import argument, flag, option, shared
-from kcluster.cli.reports.settings import alter_configs, as_options, corrected, print_configs
+from kcluster.cli.framework.parameters import argument, flag, option, shared_option
+from kcluster.cli.reports.settings import (
+    alter_configs,
+    corrected_options,
+    format_x_options,
+    print_configs,
+)
 from kcluster.client.admin import Admin
 from kcluster.client_core.operations import EARLIEST, LATEST, try_delete_topics
 from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
@@ -41,7 +52,7 @@ INVALID = r"[^a-zA-Z0-9._-]"
 
 Name = Annotated[str, argument("NAME", "Name of the topic.")]
 Configs = Annotated[
-    list[str] | None, shared("-X KEY=VALUE", "Set a topic setting; can be repeated.")
+    list[str] | None, shared_option("-X KEY=VALUE", "Set a topic setting; can be repeated.")
 ]
 
 
@@ -68,47 +79,53 @@ def create(
     \b
     kcluster topic create orders -p 6 -r 3 -X retention.ms=60000
     """
-    topic = NewTopic(name, partitions, replicas, settings(config))
-    with admin_of(cluster, bootstrap) as admin:
-        result = _create(admin, topic, where(cluster, bootstrap), may_exist=if_not_exists)
+    topic = NewTopic(name, partitions, replicas, parse_settings(config))
+    with open_admin(cluster, bootstrap) as admin:
+        result = _create_topic(
+            admin, topic, target_options(cluster, bootstrap), may_exist=if_not_exists
+        )
     if result is None:
         output.note(f"topic {name} already exists, and keeps its partitions and settings")
         return
-    output.tick(
-        f"topic {name}: {counted(result.partitions, 'partition')},"
+    output.success(
+        f"topic {name}: {pluralize(result.partitions, 'partition')},"
         f" replication factor {result.replication_factor}"
     )
 
 
-def _create(
+def _create_topic(
     admin: Admin, topic: NewTopic, at: str, *, may_exist: bool = False
 ) -> CreatedTopic | None:
     """Create a topic. With `may_exist`, the result is None if there is one with this name."""
     name, partitions, replicas = topic.name, topic.partitions, topic.replicas
 
-    def again(name: str, partitions: int, replicas: int, options: str = "") -> str:
+    def retry_command(name: str, partitions: int, replicas: int, options: str = "") -> str:
         counts = {"-p": partitions, "-r": replicas}
         flags = "".join(f" {flag} {count}" for flag, count in counts.items() if count > 0)
-        return naming("topic create", name, f"{flags}{options or as_options(topic.configs)}{at}")
+        return command_with_name(
+            "topic create", name, f"{flags}{options or format_x_options(topic.configs)}{at}"
+        )
 
-    def hint(error: ApiError) -> str:
+    def hint_for_error(error: ApiError) -> str:
         match error.code:
             case ErrorCode.TOPIC_ALREADY_EXISTS:
-                return naming("topic describe", name, at)
+                return command_with_name("topic describe", name, at)
             case ErrorCode.INVALID_REPLICATION_FACTOR if replicas != -1 and replicas < 1:
-                return again(name, partitions, -1)
+                return retry_command(name, partitions, -1)
             case ErrorCode.INVALID_REPLICATION_FACTOR:
                 brokers = len(admin.ids())
                 is_fewer = replicas == -1 or brokers < replicas
-                return again(name, partitions, brokers) if is_fewer else f"kcluster status{at}"
+                return (
+                    retry_command(name, partitions, brokers) if is_fewer else f"kcluster status{at}"
+                )
             case ErrorCode.INVALID_PARTITIONS if partitions not in (-1, 1):
-                return again(name, -1, replicas)
+                return retry_command(name, -1, replicas)
             case ErrorCode.INVALID_TOPIC_EXCEPTION if (valid := re.sub(INVALID, "-", name)) != name:
-                return again(valid, partitions, replicas)
-            case ErrorCode.INVALID_CONFIG if options := corrected(
+                return retry_command(valid, partitions, replicas)
+            case ErrorCode.INVALID_CONFIG if options := corrected_options(
                 "topic", topic.configs, [], error
             ):
-                return again(name, partitions, replicas, options)
+                return retry_command(name, partitions, replicas, options)
             case ErrorCode.INVALID_CONFIG:
                 return "kcluster topic create --help"
         return f"kcluster topic ls{at}"
@@ -118,8 +135,10 @@ def _create(
     except ApiError as error:
         if may_exist and error.code is ErrorCode.TOPIC_ALREADY_EXISTS:
             return None
-        raise refusal(f"topic {name} was not created", error, hint(error)) from None
-    note_topic_settings(topic.configs)
+        raise to_usage_error(
+            f"topic {name} was not created", error, hint_for_error(error)
+        ) from None
+    note_ineffective_configs(topic.configs)
     return created
 
 
@@ -135,7 +154,7 @@ def ls(
     \b
     kcluster topic ls --internal
     """
-    with admin_of(cluster, bootstrap) as admin:
+    with open_admin(cluster, bootstrap) as admin:
         topics = admin.topics(internal=internal)
     rows = [
         {
@@ -169,17 +188,19 @@ def describe(
     \b
     kcluster topic describe orders
     """
-    with unless_missing(name, is_wanted=if_exists):
-        _describe(name, cluster, bootstrap, output_format)
+    with ignore_missing_topic(name, is_wanted=if_exists):
+        _describe_topic(name, cluster, bootstrap, output_format)
 
 
-def _describe(name: str, cluster: str, bootstrap: str | None, output_format: Format) -> None:
-    at, is_local = where(cluster, bootstrap), connection_options.is_local(bootstrap)
-    with admin_of(cluster, bootstrap) as admin:
-        with refusing(f"there is no topic {name}", f"kcluster topic ls{at}", admin, name):
+def _describe_topic(name: str, cluster: str, bootstrap: str | None, output_format: Format) -> None:
+    at, is_local = target_options(cluster, bootstrap), connection_options.is_local(bootstrap)
+    with open_admin(cluster, bootstrap) as admin:
+        with explain_errors(f"there is no topic {name}", f"kcluster topic ls{at}", admin, name):
             [topic] = admin.topics([name])
-        changed = [config for config in _configs(admin, name, at) if config.source == "topic"]
-        partitions = _with_sizes(cluster, name) if is_local else _with_ends(admin, topic)
+        changed = [config for config in _topic_configs(admin, name, at) if config.source == "topic"]
+        partitions = (
+            _local_partitions(cluster, name) if is_local else _remote_partitions(admin, topic)
+        )
     idle = {config.name: config.no_effect.rstrip(".") for config in changed if config.no_effect}
     if output_format is Format.JSON:
         overrides = {config.name: config.value or "" for config in changed}
@@ -202,7 +223,7 @@ def _describe(name: str, cluster: str, bootstrap: str | None, output_format: For
     output.table(columns, partitions.rows, numbers=numbers)
 
 
-class _Described(NamedTuple):
+class _PartitionListing(NamedTuple):
     """The partitions of a topic, for both output formats."""
 
     values: Sequence[Any]
@@ -211,7 +232,7 @@ class _Described(NamedTuple):
     """The partitions as table rows."""
 
 
-def _with_sizes(cluster: str, name: str) -> _Described:
+def _local_partitions(cluster: str, name: str) -> _PartitionListing:
     """Describe a topic's partitions in a kcluster cluster, whose brokers also report log sizes."""
     from kcluster.cli.commands.status import partition_rows
     from kcluster.observe.build_status import request_snapshot
@@ -222,11 +243,11 @@ def _with_sizes(cluster: str, name: str) -> _Described:
         partitions = [p for p in request_snapshot(control, servers).partitions if p.topic == name]
     if not partitions:
         error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-        raise refusal(f"there is no topic {name}", error, "kcluster topic ls")
-    return _Described(partitions, partition_rows(partitions))
+        raise to_usage_error(f"there is no topic {name}", error, "kcluster topic ls")
+    return _PartitionListing(partitions, partition_rows(partitions))
 
 
-def _with_ends(admin: Admin, topic: Topic) -> _Described:
+def _remote_partitions(admin: Admin, topic: Topic) -> _PartitionListing:
     """Describe a topic's partitions in any Kafka cluster. Those without a leader have no
     offsets."""
     led = [TopicPartition(topic.name, p.index) for p in topic.partitions if p.leader >= 0]
@@ -246,11 +267,11 @@ def _with_ends(admin: Admin, topic: Topic) -> _Described:
             }
         )
     shown = [row | {"leader": None} if row["leader"] == NO_LEADER else row for row in values]
-    return _Described(values, [list(row.values())[1:] for row in shown])
+    return _PartitionListing(values, [list(row.values())[1:] for row in shown])
 
 
-def _configs(admin: Admin, name: str, at: str) -> list[Config]:
-    with refusing(f"cannot describe topic {name}", f"kcluster topic ls{at}", admin, name):
+def _topic_configs(admin: Admin, name: str, at: str) -> list[Config]:
+    with explain_errors(f"cannot describe topic {name}", f"kcluster topic ls{at}", admin, name):
         return admin.configs(name)
 
 
@@ -271,13 +292,13 @@ def config(
     \b
     kcluster topic config orders -X retention.ms=60000
     """
-    changes = settings(pairs)
-    at = where(cluster, bootstrap)
-    with admin_of(cluster, bootstrap) as admin, unless_missing(name, is_wanted=if_exists):
+    changes = parse_settings(pairs)
+    at = target_options(cluster, bootstrap)
+    with open_admin(cluster, bootstrap) as admin, ignore_missing_topic(name, is_wanted=if_exists):
         if changes or removed:
             _alter_configs(admin, name, changes, removed or [], at)
-            output.tick(f"topic {name} changed")
-        print_configs("topic", name, _configs(admin, name, at), output_format)
+            output.success(f"topic {name} changed")
+        print_configs("topic", name, _topic_configs(admin, name, at), output_format)
 
 
 @app.command()
@@ -299,44 +320,46 @@ def alter(
     \b
     kcluster topic alter orders -p 12
     """
-    pairs = settings(config)
+    pairs = parse_settings(config)
     if partitions is None and not pairs and not delete_config:
         raise InvalidInput(
             f"topic alter {name}: nothing to change",
             "-p, -X or --delete-config is required",
-            naming("topic alter", name, " -p 12"),
+            command_with_name("topic alter", name, " -p 12"),
         )
-    at = where(cluster, bootstrap)
-    with admin_of(cluster, bootstrap) as admin, unless_missing(name, is_wanted=if_exists):
+    at = target_options(cluster, bootstrap)
+    with open_admin(cluster, bootstrap) as admin, ignore_missing_topic(name, is_wanted=if_exists):
         if partitions is not None:
             what = f"no partitions were added to topic {name}"
-            with refusing(what, lambda error: _hint_for(name, at, error), admin, name):
+            with explain_errors(what, lambda error: _topic_hint(name, at, error), admin, name):
                 admin.add_partitions(name, partitions)
         if pairs or delete_config:
             _alter_configs(admin, name, pairs, delete_config or [], at)
-        output.tick(f"topic {name} changed")
+        output.success(f"topic {name} changed")
 
 
 def _alter_configs(
     admin: Admin, name: str, pairs: dict[str, str], removed: list[str], at: str
 ) -> None:
-    def hint(error: ApiError) -> str:
+    def hint_for_error(error: ApiError) -> str:
         if error.code is not ErrorCode.INVALID_CONFIG:
-            return _hint_for(name, at, error)
-        options = corrected("topic", pairs, removed, error) or " -o wide"
-        return naming("topic config", name, f"{options}{at}")
+            return _topic_hint(name, at, error)
+        options = corrected_options("topic", pairs, removed, error) or " -o wide"
+        return command_with_name("topic config", name, f"{options}{at}")
 
-    with refusing(f"the settings of topic {name} were not changed", hint, admin, name):
+    with explain_errors(
+        f"the settings of topic {name} were not changed", hint_for_error, admin, name
+    ):
         alter_configs(admin, "topic", name, pairs, removed)
-    note_topic_settings(pairs)
+    note_ineffective_configs(pairs)
 
 
-def _hint_for(name: str, at: str, error: ApiError) -> str:
+def _topic_hint(name: str, at: str, error: ApiError) -> str:
     """Return a command that shows the topic, or that lists all topics if the error says that it
     does not exist."""
     if error.code in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION):
         return f"kcluster topic ls{at}"
-    return naming("topic describe", name, at)
+    return command_with_name("topic describe", name, at)
 
 
 @app.command()
@@ -353,20 +376,20 @@ def delete(
     \b
     kcluster topic delete orders clicks
     """
-    at = where(cluster, bootstrap)
-    with admin_of(cluster, bootstrap) as admin:
+    at = target_options(cluster, bootstrap)
+    with open_admin(cluster, bootstrap) as admin:
         names = list(dict.fromkeys(names))
         what = f"topic {names[0]} was" if len(names) == 1 else "the topics were"
-        with refusing(f"{what} not deleted", f"kcluster topic ls{at}"):
+        with explain_errors(f"{what} not deleted", f"kcluster topic ls{at}"):
             errors = admin.do(try_delete_topics(names))
         for name in names:
             if name not in errors:
-                output.tick(f"topic {name} deleted")
+                output.success(f"topic {name} deleted")
             elif if_exists and errors[name].code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 del errors[name]
                 output.note(f"there is no topic {name}")
         if failed := [name for name in names if name in errors]:
             name, *others = failed
             what = f"topic {name} " + (f"and {len(others)} more were" if others else "was")
-            with refusing(f"{what} not deleted", f"kcluster topic ls{at}", admin, name):
+            with explain_errors(f"{what} not deleted", f"kcluster topic ls{at}", admin, name):
                 raise errors[name]

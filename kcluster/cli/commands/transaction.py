@@ -9,16 +9,16 @@ from typing import Any
 import typer
 from msgspec.structs import asdict
 
-from kcluster.basics.command_hints import naming, quoted, typed
+from kcluster.basics.command_hints import command_with_name, rewrite_commands, shell_quote
 from kcluster.basics.model import TopicPartition, duration_text, similar_names
 from kcluster.cli.framework import output
 from kcluster.cli.framework.kafka import (
-    as_objects,
     coordinators_admin,
     find_partitions,
-    ranges,
-    similar,
-    where,
+    format_partitions,
+    partitions_json,
+    similar_names_text,
+    target_options,
 )
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -59,8 +59,8 @@ def ls(
         hanging = [txn for txn in admin.open_transactions() if txn.transaction is None]
     now_ms = _now_ms()
     if output_format is Format.JSON:
-        listed = [_row(txn, now_ms) for txn in transactions]
-        in_logs = list(map(_open_row, hanging))
+        listed = [_transaction_json(txn, now_ms) for txn in transactions]
+        in_logs = list(map(_open_transaction_json, hanging))
         output.json_result(transactions=listed, hanging=in_logs)
         return
     if not transactions and not hanging:
@@ -69,18 +69,22 @@ def ls(
     columns = ["TRANSACTIONAL ID", "STATE", "OPEN FOR", "PARTITIONS", "PRODUCER", "EPOCH",
                "COORDINATOR"]  # fmt: skip
     rows = [
-        [txn.transactional_id, txn.state, _open_for(txn.started_ms, now_ms),
-         ranges(txn.partitions) or None, txn.producer_id, txn.producer_epoch, txn.coordinator]
+        [txn.transactional_id, txn.state, _format_age(txn.started_ms, now_ms),
+         format_partitions(txn.partitions) or None, txn.producer_id, txn.producer_epoch,
+         txn.coordinator]
         for txn in transactions
     ]  # fmt: skip
     rows += [
-        [None, "Hanging", _open_for(txn.last_timestamp, now_ms), ranges([_partition(txn)]),
+        [None, "Hanging", _format_age(txn.last_timestamp, now_ms),
+            format_partitions([_partition_of(txn)]),
          txn.producer_id, txn.producer_epoch, None]
         for txn in hanging
     ]  # fmt: skip
     output.table(columns, rows, numbers=columns[4:])
     for txn in hanging:
-        output.note(f"{_partition(txn)} has a hanging transaction; to end it: {_abort(txn)}")
+        output.note(
+            f"{_partition_of(txn)} has a hanging transaction; to end it: {_abort_command(txn)}"
+        )
 
 
 @app.command()
@@ -103,7 +107,7 @@ def describe(
     kcluster transaction describe billing
     kcluster transaction describe orders-0
     """
-    at = where(cluster, bootstrap)
+    at = target_options(cluster, bootstrap)
     with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
         described = admin.describe_transactions(names)
         partitions = {tp for txn in described for tp in txn.partitions}
@@ -111,7 +115,7 @@ def describe(
             partitions.update(_find_partitions(admin, name, at))
         held: dict[TopicPartition, list[OpenTransaction]] = {tp: [] for tp in admin.led(partitions)}
         for txn in admin.open_transactions(list(held)):
-            held[_partition(txn)].append(txn)
+            held[_partition_of(txn)].append(txn)
         ends = {tp: end.offset for tp, end in admin.offsets(list(held)).items()}
     now_ms = _now_ms()
     if output_format is Format.JSON:
@@ -120,26 +124,26 @@ def describe(
                 **tp._asdict(),
                 "last_stable_offset": _last_stable_offset(transactions, ends[tp]),
                 "high_watermark": ends[tp],
-                "open": [_open_row(txn) for txn in transactions],
+                "open": [_open_transaction_json(txn) for txn in transactions],
             }
             for tp, transactions in held.items()
         ]
-        listed = [_row(txn, now_ms) for txn in described]
+        listed = [_transaction_json(txn, now_ms) for txn in described]
         output.json_result(transactions=listed, partitions=logs)
         return
     for transaction in described:
-        output.data(_headline(transaction, now_ms))
+        output.data(_transaction_headline(transaction, now_ms))
     for tp in sorted(partitions - held.keys()):
         output.data(f"{tp}: it has no leader, or its topic was deleted")
     for tp, transactions in held.items():
-        explain(tp, transactions, ends[tp])
+        explain_stable_offset(tp, transactions, ends[tp])
     columns = ["TOPIC", "PARTITION", "FIRST OFFSET", "TRANSACTIONAL ID", "STATE", "OPEN FOR",
                "PRODUCER", "EPOCH"]  # fmt: skip
     rows = [
         [txn.topic, txn.partition, txn.first_offset,
          txn.transaction.transactional_id if txn.transaction else None,
          txn.transaction.state if txn.transaction else "Hanging",
-         _open_for(_since_ms(txn), now_ms), txn.producer_id, txn.producer_epoch]
+         _format_age(_start_time_ms(txn), now_ms), txn.producer_id, txn.producer_epoch]
         for transactions in held.values()
         for txn in transactions
     ]  # fmt: skip
@@ -147,14 +151,14 @@ def describe(
         output.table(columns, rows, numbers=["PARTITION", "FIRST OFFSET", "PRODUCER", "EPOCH"])
 
 
-def _row(transaction: Transaction, now_ms: int) -> dict[str, Any]:
+def _transaction_json(transaction: Transaction, now_ms: int) -> dict[str, Any]:
     started_ms = transaction.started_ms
     open_ms = None if started_ms is None else max(0, now_ms - started_ms)
-    partitions = as_objects(transaction.partitions)
+    partitions = partitions_json(transaction.partitions)
     return asdict(transaction) | {"open_ms": open_ms, "partitions": partitions}
 
 
-def _open_row(txn: OpenTransaction) -> dict[str, Any]:
+def _open_transaction_json(txn: OpenTransaction) -> dict[str, Any]:
     row = asdict(txn)
     transaction = row.pop("transaction")
     return {**row, "transactional_id": transaction.transactional_id if transaction else None}
@@ -164,16 +168,16 @@ def _now_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def _open_for(since_ms: int | None, now_ms: int) -> str | None:
+def _format_age(since_ms: int | None, now_ms: int) -> str | None:
     return None if since_ms is None else duration_text(max(0, now_ms - since_ms))
 
 
-def _partition(txn: OpenTransaction) -> TopicPartition:
+def _partition_of(txn: OpenTransaction) -> TopicPartition:
     return TopicPartition(txn.topic, txn.partition)
 
 
-def _headline(transaction: Transaction, now_ms: int) -> str:
-    age = _open_for(transaction.started_ms, now_ms)
+def _transaction_headline(transaction: Transaction, now_ms: int) -> str:
+    age = _format_age(transaction.started_ms, now_ms)
     return (
         f"{transaction.transactional_id}  {transaction.state}"
         + (f"  open for {age}" if age else "  no open transaction")
@@ -182,7 +186,7 @@ def _headline(transaction: Transaction, now_ms: int) -> str:
     )
 
 
-def explain(
+def explain_stable_offset(
     tp: TopicPartition, transactions: Sequence[OpenTransaction], high_watermark: int
 ) -> None:
     """Print why the last stable offset of a partition does not advance, and how to abort the
@@ -197,29 +201,31 @@ def explain(
         if first.transaction
         else f"a hanging transaction of producer {first.producer_id}"
     )
-    age = _open_for(_since_ms(first), _now_ms())
+    age = _format_age(_start_time_ms(first), _now_ms())
     output.data(
         f"{tp}: the last stable offset has been {offset} for {age}, because of {whose};"
         f" the high watermark is {high_watermark}"
     )
-    output.data(f"  to end it: {typed(_abort(first))}")
+    output.data(f"  to end it: {rewrite_commands(_abort_command(first))}")
 
 
 def _last_stable_offset(transactions: Sequence[OpenTransaction], high_watermark: int) -> int:
     return min([high_watermark, *(txn.first_offset for txn in transactions)])
 
 
-def _since_ms(txn: OpenTransaction) -> int:
+def _start_time_ms(txn: OpenTransaction) -> int:
     """Return when the transaction began. For a hanging one, return the time of its last record,
     because nothing else is known."""
     started_ms = txn.transaction.started_ms if txn.transaction is not None else None
     return txn.last_timestamp if started_ms is None else started_ms
 
 
-def _abort(txn: OpenTransaction) -> str:
+def _abort_command(txn: OpenTransaction) -> str:
     if txn.transaction is not None:
-        return naming("transaction abort", txn.transaction.transactional_id)
-    return naming("transaction abort", str(_partition(txn)), f" --offset {txn.first_offset}")
+        return command_with_name("transaction abort", txn.transaction.transactional_id)
+    return command_with_name(
+        "transaction abort", str(_partition_of(txn)), f" --offset {txn.first_offset}"
+    )
 
 
 def _find_partitions(admin: Admin, name: str, at: str) -> list[TopicPartition]:
@@ -227,16 +233,18 @@ def _find_partitions(admin: Admin, name: str, at: str) -> list[TopicPartition]:
     none."""
     topics = {topic.name for topic in admin.topics(internal=True)}
     if topics.isdisjoint((name, name.rpartition("-")[0])):
-        raise _unknown(admin, name, at)
+        raise _unknown_id_error(admin, name, at)
     return find_partitions(admin, [name], at)
 
 
-def _unknown(admin: Admin, id: str, at: str) -> UsageError:
+def _unknown_id_error(admin: Admin, id: str, at: str) -> UsageError:
     near = similar_names(id, [txn.transactional_id for txn in admin.transactions()])
     return NotFound(
         f"there is no transactional id {id}",
-        similar(id, near) or "no coordinator knows it",
-        naming("transaction describe", near[0], at) if near else f"kcluster transaction ls{at}",
+        similar_names_text(id, near) or "no coordinator knows it",
+        command_with_name("transaction describe", near[0], at)
+        if near
+        else f"kcluster transaction ls{at}",
     )
 
 
@@ -264,11 +272,11 @@ def abort(
     kcluster transaction abort billing
     kcluster transaction abort orders-0 --offset 118 --confirm orders-0
     """
-    at = where(cluster, bootstrap)
+    at = target_options(cluster, bootstrap)
     if offset is not None:
         tp = parse_partition(name, f"kcluster transaction abort orders-0 --offset {offset}")
         options = f" --offset {offset}{at}"
-        _confirm(f"abort the transaction at offset {offset} of {tp}?", name, confirm, options)
+        _confirm_abort(f"abort the transaction at offset {offset} of {tp}?", name, confirm, options)
         with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
             _find_partitions(admin, name, at)
             try:
@@ -279,7 +287,7 @@ def abort(
                 raise UsageError(
                     "nothing was aborted", str(error), f"kcluster transaction describe {tp}{at}"
                 ) from None
-        output.tick(f"the transaction at offset {offset} of {tp} is aborted")
+        output.success(f"the transaction at offset {offset} of {tp} is aborted")
         return
     with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
         transactions = admin.describe_transactions([name])
@@ -292,18 +300,18 @@ def abort(
             )
         [transaction] = transactions
         what = "and abort its transaction" if transaction.is_open else "which has no transaction"
-        _confirm(f"fence the producer of {name}, {what}?", name, confirm, at)
+        _confirm_abort(f"fence the producer of {name}, {what}?", name, confirm, at)
         admin.fence_producer(name)
     done = "its transaction is aborted" if transaction.is_open else "it had no open transaction"
-    output.tick(f"the producer of {name} is fenced; {done}")
+    output.success(f"the producer of {name} is fenced; {done}")
 
 
-def _confirm(question: str, name: str, confirm: str | None, options: str) -> None:
+def _confirm_abort(question: str, name: str, confirm: str | None, options: str) -> None:
     """Ask the question, unless `--confirm` has the name. Raises UsageError if the answer is no."""
-    hint = naming("transaction abort", name, f"{options} --confirm {quoted(name)}")
+    hint = command_with_name("transaction abort", name, f"{options} --confirm {shell_quote(name)}")
     if confirm is not None and confirm != name:
         raise InvalidInput(
             f"--confirm {confirm} is not the name of what to abort", f"that is {name}", hint
         )
-    if confirm is None and not output.confirms(question):
+    if confirm is None and not output.ask_yes_no(question):
         raise UsageError("nothing was aborted", "aborting has to be confirmed", hint)

@@ -15,16 +15,16 @@ import typer
 
 from kcluster.basics.limits import FIRST_ID_MAX
 from kcluster.basics.model import COORDINATOR, REGISTRY
-from kcluster.cli.commands.top import show, why_no_tui
+from kcluster.cli.commands.top import run_tui, why_no_tui
 from kcluster.cli.framework import connection_options, defaults, output, prestart
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
     cluster_option,
-    milliseconds,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import TYPED, flag, option, source_of
-from kcluster.cli.framework.signal_handlers import handling
+from kcluster.cli.framework.signal_handlers import handle_signals
 from kcluster.cli.framework.start_options import (
     Acls,
     AdvertisedHost,
@@ -43,9 +43,9 @@ from kcluster.cli.framework.start_options import (
 )
 from kcluster.cli.reports.recovery import RecoveryLine
 from kcluster.cluster import starting
-from kcluster.cluster.description import Description, new_topic
+from kcluster.cluster.description import ClusterSpec, parse_topic_option
 from kcluster.errors import EXIT_INTERRUPTED, InvalidInput, UsageError
-from kcluster.processes.launch import Launch
+from kcluster.processes.launch import SupervisorProcess
 
 app = typer.Typer()
 
@@ -135,7 +135,7 @@ def up(
         "-f, --file FILE",
         "Read options from this file instead of ./kcluster.toml; see kcluster config --help.",
         is_eager=True,
-        callback=defaults.take_file,
+        callback=defaults.use_config_file,
     ),
     dry_run: bool = flag("--dry-run", "Only check the options and the file, and list the changes."),
 ) -> int:
@@ -165,7 +165,7 @@ def up(
         if "KCLUSTER_RUN" in os.environ and typed <= {"attached", "ephemeral", "quiet"}:
             from kcluster.cli.attached import serve
 
-            prestart.take().close()
+            prestart.take_supervisor().close()
             serve(os.environ.get("KCLUSTER_CLUSTER", cluster), is_shared=True)
             return 0
         if other := typed & {"detach", "dir"}:
@@ -186,31 +186,32 @@ def up(
         what = "--auth and --no-auth cannot be used together"
         raise InvalidInput(what, why, "kcluster up --auth scram")
     has_tui = not (no_tui or detach or dry_run or output.is_quiet()) and not why_no_tui()
-    description = Description(
+    description = ClusterSpec(
         name=cluster, reader="up", warn=output.note, any_port=any_port, containers=containers,
-        listen=listen, restart=restart, transport=transport, topics=[*map(new_topic, topic or ())],
+        listen=listen, restart=restart, transport=transport,
+        topics=[*map(parse_topic_option, topic or ())],
         file=file or True, is_file_named="file" in typed, directory=dir, ephemeral=ephemeral,
         in_memory=attached, fresh=fresh, detached=detach or has_tui,
-        timeout=milliseconds(timeout) / 1000,
+        timeout=parse_duration_ms(timeout) / 1000,
         **cluster_arguments(context) | {"port": port, "auth": "none" if no_auth else auth},
     )  # fmt: skip
     if dry_run:
         from kcluster.cli.reports.start_plan import print_plan
 
-        prestart.take().close()
+        prestart.take_supervisor().close()
         print_plan(description)
         return 0
-    code = _Up(description, prestart.take(), has_tui, attached, metrics).run()
+    code = _UpCommand(description, prestart.take_supervisor(), has_tui, attached, metrics).run()
     if has_tui and not code:
-        show(cluster, registry=connection_options.registry(cluster, None, None))
+        run_tui(cluster, registry=connection_options.find_registry(cluster, None, None))
     return code
 
 
-class _Up(msgspec.Struct):
+class _UpCommand(msgspec.Struct):
     """One run of `kcluster up`: prints the progress of the start, and waits for the end."""
 
-    _description: Description
-    _launch: Launch
+    _description: ClusterSpec
+    _launch: SupervisorProcess
     _has_tui: bool
     """Whether the TUI opens next. The cluster then runs in the background, and the user decides on
     leaving the TUI whether to stop it."""
@@ -229,14 +230,14 @@ class _Up(msgspec.Struct):
 
     def run(self) -> int:
         name, is_detached = self._description.name, self._description.detached
-        with handling((signal.SIGINT, signal.SIGTERM), self._interrupted):
+        with handle_signals((signal.SIGINT, signal.SIGTERM), self._on_signal):
             if self._has_tui or self._is_attached:
                 # The code that is needed next is imported while the brokers start.
                 module = TUI_MODULE if self._has_tui else CLUSTER_MODULE
                 threading.Thread(target=importlib.import_module, args=[module], daemon=True).start()
             try:
                 code = self._start()
-            except starting.SupervisorEnded:
+            except starting.SupervisorExitedEarly:
                 if self._interrupts:
                     return EXIT_INTERRUPTED
                 raise
@@ -245,12 +246,12 @@ class _Up(msgspec.Struct):
             if self._is_attached:
                 self._serve_commands(is_complete=not code)
             else:
-                self._hints()
+                self._print_next_steps()
             if is_detached and not self._interrupts:
                 self._launch.close()
                 return code
-            for line in starting.lines_of(self._launch):
-                self._print(line)
+            for line in starting.read_supervisor_lines(self._launch):
+                self._print_start_event(line)
             if (status := self._launch.wait()) == 0 and not is_detached:
                 return code
         if self._interrupts:
@@ -274,21 +275,25 @@ class _Up(msgspec.Struct):
 
     def _start_and_fill(self) -> None:
         self._dropped = self._description.dropped_configs()
-        starting.start(self._description, self._launch, self._print, output.note, output.warning)
+        starting.start(
+            self._description, self._launch, self._print_start_event, output.note, output.warning
+        )
         if (content := self._description.content) and (file := content.projects[-1].path):
-            output.tick(f"applied {file}")
+            output.success(f"applied {file}")
 
     def _serve_metrics(self) -> None:
         if self._metrics_port is not None:
-            from kcluster.cli.commands.metrics import serve_beside
+            from kcluster.cli.commands.metrics import start_metrics_process
 
-            output.note(f"metrics: {serve_beside(self._description.name, self._metrics_port)}")
+            output.note(
+                f"metrics: {start_metrics_process(self._description.name, self._metrics_port)}"
+            )
 
-    def _print(self, line: starting.Line) -> None:
+    def _print_start_event(self, line: starting.Line) -> None:
         name, event = self._description.name, line.get("event", "running")
         if event not in ("waiting", "running") and not self._is_starting:
             self._is_starting = True
-            self._pass_on_interrupts()
+            self._forward_interrupts()
         match event:
             case "running" if self._is_attached:
                 why = "an attached cluster is a new one"
@@ -303,12 +308,12 @@ class _Up(msgspec.Struct):
             case "waiting":
                 output.note(line["text"])
             case "recovering":
-                self._recovery.show(line["id"], line["done_bytes"], line["total_bytes"])
+                self._recovery.show_recovery(line["id"], line["done_bytes"], line["total_bytes"])
             case "ready":
                 self._recovery.end(line["id"])
                 names = {COORDINATOR: "coordinator", REGISTRY: "registry"}
                 who = names.get(line["id"]) or f"broker {line['id']}"
-                output.tick(f"{who:<12} {line['text']:<16} {line['elapsed_ms']:>6.0f} ms")
+                output.success(f"{who:<12} {line['text']:<16} {line['elapsed_ms']:>6.0f} ms")
             case "up" if self._is_attached:
                 self._is_up = True
             case "up":
@@ -318,11 +323,11 @@ class _Up(msgspec.Struct):
                 output.data(line["bootstrap"])
                 for note in line["notes"]:
                     output.note(note)
-                self._print_dropped()
+                self._print_dropped_configs()
             case "stopped":
                 output.note(f"cluster {name} is down")
 
-    def _print_dropped(self) -> None:
+    def _print_dropped_configs(self) -> None:
         for name, value in self._dropped.items():
             from kcluster.config.start import weakens_security
 
@@ -344,19 +349,19 @@ class _Up(msgspec.Struct):
             output.be_quiet_if(is_wanted=True)
             self._launch.write(b"kill")  # Data that is deleted needs no clean shutdown.
 
-    def _hints(self) -> None:
+    def _print_next_steps(self) -> None:
         output.note("try next:")
         for command in ("produce orders", "kill-broker --random", "top"):
             output.note(f"  kcluster {command}{cluster_option(self._description.name)}")
         if not self._description.detached:
             output.note("Ctrl-C stops the cluster and keeps its data")
 
-    def _interrupted(self, number: int, frame: object) -> None:
+    def _on_signal(self, number: int, frame: object) -> None:
         """Signal handler: the first signal stops the cluster cleanly, the second one kills it."""
         if self._was_running:  # This command has not started the cluster, so it only ends itself.
             raise KeyboardInterrupt
         self._interrupts += 1
-        self._pass_on_interrupts()  # first, because the terminal may not take the note
+        self._forward_interrupts()  # first, because the terminal may not take the note
         if self._interrupts == 1:
             # The signal may have interrupted another note, which Python reports as RuntimeError.
             with contextlib.suppress(OSError, RuntimeError):
@@ -364,7 +369,7 @@ class _Up(msgspec.Struct):
                     sys.stderr.write("\n")
                 output.note("stopping the cluster; press Ctrl-C again to kill it")
 
-    def _pass_on_interrupts(self) -> None:
+    def _forward_interrupts(self) -> None:
         """Forward new interrupts to the supervisor. That of a detached cluster does not read its
         standard input, so it gets a signal instead."""
         is_detached = self._description.detached

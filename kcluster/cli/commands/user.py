@@ -10,9 +10,9 @@ from typing import Annotated
 
 import typer
 
-from kcluster.basics.command_hints import naming
+from kcluster.basics.command_hints import command_with_name
 from kcluster.cli.framework import output
-from kcluster.cli.framework.kafka import local_admin, similar, where
+from kcluster.cli.framework.kafka import local_admin, similar_names_text, target_options
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -21,7 +21,7 @@ from kcluster.cli.framework.options import (
     IfNotExists,
     OutputFormat,
 )
-from kcluster.cli.framework.parameters import argument, shared
+from kcluster.cli.framework.parameters import argument, shared_option
 from kcluster.client.admin import Admin
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.client_core.results import ScramCredentialInfo
@@ -44,7 +44,7 @@ Each password is also in a file that only you can read, for `kcluster env` and y
 Name = Annotated[str, argument("USER", "Name of the user.")]
 PasswordFile = Annotated[
     Path | None,
-    shared(
+    shared_option(
         "--password-file FILE",
         "File whose first line is the password. Without it, kcluster makes one up.",
     ),
@@ -76,8 +76,8 @@ def add(
             f"a name has 1 to {NAME_CHARACTERS} characters, and none that cannot be printed",
             "kcluster user add alice",
         )
-    password = _given(password_file)
-    with _changing(name, cluster) as admin:
+    password = _read_or_make_password(password_file)
+    with _admin_for_user_change(name, cluster) as admin:
         if name in admin.describe_user_scram_credentials():
             if if_not_exists:
                 output.note(f"user {name} already exists, and keeps the present password")
@@ -85,7 +85,7 @@ def add(
             raise UsageError(
                 f"there is a user {name} already",
                 "",
-                naming("user password", name, where(cluster, None)),
+                command_with_name("user password", name, target_options(cluster, None)),
             )
         _set_password(admin, cluster, name, password)
 
@@ -101,9 +101,9 @@ def password(
     \b
     kcluster user password alice
     """
-    new = _given(password_file)
-    with _changing(name, cluster) as admin:
-        _check_exists(name, admin.describe_user_scram_credentials(), cluster)
+    new = _read_or_make_password(password_file)
+    with _admin_for_user_change(name, cluster) as admin:
+        _check_user_exists(name, admin.describe_user_scram_credentials(), cluster)
         _set_password(admin, cluster, name, new)
 
 
@@ -120,17 +120,17 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists =
         raise UsageError(
             f"{name} cannot be removed",
             "a cluster with authentication always has this user",
-            naming("user password", name, where(cluster, None)),
+            command_with_name("user password", name, target_options(cluster, None)),
         )
-    with _changing(name, cluster) as admin:
+    with _admin_for_user_change(name, cluster) as admin:
         users = admin.describe_user_scram_credentials()
         if if_exists and name not in users:
             output.note(f"there is no user {name}")
             return
-        _check_exists(name, users, cluster)
+        _check_user_exists(name, users, cluster)
         admin.delete_user_scram_credentials(name)
     passwords.delete_password(_security_dir(cluster), name)
-    output.tick(f"user {name} is removed")
+    output.success(f"user {name} is removed")
 
 
 @app.command()
@@ -142,7 +142,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
     \b
     kcluster user ls
     """
-    users = _users(cluster)
+    users = _list_users(cluster)
     secrets = _security_dir(cluster)
     rows = []
     for name, credentials in sorted(users.items()):
@@ -162,10 +162,10 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
         output.note("no users; add one with kcluster user add NAME")
 
 
-def exists(name: str, cluster: str) -> bool:
+def user_exists(name: str, cluster: str) -> bool:
     """Whether the running cluster has this user. False when no broker responds."""
     with contextlib.suppress(KclusterError):
-        return name in _users(cluster)
+        return name in _list_users(cluster)
     return False
 
 
@@ -173,26 +173,26 @@ def _security_dir(cluster: str) -> Path:
     return security_dir(recorded_cluster(cluster)[0])
 
 
-def _given(file: Path | None) -> str:
+def _read_or_make_password(file: Path | None) -> str:
     """Return the password in `file`, or a generated one if `file` is None."""
-    return passwords.make_password() if file is None else passwords.given_password(file)
+    return passwords.make_password() if file is None else passwords.read_password_file(file)
 
 
-def _users(cluster: str) -> dict[str, list[ScramCredentialInfo]]:
+def _list_users(cluster: str) -> dict[str, list[ScramCredentialInfo]]:
     with local_admin(cluster, "the users could not be read", "") as admin:
         return admin.describe_user_scram_credentials()
 
 
-def _changing(name: str, cluster: str) -> AbstractContextManager[Admin]:
-    hint = f"kcluster user ls{where(cluster, None)}"
+def _admin_for_user_change(name: str, cluster: str) -> AbstractContextManager[Admin]:
+    hint = f"kcluster user ls{target_options(cluster, None)}"
     return local_admin(cluster, f"the user {name} was not changed", hint)
 
 
-def _check_exists(name: str, users: Collection[str], cluster: str) -> None:
+def _check_user_exists(name: str, users: Collection[str], cluster: str) -> None:
     """Raises NotFound when there is no such user."""
     if name not in users:
-        hint = f"kcluster user ls{where(cluster, None)}"
-        raise NotFound(f"there is no user {name}", similar(name, users), hint)
+        hint = f"kcluster user ls{target_options(cluster, None)}"
+        raise NotFound(f"there is no user {name}", similar_names_text(name, users), hint)
 
 
 def _set_password(admin: Admin, cluster: str, name: str, password: str) -> None:
@@ -201,7 +201,7 @@ def _set_password(admin: Admin, cluster: str, name: str, password: str) -> None:
     directory, cluster_file = recorded_cluster(cluster)
     passwords.write_password(security_dir(directory), name, password)
     file = passwords.password_file(security_dir(directory), name)
-    output.tick(f"user {name} has the password in {file}")
+    output.success(f"user {name} has the password in {file}")
     if not name.isascii():
         output.note(
             f"{name} can authenticate only with PLAIN: as in Kafka, SCRAM needs a name in ASCII"

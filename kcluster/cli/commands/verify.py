@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import typer
 
-from kcluster.basics.model import COORDINATOR, counted, output_id
+from kcluster.basics.model import COORDINATOR, pluralize, process_output_id
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.errors import EXIT_CHECK_FAILED
@@ -16,7 +16,7 @@ from kcluster.supervisor_client.find import recorded_cluster
 
 if TYPE_CHECKING:
     from kcluster.observe.files.checked_replica import Damage
-    from kcluster.observe.files.verify import Report
+    from kcluster.observe.files.verify import VerifyReport
 
 app = typer.Typer()
 
@@ -36,56 +36,56 @@ def verify(
     \b
     kcluster verify -o json
     """
-    report = check(cluster)
+    report = verify_files(cluster)
     if output_format is Format.JSON:
         first_id = recorded_cluster(cluster)[1].first_id
         for index, damage in enumerate(report.damage):
-            shown_id = output_id(damage.broker, first_id)
+            shown_id = process_output_id(damage.broker, first_id)
             report.damage[index] = msgspec.structs.replace(damage, broker=shown_id)
         output.json(report)
     else:
-        _show(report)
+        _print_report(report)
     return EXIT_CHECK_FAILED if report.damage else 0
 
 
-def check(cluster: str) -> Report:
+def verify_files(cluster: str) -> VerifyReport:
     """Check all files of a cluster, with a progress bar on a terminal."""
     from kcluster.observe.files import verify as checking
-    from kcluster.observe.files.verify_target import target_of
+    from kcluster.observe.files.verify_target import load_verify_target
 
-    target = target_of(cluster)
+    target = load_verify_target(cluster)
     if output.is_quiet() or not sys.stderr.isatty():
-        return checking.verify(target, None)
+        return checking.verify_cluster(target, None)
     from rich.progress import Progress
 
     with Progress(console=output.console(is_error=True), transient=True) as bar:
         task = bar.add_task("verify", total=None)
 
-        def progress(partition: str, done: int, total: int) -> None:
+        def update_progress(partition: str, done: int, total: int) -> None:
             bar.update(task, description=partition, completed=done, total=max(total, 1))
 
-        return checking.verify(target, progress)
+        return checking.verify_cluster(target, update_progress)
 
 
-def _row(damage: Damage) -> list[object]:
+def _damage_row(damage: Damage) -> list[object]:
     partition = f"{damage.topic}-{damage.partition}" if damage.topic else None
     process = "coordinator" if damage.broker == COORDINATOR else damage.broker
     offset, position = (None if at < 0 else at for at in (damage.offset, damage.position))
     return [partition, process, damage.file, offset, position, damage.what]
 
 
-def _show(report: Report) -> None:
+def _print_report(report: VerifyReport) -> None:
     if report.damage:
         columns = ["PARTITION", "BROKER", "FILE", "OFFSET", "BYTE", "DAMAGE"]
-        output.table(columns, list(map(_row, report.damage)), numbers=["OFFSET", "BYTE"])
+        output.table(columns, list(map(_damage_row, report.damage)), numbers=["OFFSET", "BYTE"])
     for note in report.notes:
         output.note(f"· {note}")
     summary = (
-        f"{counted(report.partitions, 'partition')}, {counted(report.replicas, 'replica')},"
-        f" {counted(report.segments, 'segment')}, {counted(report.batches, 'batch')},"
+        f"{pluralize(report.partitions, 'partition')}, {pluralize(report.replicas, 'replica')},"
+        f" {pluralize(report.segments, 'segment')}, {pluralize(report.batches, 'batch')},"
         f" {output.size(report.bytes)}"
     )
     if report.damage:
-        output.note(f"damage in {counted(len(report.damage), 'place')}; checked {summary}")
+        output.note(f"damage in {pluralize(len(report.damage), 'place')}; checked {summary}")
     else:
-        output.tick(f"no damage; checked {summary}")
+        output.success(f"no damage; checked {summary}")

@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
     Format,
     OutputFormat,
-    milliseconds,
+    parse_duration_ms,
 )
-from kcluster.cli.framework.parameters import argument, flag, option, shared
+from kcluster.cli.framework.parameters import argument, flag, option, shared_option
 
 if TYPE_CHECKING:
     from kcluster.cluster import Cluster
@@ -33,7 +33,7 @@ At its timeout, each of these commands says how far things are, and ends with ex
 
 Timeout = Annotated[
     str | None,
-    shared(
+    shared_option(
         "--timeout TIME",
         "Longest time to wait. By default 30s, plus the session of a silently killed broker.",
     ),
@@ -41,16 +41,16 @@ Timeout = Annotated[
 
 
 @contextmanager
-def attached(name: str, timeout: str | None) -> Iterator[tuple[Cluster, float | None]]:
+def attach_with_timeout(name: str, timeout: str | None) -> Iterator[tuple[Cluster, float | None]]:
     """Attach to a running cluster, and yield it together with the timeout in seconds."""
     from kcluster.cluster import Cluster
 
-    seconds = None if timeout is None else milliseconds(timeout) / 1000
+    seconds = None if timeout is None else parse_duration_ms(timeout) / 1000
     with Cluster.attach(name) as cluster:
         yield cluster, seconds
 
 
-def _show(output_format: Format, text: str, **fields: object) -> None:
+def _print_result(output_format: Format, text: str, **fields: object) -> None:
     if output_format is Format.JSON:
         output.json_result(**fields)
     else:
@@ -81,7 +81,7 @@ def group(
     kcluster wait group billing --no-lag --timeout 1m
     """
     no_lag = no_lag or bool(topic)
-    with attached(cluster, timeout) as (running, seconds):
+    with attach_with_timeout(cluster, timeout) as (running, seconds):
         if members is not None or not no_lag:
             described = running.wait_for_group(name, 1 if members is None else members, seconds)
         if no_lag:
@@ -90,9 +90,11 @@ def group(
         len(described.members),
         sorted({*(topic or ()), *(p.topic for p in described.partitions)}),
     )
-    text = f"group {name} has {counted(count, 'member')}"
+    text = f"group {name} has {pluralize(count, 'member')}"
     text += f", and no lag in {', '.join(topics)}" * no_lag
-    _show(output_format, text, group=name, state=described.state, members=count, topics=topics)
+    _print_result(
+        output_format, text, group=name, state=described.state, members=count, topics=topics
+    )
 
 
 @app.command()
@@ -107,9 +109,9 @@ def leader(
     \b
     kcluster wait leader orders-0
     """
-    with attached(cluster, timeout) as (running, seconds):
+    with attach_with_timeout(cluster, timeout) as (running, seconds):
         id = running.wait_for_leader(partition, seconds)
-    _show(output_format, f"broker {id} leads {partition}", partition=partition, leader=id)
+    _print_result(output_format, f"broker {id} leads {partition}", partition=partition, leader=id)
 
 
 @app.command()
@@ -126,10 +128,10 @@ def isr(
     \b
     kcluster wait isr orders-0
     """
-    with attached(cluster, timeout) as (running, seconds):
+    with attach_with_timeout(cluster, timeout) as (running, seconds):
         running.wait_for_isr(partition, seconds)
     text = f"all replicas of {partition or 'all partitions'} are in sync"
-    _show(output_format, text, partition=partition)
+    _print_result(output_format, text, partition=partition)
 
 
 @app.command()
@@ -147,8 +149,8 @@ def records(
     \b
     kcluster wait records invoices 10
     """
-    with attached(cluster, timeout) as (running, seconds):
+    with attach_with_timeout(cluster, timeout) as (running, seconds):
         total = running.wait_for_records(topic, count, seconds)
-    _show(
-        output_format, f"topic {topic} has {counted(total, 'record')}", topic=topic, records=total
+    _print_result(
+        output_format, f"topic {topic} has {pluralize(total, 'record')}", topic=topic, records=total
     )

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import typer
 from msgspec.structs import asdict
 
-from kcluster.basics.command_hints import naming
+from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.model import (
     NO_LEADER,
     SHARE_STATE_TOPIC,
@@ -26,11 +26,11 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.errors import InvalidInput, KclusterError, NotFound
-from kcluster.observe.local_time import clock
-from kcluster.wire.bus.events import isr_text
+from kcluster.observe.local_time import format_local_time
+from kcluster.wire.bus.events import format_isr
 
 if TYPE_CHECKING:
-    from kcluster.observe.causes import Change, History
+    from kcluster.observe.causes import PartitionChange, PartitionHistory
     from kcluster.observe.rebalances import GroupHistory
     from kcluster.observe.redeliveries import ReturnedRecords
     from kcluster.wire.bus.events import ClusterEvent
@@ -78,36 +78,40 @@ def why(
     kcluster why orders-0 --since 10m
     kcluster why group:billing
     """
-    from kcluster.observe.causes import empty_history, explain_all
+    from kcluster.observe.causes import empty_history, explain_partitions
     from kcluster.observe.redeliveries import returned_records
     from kcluster.processes.datadir.journal import read_events
-    from kcluster.supervisor_client.find import holder, recorded_cluster
+    from kcluster.supervisor_client.find import lock_holder_pid, recorded_cluster
 
     since_ms = wall_time_ago(since)
     if partition.startswith(GROUP_PREFIX):
-        _why_group(partition.removeprefix(GROUP_PREFIX), cluster, since_ms, output_format)
+        _explain_group_changes(
+            partition.removeprefix(GROUP_PREFIX), cluster, since_ms, output_format
+        )
         return
     directory, _ = recorded_cluster(cluster)
     events = list(read_events(directory / "logs"))
     partitions = _partitions_named(partition, events, directory, cluster)
-    explained = explain_all(events, partitions, clock)
-    histories = [explained.get(tp) or empty_history(events, tp, clock) for tp in partitions]
+    explained = explain_partitions(events, partitions, format_local_time)
+    histories = [
+        explained.get(tp) or empty_history(events, tp, format_local_time) for tp in partitions
+    ]
     returned: dict[TopicPartition, list[ReturnedRecords]] = {tp: [] for tp in partitions}
     about_them = (event for event in events if (event.topic, event.partition) in returned)
-    for records in _since(returned_records(about_them), since_ms):
+    for records in _returned_since(returned_records(about_them), since_ms):
         returned[TopicPartition(records.topic, records.partition)].append(records)
     if output_format is WhyFormat.JSON:
-        parts = [_as_json(history, returned[history.tp], since_ms) for history in histories]
+        parts = [_history_json(history, returned[history.tp], since_ms) for history in histories]
         whole = {"topic": partition, "partitions": parts}
         output.json_result(**(whole if partitions[0].topic == partition else parts[0]))
         return
     for history in histories:
         if history is not histories[0]:
             output.data("")
-        _print(history, since_ms)
+        _print_history(history, since_ms)
         _print_returned(returned[history.tp])
-    led = [history.tp for history in histories if _is_led(history)]
-    if led and holder(directory) is not None:
+    led = [history.tp for history in histories if _may_have_leader(history)]
+    if led and lock_holder_pid(directory) is not None:
         _explain_open_transactions(led, cluster)
         if any(directory.glob(f"broker-*/{SHARE_STATE_TOPIC}-*")):
             _explain_in_flight(cluster, None, led)
@@ -127,7 +131,7 @@ def _partitions_named(
         return [named]
     if of_topic := sorted(tp for tp in known if tp.topic == name):
         return of_topic
-    _refuse_group(name, cluster)
+    _refuse_bare_group_name(name, cluster)
     kind, topic = ("partition", topic) if index.isdecimal() else ("topic", name)
     similar = similar_names(topic, {tp.topic for tp in known})
     raise NotFound(
@@ -137,7 +141,7 @@ def _partitions_named(
     )
 
 
-def _is_led(history: History) -> bool:
+def _may_have_leader(history: PartitionHistory) -> bool:
     """Whether the partition may have a leader now, as far as its events tell."""
     last = history.changes[-1] if history.changes else None
     return last is None or (
@@ -145,22 +149,22 @@ def _is_led(history: History) -> bool:
     )
 
 
-def _since(returned: Iterable[ReturnedRecords], since_ms: int) -> list[ReturnedRecords]:
+def _returned_since(returned: Iterable[ReturnedRecords], since_ms: int) -> list[ReturnedRecords]:
     return [records for records in returned if records.last.at_ms >= since_ms]
 
 
 def _print_returned(returned: Sequence[ReturnedRecords]) -> None:
-    from kcluster.observe.redeliveries import returned_lines
+    from kcluster.observe.redeliveries import redelivery_lines
 
     if returned:
         output.data("")
         output.data("records that were not accepted, those with the most deliveries first:")
-        _print_lines(returned_lines(returned))
+        _print_lines(redelivery_lines(returned))
 
 
 def _print_lines(lines: Iterable[tuple[int | None, str, str]]) -> None:
     for at_ms, kind, text in lines:
-        at = " " * len(clock(0)) if at_ms is None else clock(at_ms)
+        at = " " * len(format_local_time(0)) if at_ms is None else format_local_time(at_ms)
         output.line(f"{at}  {text}" if kind == "head" else f"{at}    {text}")
 
 
@@ -168,7 +172,7 @@ def _explain_in_flight(cluster: str, group: str | None, only: Sequence[TopicPart
     """Print which records block a share group at present. A `group` of None means all groups, and
     an empty `only` means all partitions."""
     from kcluster.cli.reports.share_group import in_flight
-    from kcluster.observe.shares import full_text, repeated_text
+    from kcluster.observe.shares import describe_full_partition, describe_most_redelivered
 
     try:
         groups = in_flight(cluster, group)
@@ -177,14 +181,16 @@ def _explain_in_flight(cluster: str, group: str | None, only: Sequence[TopicPart
         return
     for name, by_partition in sorted(groups.items()):
         states = [state for tp, state in by_partition.items() if not only or tp in only]
-        for text in filter(None, (repeated_text(states), full_text(states))):
+        for text in filter(
+            None, (describe_most_redelivered(states), describe_full_partition(states))
+        ):
             output.line(f"now in group {name}: {text}")
 
 
 def _explain_open_transactions(partitions: list[TopicPartition], cluster: str) -> None:
     """For each partition with an open transaction, print which transaction blocks consumers with
     read_committed."""
-    from kcluster.cli.commands.transaction import explain
+    from kcluster.cli.commands.transaction import explain_stable_offset
     from kcluster.client.admin import Admin
 
     try:
@@ -192,39 +198,44 @@ def _explain_open_transactions(partitions: list[TopicPartition], cluster: str) -
             transactions = admin.open_transactions(partitions)
             for tp in partitions:
                 if of_one := [txn for txn in transactions if (txn.topic, txn.partition) == tp]:
-                    explain(tp, of_one, admin.offsets([tp])[tp].offset)
+                    explain_stable_offset(tp, of_one, admin.offsets([tp])[tp].offset)
     except KclusterError as error:
         output.note(f"its open transactions are unknown: {error}")
 
 
-def _changes_since(history: History, since_ms: int) -> list[Change]:
+def _changes_since(history: PartitionHistory, since_ms: int) -> list[PartitionChange]:
     return [change for change in history.changes if change.at_ms >= since_ms]
 
 
-def _as_json(history: History, returned: list[ReturnedRecords], since_ms: int) -> dict[str, object]:
+def _history_json(
+    history: PartitionHistory, returned: list[ReturnedRecords], since_ms: int
+) -> dict[str, object]:
     return {**asdict(history), "changes": _changes_since(history, since_ms), "returned": returned}
 
 
-def _print(history: History, since_ms: int) -> None:
+def _print_history(history: PartitionHistory, since_ms: int) -> None:
     changes = _changes_since(history, since_ms)
     output.data(
-        f"{history.tp}: {_state(history.changes[-1])}" if history.changes else f"{history.tp}:"
+        f"{history.tp}: {_format_state(history.changes[-1])}"
+        if history.changes
+        else f"{history.tp}:"
     )
     for end in history.earlier_ends:
         if end.at_ms >= since_ms:
-            output.data(f"{clock(end.at_ms)}  {end}")
+            output.data(f"{format_local_time(end.at_ms)}  {end}")
     if not history.is_whole:
         output.data(
-            f"the stored events of partitions begin at {clock(history.journal_begins_ms)};"
+            "the stored events of partitions begin at"
+            f" {format_local_time(history.journal_begins_ms)};"
             " earlier changes are not known"
         )
     for change in changes:
-        output.data(f"{clock(change.at_ms)}  {change}")
+        output.data(f"{format_local_time(change.at_ms)}  {change}")
     if not changes:
         output.note("no changes in that time" if since_ms else "no changes are stored")
 
 
-def _state(change: Change) -> str:
+def _format_state(change: PartitionChange) -> str:
     if change.kind == "deleted":
         return "deleted"
     parts = ["no leader" if change.leader == NO_LEADER else f"leader is broker {change.leader}"]
@@ -233,17 +244,19 @@ def _state(change: Change) -> str:
     elif change.leader == NO_LEADER:
         parts = ["the stored events do not name its leader"]
     if change.isr:
-        parts.append(f"ISR {isr_text(change.isr)}")
+        parts.append(f"ISR {format_isr(change.isr)}")
     return ", ".join(parts)
 
 
 # --- groups -------------------------------------------------------------------------------
 
 
-def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat) -> None:
+def _explain_group_changes(
+    group: str, cluster: str, since_ms: int, output_format: WhyFormat
+) -> None:
     from kcluster.observe.rebalances import explain_group
     from kcluster.processes.datadir.journal import read_events, stored_groups
-    from kcluster.supervisor_client.find import holder, recorded_cluster
+    from kcluster.supervisor_client.find import lock_holder_pid, recorded_cluster
 
     listing = f"kcluster group ls -c {cluster}"
     if not group:
@@ -251,10 +264,10 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
             "the name of the group is missing", "write it as in group:billing", listing
         )
     directory, _ = recorded_cluster(cluster)
-    history = explain_group(list(read_events(directory / "logs")), group, clock)
+    history = explain_group(list(read_events(directory / "logs")), group, format_local_time)
     if not history.entries and not history.returned:
         # A group may have only offsets, or its events may have been deleted.
-        live = _live_groups(cluster) if holder(directory) is not None else None
+        live = _live_groups(cluster) if lock_holder_pid(directory) is not None else None
         known = stored_groups(directory / "logs").union(live or ())
         if group not in known:
             similar = printable(", ".join(similar_names(group, known)))
@@ -266,10 +279,14 @@ def _why_group(group: str, cluster: str, since_ms: int, output_format: WhyFormat
             )
     _print_group(history, since_ms, output_format)
     is_shared = history.returned or any(entry.kind == "epoch" for entry in history.entries)
-    if is_shared and output_format is WhyFormat.TABLE and holder(directory) is not None:
+    if is_shared and output_format is WhyFormat.TABLE and lock_holder_pid(directory) is not None:
         _explain_in_flight(cluster, group, ())
     is_unfinished = history.entries and history.entries[-1].is_unfinished
-    if is_unfinished and output_format is WhyFormat.TABLE and holder(directory) is not None:
+    if (
+        is_unfinished
+        and output_format is WhyFormat.TABLE
+        and lock_holder_pid(directory) is not None
+    ):
         _explain_not_ready(cluster, group)
 
 
@@ -287,7 +304,7 @@ def _explain_not_ready(cluster: str, group: str) -> None:
         output.line(f"now the group is not ready: {reason}")
 
 
-def _refuse_group(name: str, cluster: str) -> None:
+def _refuse_bare_group_name(name: str, cluster: str) -> None:
     """Raises UsageError when `name`, which names no topic or partition, is that of a group."""
     from kcluster.processes.datadir.journal import stored_groups
     from kcluster.supervisor_client.find import locate
@@ -296,7 +313,7 @@ def _refuse_group(name: str, cluster: str) -> None:
         raise InvalidInput(
             f"{name!r} names a group, not a topic or partition",
             "a group is written as group:NAME",
-            naming("why", GROUP_PREFIX + name, f" -c {cluster}"),
+            command_with_name("why", GROUP_PREFIX + name, f" -c {cluster}"),
         )
 
 
@@ -312,7 +329,7 @@ def _live_groups(cluster: str) -> list[str] | None:
 
 
 def _print_group(history: GroupHistory, since_ms: int, output_format: WhyFormat) -> None:
-    from kcluster.observe.rebalances import lines_of
+    from kcluster.observe.rebalances import entry_lines
 
     last = history.entries[-1:]
     entries = [
@@ -320,14 +337,14 @@ def _print_group(history: GroupHistory, since_ms: int, output_format: WhyFormat)
         for entry in history.entries
         if (entry.ended_ms or entry.at_ms) >= since_ms or (entry in last and entry.is_unfinished)
     ]
-    returned = _since(history.returned, since_ms)
+    returned = _returned_since(history.returned, since_ms)
     if output_format is WhyFormat.JSON:
         output.json_result(**asdict(history) | {"entries": entries, "returned": returned})
         return
     if not history.is_whole:
-        begins = clock(history.journal_begins_ms)
+        begins = format_local_time(history.journal_begins_ms)
         output.data(f"the stored events of groups begin at {begins}; earlier changes are not known")
-    _print_lines(line for entry in entries for line in lines_of(entry))
+    _print_lines(line for entry in entries for line in entry_lines(entry))
     if not entries:
         output.note("no rebalances in that time" if since_ms else "no rebalances are stored")
     _print_returned(returned)

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kcluster.basics.command_hints import is_local
+from kcluster.basics.command_hints import is_local_cluster
 from kcluster.cli.framework import output
 
 
-def note_topic_settings(given: Mapping[str, str]) -> None:
+def note_ineffective_configs(given: Mapping[str, str]) -> None:
     """Print a note for each of these topic configs that has no effect in kcluster. Nothing is
     printed for a cluster that is given by its address, which may be Apache Kafka."""
-    if not given or not is_local():
+    if not given or not is_local_cluster():
         return
     from kcluster.config.topics import TOPIC_SETTINGS
 

@@ -41,7 +41,7 @@ READS_WITH: Final = {"group reset": "dry_run"}
 
 CLUSTERS: Final = {"bench compare": ("first", "second"), "copy": ()}
 """The parameters that name the clusters of a command, where that is not -c. For `copy`, only
-`connection_options.side` knows which cluster is the target, and the plan names it."""
+`connection_options.resolve_copy_side` knows which cluster is the target, and the plan names it."""
 
 QUESTIONS: Final[dict[str, Callable[..., str]]] = {
     "topic delete": lambda names, **_: f"delete topic {', '.join(names)} and all records",
@@ -60,7 +60,7 @@ question from its parameters. `transaction abort` asks for every cluster."""
 ORIGINS: Final = {"ENVIRONMENT": "a variable", "DEFAULT_MAP": "a config file"}
 
 
-def options(
+def yes_option(
     yes: bool = flag("-y, --yes", "Do not ask first, as a saved name does on a terminal."),
 ) -> None:
     """Declare --yes for the commands in QUESTIONS."""
@@ -73,18 +73,18 @@ def only_reads(command: str, values: Mapping[str, Any]) -> bool:
     return command in READS or (command in READS_WITH and bool(values[READS_WITH[command]]))
 
 
-def check(command: str, context: Any) -> None:
+def check_change_allowed(command: str, context: Any) -> None:
     """Raise UsageError if `command` would change a cluster through a read-only name, or if the user
     does not confirm it."""
     values = context.params
     names = [values[param] for param in CLUSTERS.get(command, ("cluster",)) if values.get(param)]
     if not names or only_reads(command, values):
         return
-    from kcluster.supervisor_client.saved import read_saved, refuse_read_only
+    from kcluster.supervisor_client.saved import read_saved_cluster, require_writable
 
     for name in names:
-        refuse_read_only(name, _what(command, context))
-    is_replaced = values.get("bootstrap") is not None and not command_hints.is_saved()
+        require_writable(name, _describe_change(command, context))
+    is_replaced = values.get("bootstrap") is not None and not command_hints.is_saved_cluster()
     for name in ("bootstrap", "client_config", "registry"):
         if origin := ORIGINS.get(source_of(context, name)):
             value = command_hints.without_password(str(values.get(name) or ""))
@@ -92,15 +92,15 @@ def check(command: str, context: Any) -> None:
     if is_replaced or (command.startswith("schema") and values.get("registry")):
         return
     for name in names if command in CLUSTERS or "bootstrap" in values else ():
-        if (saved := read_saved(name)) is None:
+        if (saved := read_saved_cluster(name)) is None:
             continue
         where = f"cluster {name} at {saved.bootstrap}"
         if command in QUESTIONS and saved.confirms_deletion:
-            _confirm(command, context, where)
+            _confirm_deletion(command, context, where)
         output.note(f"using {where}")
 
 
-def _what(command: str, context: Any) -> str:
+def _describe_change(command: str, context: Any) -> str:
     """Return the name of the command, followed by those options that make it change the cluster."""
     changing = [
         param.opts[-1]
@@ -110,8 +110,8 @@ def _what(command: str, context: Any) -> str:
     return " ".join([command, *changing])
 
 
-def _confirm(command: str, context: Any, where: str) -> None:
+def _confirm_deletion(command: str, context: Any, where: str) -> None:
     if source_of(context, "yes") == TYPED or sys.stdin is None or not sys.stdin.isatty():
         return
-    if not output.confirms(f"in {where}: {QUESTIONS[command](**context.params)}?"):
+    if not output.ask_yes_no(f"in {where}: {QUESTIONS[command](**context.params)}?"):
         raise UsageError("nothing was changed", f"{command} has to be confirmed", "--yes")

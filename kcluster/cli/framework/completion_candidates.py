@@ -18,7 +18,7 @@ from itertools import combinations, pairwise
 from pathlib import Path
 from typing import Any
 
-from kcluster.basics.command_hints import COMMANDS, own_names
+from kcluster.basics.command_hints import COMMANDS, resolve_aliases
 from kcluster.basics.model import CONTROLLER_NAMES
 
 HIDDEN = frozenset({"groups"})
@@ -28,7 +28,7 @@ Candidates = Iterator[tuple[str, str]]
 """Pairs (word, description). Words that do not begin with the incomplete word are removed later."""
 
 
-def run(words: list[str]) -> int:
+def print_candidates(words: list[str]) -> int:
     """Print the candidates. Errors are ignored, because a shell would print them at the prompt."""
     # bash passes --cluster=dev as three words.
     words = [word for word in words[:-1] if word != "="] + [words[-1] if words else ""]
@@ -40,7 +40,7 @@ def run(words: list[str]) -> int:
         words[-2:] = [words[-2] + words[-1]]
         prefix_length = words[-1].rindex(":") + 1
     with contextlib.suppress(Exception):
-        for word, about in dict(_candidates(own_names(words[:-1]), words[-1])).items():
+        for word, about in dict(_candidates(resolve_aliases(words[:-1]), words[-1])).items():
             sys.stdout.write(
                 f"{word[prefix_length:]}\t{about}\n" if about else f"{word[prefix_length:]}\n"
             )
@@ -57,16 +57,16 @@ def _candidates(before: Sequence[str], current: str) -> Candidates:
     if not command:
         options: Candidates = ((name, "") for name in (*COMMANDS, "--help") if name not in HIDDEN)
     elif command in COMMANDS:
-        options = _of_command(command, before, current)
+        options = _command_candidates(command, before, current)
     else:
         return
     yield from ((word, about) for word, about in options if word.startswith(current))
 
 
-def _of_command(name: str, before: Sequence[str], current: str) -> Candidates:
+def _command_candidates(name: str, before: Sequence[str], current: str) -> Candidates:
     from kcluster.cli.framework import loader
 
-    command = loader.syntax(name)
+    command = loader.cached_commands(name)
     path: list[str] = []
     rest = list(before)
     while hasattr(command, "commands") and rest:
@@ -92,7 +92,7 @@ def _of_command(name: str, before: Sequence[str], current: str) -> Candidates:
         else:
             argument_count += 1
     if pending is not None:
-        yield from _values(pending, path, before, current)
+        yield from _value_candidates(pending, path, before, current)
     elif current.startswith("-"):
         for flag, option in options.items():
             yield flag, (option.help or "").rstrip(".")
@@ -100,10 +100,12 @@ def _of_command(name: str, before: Sequence[str], current: str) -> Candidates:
     elif arguments:
         argument = arguments[min(argument_count, len(arguments) - 1)]
         if argument_count < len(arguments) or argument.nargs < 0:
-            yield from _values(argument, path, before, current)
+            yield from _value_candidates(argument, path, before, current)
 
 
-def _values(param: Any, path: list[str], before: Sequence[str], current: str) -> Candidates:
+def _value_candidates(
+    param: Any, path: list[str], before: Sequence[str], current: str
+) -> Candidates:
     from kcluster.cli.framework import parameters
 
     if choices := parameters.choices(param):
@@ -116,26 +118,28 @@ def _values(param: Any, path: list[str], before: Sequence[str], current: str) ->
         or "CLUSTER" in words
         or (param.name == "confirm" and path == ["purge"])
     ):
-        yield from _clusters()
+        yield from _cluster_candidates()
         return
     if metavar == "SNAPSHOT" and path != ["snapshot", "save"]:
-        yield from _snapshots(_cluster(before))
+        yield from _snapshot_candidates(_selected_cluster(before))
         return
     if metavar == "LINK":
-        yield from _links(_cluster(before))
+        yield from _link_candidates(_selected_cluster(before))
         return
     if "group:NAME" in words:
-        yield from _groups(_cluster(before), current)
+        yield from _group_candidates(_selected_cluster(before), current)
         words.remove("group:NAME")
     if "ID" in words:
-        yield from _brokers(_cluster(before))
+        yield from _broker_candidates(_selected_cluster(before))
         words.remove("ID")
     if len(words) > 1 or (words and words[0].islower()):
         yield from ((word, "") for word in words if not word.isupper() or param.name != "mutant")
     takes_topic = "TOPIC" in metavar or param.name in ("topic", "topics")
     if takes_topic or (path[:1] == ["topic"] and metavar.startswith("NAME") and path != CREATE):
         only_partitions = "TOPIC-PARTITION" in words
-        yield from _topics(_cluster(before), current, only_partitions=only_partitions)
+        yield from _topic_candidates(
+            _selected_cluster(before), current, only_partitions=only_partitions
+        )
 
 
 CREATE = ["topic", "create"]
@@ -144,7 +148,7 @@ CREATE = ["topic", "create"]
 # --- names of clusters, brokers and topics ----------------------------------------------------
 
 
-def _cluster(before: Sequence[str]) -> str:
+def _selected_cluster(before: Sequence[str]) -> str:
     """Return the name of the cluster that the incomplete command line refers to."""
     from kcluster.cli.framework.options import DEFAULT_CLUSTER
 
@@ -156,23 +160,25 @@ def _cluster(before: Sequence[str]) -> str:
         return joined[-1] if joined else os.environ["KCLUSTER_CLUSTER"]
     from kcluster.cli.framework import defaults
 
-    value, _ = defaults.read(defaults.files()).get((defaults.CLUSTER,), (DEFAULT_CLUSTER, None))
+    value, _ = defaults.read_values(defaults.existing_files()).get(
+        (defaults.CLUSTER,), (DEFAULT_CLUSTER, None)
+    )
     return str(value)
 
 
-def _clusters() -> Candidates:
-    from kcluster.supervisor_client.find import has_cluster, holder, list_recorded
+def _cluster_candidates() -> Candidates:
+    from kcluster.supervisor_client.find import has_cluster, list_recorded_clusters, lock_holder_pid
     from kcluster.supervisor_client.saved import saved_names
 
     yield from ((name, "saved") for name in saved_names())
-    for name, directory in list_recorded():
+    for name, directory in list_recorded_clusters():
         if not has_cluster(directory):
             yield name, "its directory is missing"
         else:
-            yield name, "stopped" if holder(directory) is None else "running"
+            yield name, "stopped" if lock_holder_pid(directory) is None else "running"
 
 
-def _brokers(cluster: str) -> Candidates:
+def _broker_candidates(cluster: str) -> Candidates:
     from kcluster.supervisor_client.find import locate, read_cluster
 
     known = read_cluster(locate(cluster))
@@ -180,13 +186,13 @@ def _brokers(cluster: str) -> Candidates:
         yield str(broker.id), f"port {broker.port}"
 
 
-def _links(cluster: str) -> Candidates:
-    brokers = [id for id, _ in _brokers(cluster)]
+def _link_candidates(cluster: str) -> Candidates:
+    brokers = [id for id, _ in _broker_candidates(cluster)]
     yield from ((f"{first}-{other}", "") for first, other in combinations(brokers, 2))
     yield from ((f"{id}-{name}", "") for id in brokers for name in CONTROLLER_NAMES)
 
 
-def _snapshots(cluster: str) -> Candidates:
+def _snapshot_candidates(cluster: str) -> Candidates:
     from kcluster.processes.datadir.snapshot_files import list_snapshots
     from kcluster.supervisor_client.find import locate
 
@@ -194,7 +200,7 @@ def _snapshots(cluster: str) -> Candidates:
         yield snapshot.name, ""
 
 
-def _groups(cluster: str, current: str) -> Candidates:
+def _group_candidates(cluster: str, current: str) -> Candidates:
     """Yield the groups that occur in the stored events, each as group:NAME."""
     from kcluster.processes.datadir.journal import stored_groups
     from kcluster.supervisor_client.find import locate
@@ -204,7 +210,7 @@ def _groups(cluster: str, current: str) -> Candidates:
         yield from ((f"group:{name}", "") for name in sorted(names) if name.isprintable())
 
 
-def _topics(cluster: str, current: str, *, only_partitions: bool) -> Candidates:
+def _topic_candidates(cluster: str, current: str, *, only_partitions: bool) -> Candidates:
     """Yield the topics, which are taken from the names of partition directories.
 
     Partitions follow when the name of a topic is complete, or with `only_partitions`.
@@ -212,7 +218,7 @@ def _topics(cluster: str, current: str, *, only_partitions: bool) -> Candidates:
     from kcluster.supervisor_client.find import locate
 
     brokers = locate(cluster).glob("broker-*")
-    partitions = sorted({tp for directory in brokers for tp in _partitions(directory)})
+    partitions = sorted({tp for directory in brokers for tp in _partitions_on_disk(directory)})
     is_internal = current.startswith("_")
     counts = Counter(topic for topic, _ in partitions if is_internal or not topic.startswith("__"))
     for topic, count in counts.items():
@@ -222,7 +228,7 @@ def _topics(cluster: str, current: str, *, only_partitions: bool) -> Candidates:
             yield from ((f"{topic}-{number}", "") for of, number in partitions if of == topic)
 
 
-def _partitions(directory: Path) -> Iterator[tuple[str, int]]:
+def _partitions_on_disk(directory: Path) -> Iterator[tuple[str, int]]:
     for entry in os.scandir(directory):
         topic, _, number = entry.name.rpartition("-")
         if topic and number.isdecimal():

@@ -28,54 +28,54 @@ _given: dict[str, Any] = {}
 _given_for_registry: dict[str, Any] = {}
 
 
-def _note(param: typer.CallbackParam, value: Any) -> None:
+def _store_option(param: typer.CallbackParam, value: Any) -> None:
     values = _given_for_registry if str(param.name).startswith("registry") else _given
     values.pop(str(param.name), None)
     if value:
         values[str(param.name)] = value
 
 
-def forget_files() -> None:
+def clear_properties_cache() -> None:
     """Clear the cache of properties files, so that the next command line reads them again."""
-    _settings.cache_clear()
+    _read_properties.cache_clear()
 
 
-def address_in(file: str) -> str:
+def bootstrap_from_file(file: str) -> str:
     """Return the `bootstrap.servers` of a properties file, or "". May raise UsageError."""
     from kcluster.client.security import properties
 
-    return _settings(file).get(properties.BOOTSTRAP, "")
+    return _read_properties(file).get(properties.BOOTSTRAP, "")
 
 
-def address(context: typer.Context, bootstrap: str | None) -> str | None:
+def resolve_bootstrap(context: typer.Context, bootstrap: str | None) -> str | None:
     """Return the value of --bootstrap or, without that option, the address that is saved under the
     name of -c, if there is one. This is the callback of --bootstrap."""
-    from kcluster.supervisor_client.saved import read_saved
+    from kcluster.supervisor_client.saved import read_saved_cluster
 
-    saved = read_saved(context.params["cluster"]) if bootstrap is None else None
+    saved = read_saved_cluster(context.params["cluster"]) if bootstrap is None else None
     if saved is None:
         return bootstrap
-    command_hints.remember_saved()
+    command_hints.mark_cluster_as_saved()
     return saved.bootstrap
 
 
-def options(
-    tls: bool = flag("--tls", "Encrypt connections with TLS.", callback=_note),
+def security_options(
+    tls: bool = flag("--tls", "Encrypt connections with TLS.", callback=_store_option),
     ca: str | None = option(
         "--ca FILE",
         "Certificates to trust, as PEM, instead of the system's; implies --tls.",
-        callback=_note,
+        callback=_store_option,
     ),
-    user: str | None = option("--user NAME", "Authenticate as this user.", callback=_note),
+    user: str | None = option("--user NAME", "Authenticate as this user.", callback=_store_option),
     password_file: str | None = option(
         "--password-file FILE",
         "File with the user's password. A user that kcluster has made needs none.",
-        callback=_note,
+        callback=_store_option,
     ),
     client_config: str | None = option(
         "--client-config FILE",
         "Properties file of a Kafka client with all these settings.",
-        callback=_note,
+        callback=_store_option,
     ),
 ) -> None:
     """Declare the TLS and authentication options of each command that has --bootstrap."""
@@ -83,56 +83,60 @@ def options(
 
 def registry_options(
     registry_ca: str | None = option(
-        "--registry-ca FILE", "Certificates to trust for the registry, as PEM.", callback=_note
+        "--registry-ca FILE",
+        "Certificates to trust for the registry, as PEM.",
+        callback=_store_option,
     ),
     registry_user: str | None = option(
-        "--registry-user NAME", "Authenticate to the registry as this user.", callback=_note
+        "--registry-user NAME", "Authenticate to the registry as this user.", callback=_store_option
     ),
     registry_password_file: str | None = option(
-        "--registry-password-file FILE", "File with the password of that user.", callback=_note
+        "--registry-password-file FILE",
+        "File with the password of that user.",
+        callback=_store_option,
     ),
 ) -> None:
     """Declare the options of each command that has --registry."""
 
 
-def target(cluster: str, bootstrap: str | None) -> Target:
+def broker_target(cluster: str, bootstrap: str | None) -> Target:
     """Return the address and security settings for the brokers at `bootstrap`, or for those of
     `cluster` if that is None.
 
     Raises UsageError if the options conflict, or a file cannot be read.
     """
-    to = _target(cluster, bootstrap, _values(cluster))
-    return _restricted(to, cluster) if command_hints.is_saved() else to
+    to = _build_target(cluster, bootstrap, _security_values(cluster))
+    return _apply_read_only(to, cluster) if command_hints.is_saved_cluster() else to
 
 
-def _restricted(to: Target, name: str) -> Target:
+def _apply_read_only(to: Target, name: str) -> Target:
     """Return the target, marked as read-only if the cluster `name` was saved as read-only."""
     from dataclasses import replace
 
-    from kcluster.supervisor_client.saved import read_saved
+    from kcluster.supervisor_client.saved import read_saved_cluster
 
-    saved = read_saved(name)
+    saved = read_saved_cluster(name)
     return replace(to, is_read_only=saved is not None and saved.is_read_only)
 
 
 def is_local(bootstrap: str | None) -> bool:
     """Whether the command is for a cluster of this machine."""
-    return bootstrap is None and ("client_config" not in _given or command_hints.is_local())
+    return bootstrap is None and ("client_config" not in _given or command_hints.is_local_cluster())
 
 
-def registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryClient | None:
+def find_registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryClient | None:
     """Return a client for the schema registry at `url` (--registry), or else for that of the saved
     name, the properties file or the local cluster. Without a registry, return None and import no
     code for it."""
-    given, file = _registry_values(cluster, url), _values(cluster).get("client_config", "")
+    given, file = _registry_values(cluster, url), _security_values(cluster).get("client_config", "")
     if (client := _named_registry(given, file)) is not None:
         return client
     from kcluster.supervisor_client.find import running_cluster
 
     if is_local(bootstrap) and (url := running_cluster(cluster).registry_url):
-        from kcluster.cli.framework.registry_options import of_cluster
+        from kcluster.cli.framework.registry_options import local_client
 
-        return of_cluster(cluster, url, target(cluster, None).security, given)
+        return local_client(cluster, url, broker_target(cluster, None).security, given)
     if given:
         what = f"--{next(iter(given)).replace('_', '-')} needs --registry"
         raise InvalidInput(what, "no schema registry is known", "--registry URL")
@@ -141,7 +145,7 @@ def registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryCl
 
 def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> RegistryClient:
     """Return the client that `find_registry` finds. Raises UsageError when there is no registry."""
-    client = registry(cluster, bootstrap, url)
+    client = find_registry(cluster, bootstrap, url)
     if client is not None:
         return client
     if is_local(bootstrap):
@@ -152,55 +156,55 @@ def required_registry(cluster: str, bootstrap: str | None, url: str | None) -> R
     raise InvalidInput("no schema registry is named", why, "--registry URL")
 
 
-class NewName(NamedTuple):
+class SaveRequest(NamedTuple):
     """The name under which a cluster is to be saved."""
 
     name: str
     is_read_only: bool
 
 
-def new_name(save: str | None, save_read_only: str | None) -> NewName | None:
+def parse_save_options(save: str | None, save_read_only: str | None) -> SaveRequest | None:
     """Return what --save or --save-read-only asks for. Raises UsageError if both are given."""
     if save_read_only is None:
-        return None if save is None else NewName(save, is_read_only=False)
+        return None if save is None else SaveRequest(save, is_read_only=False)
     if save is not None:
         why = "a command saves one name"
         raise InvalidInput("--save cannot be used with --save-read-only", why)
-    return NewName(save_read_only, is_read_only=True)
+    return SaveRequest(save_read_only, is_read_only=True)
 
 
-def external(
-    cluster: str, bootstrap: str | None, new: NewName | None, url: str | None = None
+def resolve_external(
+    cluster: str, bootstrap: str | None, new: SaveRequest | None, url: str | None = None
 ) -> tuple[str, Target | None]:
     """Return the cluster's display name, and its `broker_target` or None for a local cluster. This
     is for commands that show a local cluster in more detail than any other. With `new`, the cluster
     is saved under that name. `url` is the value of --registry."""
-    if bootstrap is None and command_hints.is_local():
+    if bootstrap is None and command_hints.is_local_cluster():
         if _given or new is not None:
             saving = "save-read-only" if new and new.is_read_only else "save"
             name = next(iter(_given), saving).replace("_", "-")
             why = "a cluster of this machine has a name, and is shown without authentication"
             raise InvalidInput(f"--{name} needs --bootstrap", why, "-b HOST:PORT")
         return cluster, None
-    to = target(cluster, bootstrap)
+    to = broker_target(cluster, bootstrap)
     if new is not None:
-        _save(new, cluster, to, url)
-        return new.name, _restricted(to, new.name)
-    return cluster if command_hints.is_saved() else str(to.where).split(",")[0], to
+        _save_cluster(new, cluster, to, url)
+        return new.name, _apply_read_only(to, new.name)
+    return cluster if command_hints.is_saved_cluster() else str(to.where).split(",")[0], to
 
 
 def saved_target(name: str) -> Target | None:
     """Return the cluster that is saved under this name, with its credentials, or None if there is
     none."""
-    from kcluster.supervisor_client.saved import read_saved
+    from kcluster.supervisor_client.saved import read_saved_cluster
 
-    saved = read_saved(name)
+    saved = read_saved_cluster(name)
     if saved is None:
         return None
-    return _restricted(_target(name, saved.bootstrap, _saved_values(name)), name)
+    return _apply_read_only(_build_target(name, saved.bootstrap, _saved_values(name)), name)
 
 
-def side(
+def resolve_copy_side(
     name: str | None, file: str | None, url: str | None, option: str
 ) -> tuple[Target, RegistryClient | None]:
     """Return the source or the target of `copy`, and its schema registry. `name` is a local name, a
@@ -210,24 +214,24 @@ def side(
     from kcluster.client.security import properties
     from kcluster.client.transport.connect import Target
     from kcluster.registry.client import local_registry
-    from kcluster.supervisor_client.saved import read_saved, refuse_read_only
+    from kcluster.supervisor_client.saved import read_saved_cluster, require_writable
 
     is_address = name is None or ":" in name
-    saved = None if is_address else read_saved(str(name))
+    saved = None if is_address else read_saved_cluster(str(name))
     if saved and option != "--from":
-        refuse_read_only(str(name), f"a copy to {name}")
+        require_writable(str(name), f"a copy to {name}")
     address = saved.bootstrap if saved else name if is_address else None
     values = _saved_values(str(name)) if saved and not file else {}
     file = file or values.get("client_config")
-    settings = _settings(file) if file else {}
+    settings = _read_properties(file) if file else {}
     if name is None and not (address := settings.get(properties.BOOTSTRAP)):
         why = "the command does not know to which Kafka it has to connect"
         raise InvalidInput(f"{file} has no bootstrap.servers", why, f"{option} HOST:PORT")
     if file:
-        to = Target(address, None if address else name, properties.security(settings, file))
+        to = Target(address, None if address else name, properties.parse_security(settings, file))
     else:
-        to = _target(str(name), address, values)
-    to = _restricted(to, str(name)) if saved else to
+        to = _build_target(str(name), address, values)
+    to = _apply_read_only(to, str(name)) if saved else to
     given = _saved_values(str(name), of_registry=True) if saved else {}
     given = {"registry": url} if url else given
     client = _named_registry(given, file or "")
@@ -236,16 +240,16 @@ def side(
 
 def _named_registry(given: Mapping[str, Any], file: str) -> RegistryClient | None:
     """Return the registry that the options in `given` or the properties `file` name, if any."""
-    settings = _settings(file) if file else {}
+    settings = _read_properties(file) if file else {}
     file_url = settings.get("schema.registry.url", "").strip()
     if "registry" not in given and not file_url:
         return None
-    from kcluster.cli.framework.registry_options import named
+    from kcluster.cli.framework.registry_options import remote_client
 
-    return named(given, file_url, settings, file)
+    return remote_client(given, file_url, settings, file)
 
 
-def _save(new: NewName, cluster: str, to: Target, url: str | None) -> None:
+def _save_cluster(new: SaveRequest, cluster: str, to: Target, url: str | None) -> None:
     """Save the address and the options under a name, if they let us connect."""
     from kcluster.cli.framework import output
     from kcluster.processes.datadir.small_files import replace_file
@@ -256,11 +260,11 @@ def _save(new: NewName, cluster: str, to: Target, url: str | None) -> None:
         why = "it is that of a cluster of this machine, or the default one"
         raise InvalidInput(f"the name {name} is taken", why, "kcluster ls")
     if not new.is_read_only:
-        saved.refuse_read_only(name, "--save", f"kcluster forget -c {name}")
+        saved.require_writable(name, "--save", f"kcluster forget -c {name}")
         if to.is_read_only:
-            saved.refuse_read_only(cluster, "--save", "the option --save-read-only in its place")
-    to.reach().close()
-    values = _values(cluster) | _registry_values(cluster, url)
+            saved.require_writable(cluster, "--save", "the option --save-read-only in its place")
+    to.connect().close()
+    values = _security_values(cluster) | _registry_values(cluster, url)
     if "registry" in values:
         from kcluster.registry.client import split_url
 
@@ -275,17 +279,17 @@ def _save(new: NewName, cluster: str, to: Target, url: str | None) -> None:
             why = f"a saved name remembers where a file is, and {values[key]} is no regular file"
             raise InvalidInput(f"--{key.replace('_', '-')} cannot be saved", why)
         values[key] = str(path)
-    file = find.saved_file(name)
+    file = find.saved_cluster_file(name)
     file.parent.mkdir(parents=True, exist_ok=True)
     values |= {"is_read_only": new.is_read_only, "confirms_deletion": True}
-    replace_file(file, saved.SavedCluster(str(to.where), **values).encoded())
+    replace_file(file, saved.SavedCluster(str(to.where), **values).to_json())
     limit = "; nothing can be changed through this name" if new.is_read_only else ""
-    output.tick(f"-c {name} means the Kafka cluster at {to.where} from now on{limit}")
+    output.success(f"-c {name} means the Kafka cluster at {to.where} from now on{limit}")
 
 
-def _values(cluster: str) -> dict[str, Any]:
+def _security_values(cluster: str) -> dict[str, Any]:
     """Return the values of the security options. Those of the command line override saved ones."""
-    if not command_hints.is_saved() or "client_config" in _given:
+    if not command_hints.is_saved_cluster() or "client_config" in _given:
         return dict(_given)
     saved = _saved_values(cluster)
     if _given:
@@ -299,7 +303,7 @@ def _registry_values(cluster: str, url: str | None) -> dict[str, Any]:
     """Return the options for the registry. Saved credentials apply only to the saved URL."""
     if url is not None:
         return {"registry": url, **_given_for_registry}
-    is_saved = command_hints.is_saved() and "client_config" not in _given
+    is_saved = command_hints.is_saved_cluster() and "client_config" not in _given
     saved = _saved_values(cluster, of_registry=True) if is_saved else {}
     if "registry_user" in _given_for_registry:
         saved.pop("registry_password_file", None)
@@ -307,9 +311,9 @@ def _registry_values(cluster: str, url: str | None) -> dict[str, Any]:
 
 
 def _saved_values(name: str, *, of_registry: bool = False) -> dict[str, Any]:
-    from kcluster.supervisor_client.saved import read_saved
+    from kcluster.supervisor_client.saved import read_saved_cluster
 
-    saved = read_saved(name)
+    saved = read_saved_cluster(name)
     values = {} if saved is None else saved.options()
     return {
         key: value for key, value in values.items() if key.startswith("registry") == of_registry
@@ -317,25 +321,25 @@ def _saved_values(name: str, *, of_registry: bool = False) -> dict[str, Any]:
 
 
 @functools.cache
-def _settings(file: str) -> dict[str, str]:
+def _read_properties(file: str) -> dict[str, str]:
     """Return the settings of a properties file. It is read only once, because it may be a pipe."""
     from kcluster.cli.reports import waiting
     from kcluster.client.security import properties
 
-    with waiting.shown():
-        return properties.settings(Path(file))
+    with waiting.show_reasons():
+        return properties.read_properties(Path(file))
 
 
-def _target(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
+def _build_target(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
     from kcluster.client.transport.connect import Target
 
     if not given:
         return Target(bootstrap) if bootstrap is not None else Target(cluster=cluster)
     if "client_config" in given:
-        return _from_file(cluster, bootstrap, given)
+        return _target_from_file(cluster, bootstrap, given)
     from kcluster.client.security.settings import ClientSecurity
 
-    user, password = given.get("user", ""), _password(given)
+    user, password = given.get("user", ""), _read_password(given)
     has_tls, ca = "tls" in given, given.get("ca", "")
     if bootstrap is None:
         from dataclasses import replace
@@ -349,13 +353,13 @@ def _target(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Ta
         raise InvalidInput(
             "--user needs --password-file",
             "kcluster knows only the passwords of users that it has made",
-            f"--user {command_hints.quoted(user)} --password-file FILE",
+            f"--user {command_hints.shell_quote(user)} --password-file FILE",
         )
     security = ClientSecurity(has_tls=has_tls, ca=ca, user=user, password=password)
     return Target(bootstrap, security=security)
 
 
-def _from_file(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
+def _target_from_file(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) -> Target:
     from kcluster.cli.reports import waiting
     from kcluster.client.security import properties
     from kcluster.client.transport.connect import Target
@@ -367,14 +371,14 @@ def _from_file(cluster: str, bootstrap: str | None, given: Mapping[str, Any]) ->
             "the file has all settings of security",
         )
     file = given["client_config"]
-    with waiting.shown():
-        security = properties.security(_settings(file), str(Path(file)))
-    if bootstrap is None and command_hints.target()[:1] != ("-c",):
-        bootstrap = address_in(file) or _local(cluster, file)
+    with waiting.show_reasons():
+        security = properties.parse_security(_read_properties(file), str(Path(file)))
+    if bootstrap is None and command_hints.cluster_option()[:1] != ("-c",):
+        bootstrap = bootstrap_from_file(file) or _local_bootstrap(cluster, file)
     return Target(bootstrap, cluster if bootstrap is None else None, security)
 
 
-def _local(cluster: str, file: str) -> str:
+def _local_bootstrap(cluster: str, file: str) -> str:
     """Return the address of a local cluster, for a properties file without `bootstrap.servers`."""
     from kcluster.supervisor_client.find import running_cluster
 
@@ -388,7 +392,7 @@ def _local(cluster: str, file: str) -> str:
         ) from None
 
 
-def _password(given: Mapping[str, Any]) -> str:
+def _read_password(given: Mapping[str, Any]) -> str:
     """Return the first line of --password-file, or "" without that option."""
     path = given.get("password_file")
     if path is None:
@@ -397,6 +401,6 @@ def _password(given: Mapping[str, Any]) -> str:
         raise InvalidInput(
             "--password-file needs --user", "a password belongs to a user", "--user NAME"
         )
-    from kcluster.supervisor_client.passwords import given_password
+    from kcluster.supervisor_client.passwords import read_password_file
 
-    return given_password(Path(path))
+    return read_password_file(Path(path))

@@ -35,7 +35,7 @@ from kcluster.basics import command_hints
 from kcluster.basics.command_hints import COMMANDS, PROJECT_TABLES, SYNONYMS
 from kcluster.cli.framework import parameters
 from kcluster.errors import InvalidInput
-from kcluster.observe.files.toml_keys import flat_values, place_of, value_text
+from kcluster.observe.files.toml_keys import flatten_table, locate_key, value_text
 
 PROJECT_FILE = Path(command_hints.PROJECT_FILE)
 ENVIRONMENT = "KCLUSTER"
@@ -57,7 +57,7 @@ Values = dict[Keys, tuple[Any, Path]]
 """Values by their path, each with the file that sets it."""
 
 
-def user_file() -> Path:
+def user_config_file() -> Path:
     if sys.platform == "linux":  # the result of platformdirs, without the time for its import
         home = os.environ.get("XDG_CONFIG_HOME", "").strip() or "~/.config"
         return Path(home).expanduser() / "kcluster" / "config.toml"
@@ -66,20 +66,22 @@ def user_file() -> Path:
     return platformdirs.user_config_path("kcluster", appauthor=False) / "config.toml"
 
 
-def files(*, without_project: bool = False) -> list[Path]:
+def existing_files(*, without_project: bool = False) -> list[Path]:
     """Return the config files that exist. Later ones override earlier ones."""
-    config_files = [user_file()] if without_project else [user_file(), PROJECT_FILE]
+    config_files = [user_config_file()] if without_project else [user_config_file(), PROJECT_FILE]
     return [file for file in config_files if file.is_file()]
 
 
-def read(config_files: list[Path]) -> Values:
+def read_values(config_files: list[Path]) -> Values:
     """Return the values of all these files. Raises UsageError if one cannot be read or parsed."""
     return {
-        path: (value, file) for file in config_files for path, value in flat_values(_parsed(file))
+        path: (value, file)
+        for file in config_files
+        for path, value in flatten_table(_parse_toml(file))
     }
 
 
-def _parsed(file: Path) -> dict[str, Any]:
+def _parse_toml(file: Path) -> dict[str, Any]:
     from kcluster.observe.files import encodings
 
     return encodings.read_toml(file, "kcluster config path")
@@ -95,22 +97,22 @@ def default_map(root: Any, command: str, values: Values) -> dict[str, Any]:
     checked.
     """
     for path, (_, file) in values.items():
-        if path == (CLUSTER,) or (path[0] in PROJECT_TABLES and file != user_file()):
+        if path == (CLUSTER,) or (path[0] in PROJECT_TABLES and file != user_config_file()):
             continue
         if path[0] not in COMMANDS or len(path) == 1:
-            _unknown(path, 0, file, [CLUSTER, *COMMANDS, *PROJECT_TABLES])
+            _raise_unknown_key(path, 0, file, [CLUSTER, *COMMANDS, *PROJECT_TABLES])
     if command not in root.commands:
         return {}
     return {command: _command_defaults(root.commands[command], (command,), values)}
 
 
-def _setting(key: str, *config: str) -> str:
+def _normalize_key(key: str, *config: str) -> str:
     """Return the same text for all spellings of a key of the table [brokers]."""
     if not config:
         return key.replace("_", "-")
-    from kcluster.config.start import main_name
+    from kcluster.config.start import canonical_name
 
-    return main_name(".".join(config))
+    return canonical_name(".".join(config))
 
 
 def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any]:
@@ -120,7 +122,7 @@ def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any
             if is_below and (
                 len(keys_in_file) < len(path) + 2 or keys_in_file[len(path)] not in command.commands
             ):
-                _unknown(keys_in_file, len(path), file, list(command.commands))
+                _raise_unknown_key(keys_in_file, len(path), file, list(command.commands))
         return {
             name: _command_defaults(below, (*path, name), values)
             for name, below in command.commands.items()
@@ -128,38 +130,38 @@ def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any
     known = options_by_key(command)
     result: dict[str, Any] = {}
     pairs: list[str] = []
-    of_project = {_setting(*keys[1:]) for keys in values if keys[0] == "brokers" and keys[1:]}
+    of_project = {_normalize_key(*keys[1:]) for keys in values if keys[0] == "brokers" and keys[1:]}
     for keys_in_file, (value, file) in values.items():
         if keys_in_file[: len(path)] != path:
             continue
         name, *rest = (part.replace("_", "-") for part in keys_in_file[len(path) :])
-        is_overridable = of_project and file == user_file() and name in IN_BROKERS_TABLE
-        if is_overridable and _setting(IN_BROKERS_TABLE[name], *rest) in of_project:
+        is_overridable = of_project and file == user_config_file() and name in IN_BROKERS_TABLE
+        if is_overridable and _normalize_key(IN_BROKERS_TABLE[name], *rest) in of_project:
             continue
         if name == OPTIONS and OPTIONS in known and rest:
             pairs.append(f"{'.'.join(keys_in_file[len(path) + 1 :])}={value_text(value)}")
         elif name in ONLY_ON_COMMAND_LINE and name in known:
-            raise InvalidInput(f"{file}: {'.'.join(keys_in_file)} can only be set on the command line",
-                             "it deletes data", f"kcluster {path[0]} --help")  # fmt: skip
+            what = f"{file}: {'.'.join(keys_in_file)} can only be set on the command line"
+            raise InvalidInput(what, "it deletes data", f"kcluster {path[0]} --help")
         elif rest or name not in known or name == OPTIONS:
-            _unknown(keys_in_file, len(path), file, list(known))
+            _raise_unknown_key(keys_in_file, len(path), file, list(known))
         else:
-            result[known[name].name] = _converted(known[name], keys_in_file, value, file)
+            result[known[name].name] = _to_option_value(known[name], keys_in_file, value, file)
     if pairs:
         result[known[OPTIONS].name] = pairs
     if (CLUSTER,) in values and CLUSTER in known:
         value, file = values[CLUSTER,]
-        for_all = _converted(known[CLUSTER], (CLUSTER,), value, file)
+        for_all = _to_option_value(known[CLUSTER], (CLUSTER,), value, file)
         # The table of a command wins, but that of the user's file not against the project's file.
-        if CLUSTER not in result or values[*path, CLUSTER][1] == user_file() != file:
+        if CLUSTER not in result or values[*path, CLUSTER][1] == user_config_file() != file:
             result[CLUSTER] = for_all
     return result
 
 
-def in_file(file: Path, command: str) -> dict[str, str]:
+def values_in_file(file: Path, command: str) -> dict[str, str]:
     """Return the values that one file has for a command such as "topic delete", by their keys. This
     includes values that another file overrides."""
-    path, values = tuple(command.split()), dict(flat_values(_parsed(file)))
+    path, values = tuple(command.split()), dict(flatten_table(_parse_toml(file)))
     result = {CLUSTER: values[CLUSTER,]} if (CLUSTER,) in values else {}
     result |= {keys[-1]: value for keys, value in values.items() if keys[:-1] == path}
     return {key.replace("_", "-"): value_text(value) for key, value in result.items()}
@@ -179,7 +181,7 @@ def _keys_of(option: Any) -> list[str]:
     return long or [option.name.replace("_", "-")]
 
 
-def _converted(param: Any, path: Keys, value: Any, file: Path) -> Any:
+def _to_option_value(param: Any, path: Keys, value: Any, file: Path) -> Any:
     """Return a value of a config file in the form in which click reads it from a command line.
 
     Raises UsageError when it is not valid. Click would raise an error, too, but without the name of
@@ -196,18 +198,18 @@ def _converted(param: Any, path: Keys, value: Any, file: Path) -> Any:
         try:
             several = value if param.multiple else [value]
             for item in several:
-                parameters.reader(param).read(value_text(item))
+                parameters.parser_of(param).read(value_text(item))
             return [value_text(item) for item in several] if param.multiple else value_text(value)
         except parameters.ClickException as error:
             why = error.message
     raise InvalidInput(
-        f"{place_of(file, path)}: {'.'.join(path)} = {value_text(value)}",
+        f"{locate_key(file, path)}: {'.'.join(path)} = {value_text(value)}",
         why,
         "kcluster config path",
     ) from None
 
 
-def _unknown(keys: Keys, at: int, file: Path, known: list[str]) -> NoReturn:
+def _raise_unknown_key(keys: Keys, at: int, file: Path, known: list[str]) -> NoReturn:
     """Raise UsageError because `keys[at]` is none of `known`, or is not a table as it should be."""
     import difflib
 
@@ -220,11 +222,11 @@ def _unknown(keys: Keys, at: int, file: Path, known: list[str]) -> NoReturn:
         is_value = len(keys) == at + 1
         why = f"{keys[at]} is a table, not a value" if is_value else f"{keys[at]} is not a table"
     raise InvalidInput(
-        f"{place_of(file, keys)}: unknown key {'.'.join(keys)}", why, "kcluster config --help"
+        f"{locate_key(file, keys)}: unknown key {'.'.join(keys)}", why, "kcluster config --help"
     )
 
 
-def name_variables(root: Any) -> None:
+def assign_env_variables(root: Any) -> None:
     """Give each option its environment variable, such as KCLUSTER_TOPIC_CREATE_PARTITIONS. An
     option with several names gets the last of their variables that is set."""
     for path, command in parameters.commands_in(root):
@@ -238,19 +240,19 @@ def name_variables(root: Any) -> None:
 # --- `up --file` ------------------------------------------------------------------------------
 
 
-def take_file(context: Any, file: Path | None) -> Path | None:
+def use_config_file(context: Any, file: Path | None) -> Path | None:
     """Callback of `up --file`: use this file instead of ./kcluster.toml.
 
     Click calls it before it reads the other options.
     """
     if file is not None:
-        values = read([*files(without_project=True), file])
+        values = read_values([*existing_files(without_project=True), file])
         root = context.find_root().command
         context.default_map = default_map(root, context.info_name, values)[context.info_name]
     return file
 
 
-def names_a_file(command: str, arguments: list[str]) -> bool:
+def has_file_option(command: str, arguments: list[str]) -> bool:
     """Whether the command line has `up --file`, or `-f` alone or among short options as in `-df`.
     Then ./kcluster.toml is not read at all."""
     return command == "up" and any(
@@ -259,7 +261,7 @@ def names_a_file(command: str, arguments: list[str]) -> bool:
     )
 
 
-def with_file(context: Any, param: Any, given: list[str] | None) -> list[str] | None:
+def merge_file_configs(context: Any, param: Any, given: list[str] | None) -> list[str] | None:
     """Callback of -X: configs from the command line are added to those from a file, and override
     them."""
     from_file = (context.default_map or {}).get(param.name) or []

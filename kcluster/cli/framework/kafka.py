@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
-from kcluster.basics.command_hints import is_local, is_saved
+from kcluster.basics.command_hints import is_local_cluster, is_saved_cluster
 from kcluster.basics.model import (
     TopicPartition,
-    by_topic,
-    consecutive,
-    counted,
-    deleted_unread,
+    consecutive_ranges,
+    deleted_unread_text,
+    partitions_by_topic,
+    pluralize,
     printable,
     similar_names,
 )
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.options import cluster_option
 from kcluster.cli.reports import waiting
-from kcluster.client.admin import GROUPS_MS, Admin, admin_for
+from kcluster.client.admin import GROUPS_MS, Admin, connect_admin
 from kcluster.client.transport.connect import Target
 from kcluster.client_core.admin import OPERATION_MS
 from kcluster.errors import ApiError, ErrorCode, NotFound, TimedOut, UsageError
@@ -28,40 +28,42 @@ from kcluster.errors import ApiError, ErrorCode, NotFound, TimedOut, UsageError
 def local_admin(cluster: str, what: str, hint: str) -> Iterator[Admin]:
     """Open an Admin for a command that works only with a cluster of this machine. An ApiError in
     the `with` block becomes a UsageError that says `what` failed."""
-    with waiting.shown(), admin_for(Target(cluster=cluster)) as admin:
+    with waiting.show_reasons(), connect_admin(Target(cluster=cluster)) as admin:
         try:
             yield admin
         except ApiError as error:
             if error.code is ErrorCode.REQUEST_TIMED_OUT:
                 raise TimedOut(what, error.with_code, f"kcluster status -c {cluster}") from None
-            raise refusal(what, error, hint) from None
+            raise to_usage_error(what, error, hint) from None
 
 
 @contextmanager
-def admin_of(cluster: str, bootstrap: str | None) -> Iterator[Admin]:
+def open_admin(cluster: str, bootstrap: str | None) -> Iterator[Admin]:
     """Open an Admin for the cluster at `bootstrap`, or for `cluster` if that is None. An ApiError
     that the `with` block does not handle becomes a UsageError."""
-    with waiting.shown(), _admin(cluster, bootstrap, OPERATION_MS) as admin:
+    with waiting.show_reasons(), _connect_admin(cluster, bootstrap, OPERATION_MS) as admin:
         try:
             yield admin
         except ApiError as error:
             why = "" if str(error) == error.code.name else error.code.name
-            hint = f"kcluster topic ls{where(cluster, bootstrap)}"
+            hint = f"kcluster topic ls{target_options(cluster, bootstrap)}"
             raise UsageError(str(error), why, hint) from None
 
 
-def _admin(cluster: str, bootstrap: str | None, timeout_ms: int) -> Admin:
-    return admin_for(connection_options.target(cluster, bootstrap), timeout_ms)
+def _connect_admin(cluster: str, bootstrap: str | None, timeout_ms: int) -> Admin:
+    return connect_admin(connection_options.broker_target(cluster, bootstrap), timeout_ms)
 
 
-def where(cluster: str, bootstrap: str | None) -> str:
+def target_options(cluster: str, bootstrap: str | None) -> str:
     """Return the options that a hint has to repeat so that its command uses the same cluster, such
     as " -c NAME". Empty for the default cluster."""
-    return cluster_option(cluster) if bootstrap is None or is_saved() else f" -b {bootstrap}"
+    return (
+        cluster_option(cluster) if bootstrap is None or is_saved_cluster() else f" -b {bootstrap}"
+    )
 
 
 @contextmanager
-def refusing(
+def explain_errors(
     what: str, hint: str | Callable[[ApiError], str], admin: Admin | None = None, topic: str = ""
 ) -> Iterator[None]:
     """Turn an ApiError in the `with` block into a UsageError that says `what` failed. With
@@ -74,13 +76,13 @@ def refusing(
         if topic and error.code is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             what = f"access to topic {topic} is denied"
         if admin is not None and error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            why = similar(topic, [t.name for t in admin.topics(internal=True)]) or why
+            why = similar_names_text(topic, [t.name for t in admin.topics(internal=True)]) or why
         advice = hint if isinstance(hint, str) else hint(error)
-        raise refusal(what, ApiError(error.code, why), advice) from None
+        raise to_usage_error(what, ApiError(error.code, why), advice) from None
 
 
 @contextmanager
-def unless_missing(topic: str, *, is_wanted: bool) -> Iterator[None]:
+def ignore_missing_topic(topic: str, *, is_wanted: bool) -> Iterator[None]:
     """For --if-exists: if `is_wanted`, end the `with` block without an error when `explain_errors`
     finds that the topic does not exist."""
     try:
@@ -97,34 +99,36 @@ def coordinators_admin(
 ) -> Iterator[Admin]:
     """Open an Admin for consumer groups, or for transactions, which `subject` says. An ApiError
     in the `with` block becomes a UsageError."""
-    with waiting.shown(), _admin(cluster, bootstrap, GROUPS_MS) as admin:
+    with waiting.show_reasons(), _connect_admin(cluster, bootstrap, GROUPS_MS) as admin:
         try:
             yield admin
         except ApiError as error:
             kind = TimedOut if error.code is ErrorCode.REQUEST_TIMED_OUT else UsageError
-            hint = f"kcluster status{where(cluster, bootstrap) or f' -c {cluster}'}"
+            hint = f"kcluster status{target_options(cluster, bootstrap) or f' -c {cluster}'}"
             raise kind(f"the request about {subject} failed", error.with_code, hint) from None
 
 
-def ranges(partitions: Sequence[TopicPartition]) -> str:
+def format_partitions(partitions: Sequence[TopicPartition]) -> str:
     """Return partitions in short form, such as "clicks 1; orders 0-3,7"."""
     texts = []
-    for topic, indexes in by_topic(partitions).items():
-        runs = consecutive(indexes)
+    for topic, indexes in partitions_by_topic(partitions).items():
+        runs = consecutive_ranges(indexes)
         parts = (f"{first}" if first == last else f"{first}-{last}" for first, last in runs)
         texts.append(f"{topic} {','.join(parts)}")
     return "; ".join(texts)
 
 
-def as_objects(partitions: Iterable[TopicPartition]) -> list[dict[str, object]]:
+def partitions_json(partitions: Iterable[TopicPartition]) -> list[dict[str, object]]:
     """Return partitions for JSON output, each with the fields `topic` and `partition`."""
     return [tp._asdict() for tp in partitions]
 
 
-def note_deleted(counts: Mapping[TopicPartition, int]) -> None:
+def note_deleted_records(counts: Mapping[TopicPartition, int]) -> None:
     """Print how many records of which partitions were deleted before they were read, if any."""
     if counts:
-        output.note(f"{deleted_unread(sum(counts.values()))}: {ranges(list(counts))}")
+        output.note(
+            f"{deleted_unread_text(sum(counts.values()))}: {format_partitions(list(counts))}"
+        )
 
 
 def find_partitions(admin: Admin, texts: Sequence[str], at: str = "") -> list[TopicPartition]:
@@ -138,30 +142,30 @@ def find_partitions(admin: Admin, texts: Sequence[str], at: str = "") -> list[To
         if text in counts:
             partitions.update(TopicPartition(text, number) for number in range(counts[text]))
         elif name not in counts or not index.isdecimal():
-            error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, similar(text, counts))
-            raise refusal(f"there is no topic {text}", error, f"kcluster topic ls{at}")
+            error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, similar_names_text(text, counts))
+            raise to_usage_error(f"there is no topic {text}", error, f"kcluster topic ls{at}")
         elif int(index) < counts[name]:
             partitions.add(TopicPartition(name, int(index)))
         else:
-            why = f"{name} has {counted(counts[name], 'partition')}, numbered from 0"
+            why = f"{name} has {pluralize(counts[name], 'partition')}, numbered from 0"
             hint = f"kcluster topic describe {name}{at}"
             raise NotFound(f"there is no partition {text}", why, hint)
     return sorted(partitions)
 
 
-def similar(name: str, known: Iterable[str]) -> str:
+def similar_names_text(name: str, known: Iterable[str]) -> str:
     """Return a string that lists the known names that are similar to `name`, or "" if there are
     none."""
     near = similar_names(name, known)
     return printable(f"similar names: {', '.join(near)}") if near else ""
 
 
-def refusal(what: str, error: ApiError, hint: str) -> UsageError:
+def to_usage_error(what: str, error: ApiError, hint: str) -> UsageError:
     """Return the error with which a command exits when the cluster has refused a request. `what`
     says what failed."""
     if error.code is ErrorCode.SECURITY_DISABLED:
         hint = ""  # The message of the broker says how to get ACLs.
-    elif error.code.name.endswith("AUTHORIZATION_FAILED") and is_local():
+    elif error.code.name.endswith("AUTHORIZATION_FAILED") and is_local_cluster():
         hint = "kcluster acl ls"  # The owner of a local cluster may read the ACLs.
     kind = NotFound if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else UsageError
     return kind(what, error.with_code, hint)

@@ -32,7 +32,7 @@ MODULES: Final = {
 """The modules in `cli/commands/` of those commands that are not in the module with their name."""
 
 
-def commands(name: str = "") -> Any:
+def load_commands(name: str = "") -> Any:
     """Return the root command. It has only the commands in the module of `name`, because
     importing all modules takes long, or all commands when there is none of that name.
 
@@ -54,32 +54,32 @@ def commands(name: str = "") -> Any:
     for module in dict.fromkeys(MODULES.get(command, command) for command in wanted):
         app.add_typer(importlib.import_module(f"kcluster.cli.commands.{module}").app)
     additions: parameters.Additions = {
-        **dict.fromkeys(changes.QUESTIONS, changes.options),
-        **dict.fromkeys(("bootstrap", "second"), connection_options.options),
+        **dict.fromkeys(changes.QUESTIONS, changes.yes_option),
+        **dict.fromkeys(("bootstrap", "second"), connection_options.security_options),
         "registry": connection_options.registry_options,
-        "": _common,
+        "": _common_options,
     }
-    root = parameters.make(app, additions)
+    root = parameters.build_command(app, additions)
     parameters.list_in_sections(root, SECTIONS)
     for path, command in parameters.commands_in(root):
-        parameters.overrule(command, partial(precedence.overruled, path))
-        parameters.precede(command, partial(_before, path))
+        parameters.ignore_config_values(command, partial(precedence.overridden_params, path))
+        parameters.before_invoke(command, partial(_before_command, path))
     return root
 
 
 @cache
-def syntax(name: str = "") -> Any:
+def cached_commands(name: str = "") -> Any:
     """Return the same as `load_commands`, for callers that only look up commands and options. They
     can share one object, while running a command changes its options."""
-    return commands(name)
+    return load_commands(name)
 
 
-def _before(command: str, context: Any) -> None:
-    precedence.explain(context)
-    changes.check(command, context)
+def _before_command(command: str, context: Any) -> None:
+    precedence.report_choice(context)
+    changes.check_change_allowed(command, context)
 
 
-def _common(
+def _common_options(
     quiet: bool = flag("-q, --quiet", "Print no progress and no hints.", callback=be_quiet_if),
 ) -> None:
     """Declare the options that all commands have."""

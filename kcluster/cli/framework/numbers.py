@@ -8,9 +8,22 @@ from __future__ import annotations
 
 from typing import Final
 
-from kcluster.basics.quantities import milliseconds, number, percentage, size, whole
+from kcluster.basics.quantities import (
+    parse_duration_ms,
+    parse_integer,
+    parse_number,
+    parse_percentage,
+    parse_size,
+)
 
-__all__ = ["milliseconds", "number", "percentage", "read", "size", "whole"]
+__all__ = [
+    "parse_duration_ms",
+    "parse_integer",
+    "parse_number",
+    "parse_percentage",
+    "parse_size",
+    "read",
+]
 
 SIZES: Final = ("BYTES", "SIZE")
 """Metavars of options that take a size."""
@@ -21,6 +34,6 @@ SECONDS: Final = "SECONDS"
 def read(text: str, metavar: str | None, *, is_whole: bool) -> int | float:
     """Read the value of an option. Raises ValueError or UsageError when it is not valid."""
     if metavar == SECONDS:
-        return milliseconds(text) / 1000
+        return parse_duration_ms(text) / 1000
     is_size = metavar in SIZES
-    return whole(text, is_size=is_size) if is_whole else number(text, is_size=is_size)
+    return parse_integer(text, is_size=is_size) if is_whole else parse_number(text, is_size=is_size)

@@ -7,61 +7,71 @@ import time
 from collections.abc import Container
 from typing import Annotated
 
-from kcluster.basics.model import CONTROLLER_NAMES, COORDINATOR, TopicPartition, process_of_id
+from kcluster.basics.model import CONTROLLER_NAMES, COORDINATOR, TopicPartition, bus_address_of_id
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.numbers import milliseconds
-from kcluster.cli.framework.parameters import shared
+from kcluster.cli.framework.numbers import parse_duration_ms
+from kcluster.cli.framework.parameters import shared_option
 from kcluster.errors import InvalidInput, UsageError
 
-__all__ = ["milliseconds"]
+__all__ = ["parse_duration_ms"]
 
 ClusterName = Annotated[
-    str, shared("-c, --cluster NAME", "Name of the cluster.", envvar="KCLUSTER_CLUSTER")
+    str, shared_option("-c, --cluster NAME", "Name of the cluster.", envvar="KCLUSTER_CLUSTER")
 ]
 
 Bootstrap = Annotated[
     str | None,
-    shared(
+    shared_option(
         "-b, --bootstrap HOST:PORT",
         "Bootstrap address of any Kafka cluster, instead of -c.",
-        callback=connection_options.address,
+        callback=connection_options.resolve_bootstrap,
     ),
 ]
 """With a saved name as -c, its value is the address of that cluster. A command has to declare it
 after `ClusterName`."""
 
 RegistryUrl = Annotated[
-    str | None, shared("--registry URL", "URL of any schema registry, instead of the cluster's.")
+    str | None,
+    shared_option("--registry URL", "URL of any schema registry, instead of the cluster's."),
 ]
 
 Decodes = Annotated[
-    bool, shared("--decode/--no-decode", "Whether keys and values with a schema are shown as JSON.")
+    bool,
+    shared_option(
+        "--decode/--no-decode", "Whether keys and values with a schema are shown as JSON."
+    ),
 ]
 
 SaveAs = Annotated[
     str | None,
-    shared("--save NAME", "Remember the address and how to authenticate, for use with -c NAME."),
+    shared_option(
+        "--save NAME", "Remember the address and how to authenticate, for use with -c NAME."
+    ),
 ]
 
 SaveReadOnlyAs = Annotated[
     str | None,
-    shared("--save-read-only NAME", "Like --save, but nothing can be changed through this name."),
+    shared_option(
+        "--save-read-only NAME", "Like --save, but nothing can be changed through this name."
+    ),
 ]
 
-IfExists = Annotated[bool, shared("--if-exists", "Do not fail for a name that does not exist.")]
+IfExists = Annotated[
+    bool, shared_option("--if-exists", "Do not fail for a name that does not exist.")
+]
 
 IfNotExists = Annotated[
     bool,
-    shared(
+    shared_option(
         "--if-not-exists", "Do not fail if the name exists; then nothing is compared or changed."
     ),
 ]
 
-DryRun = Annotated[bool, shared("-n, --dry-run", "Print the plan and change nothing.")]
+DryRun = Annotated[bool, shared_option("-n, --dry-run", "Print the plan and change nothing.")]
 
 Throttle = Annotated[
     str | None,
-    shared(
+    shared_option(
         "--throttle BYTES",
         "Limit copying to and from each broker to this much per second, such as 10M;"
         " none removes the limit.",
@@ -81,7 +91,7 @@ class Acks(enum.StrEnum):
 
 
 AcksOption = Annotated[
-    Acks, shared("--acks", "Which replicas must store a record before it is acknowledged.")
+    Acks, shared_option("--acks", "Which replicas must store a record before it is acknowledged.")
 ]
 
 
@@ -91,7 +101,7 @@ class Format(enum.StrEnum):
     JSON = "json"
 
 
-OutputFormat = Annotated[Format, shared("-o, --output", "Output format.")]
+OutputFormat = Annotated[Format, shared_option("-o, --output", "Output format.")]
 
 DEFAULT_CLUSTER = "dev"
 
@@ -109,7 +119,7 @@ def check_confirmation(command: str, cluster: str, confirm: str | None, question
             f"the cluster to {command} is {cluster}; -c chooses another one",
             "kcluster ls",
         )
-    if confirm is None and not output.confirms(question):
+    if confirm is None and not output.ask_yes_no(question):
         raise UsageError(
             "nothing was deleted",
             f"{command} deletes data, and has to be confirmed",
@@ -145,13 +155,13 @@ def process_ids(texts: list[str] | None, brokers: Container[int]) -> list[int]:
         if text in CONTROLLER_NAMES:
             chosen.append(COORDINATOR)
         else:
-            chosen += [process_of_id(id, brokers) for id in broker_ids([text])]
+            chosen += [bus_address_of_id(id, brokers) for id in broker_ids([text])]
     return list(dict.fromkeys(chosen))
 
 
 def wall_time_ago(text: str | None) -> int:
     """Parse `--since 10m` into a wall time in ms; 0 without the option."""
-    return 0 if text is None else time.time_ns() // 1_000_000 - milliseconds(text)
+    return 0 if text is None else time.time_ns() // 1_000_000 - parse_duration_ms(text)
 
 
 def parse_partition(text: str, example: str) -> TopicPartition:
@@ -176,7 +186,7 @@ def rack_names(text: str, example: str) -> list[str]:
     return names
 
 
-def settings(texts: list[str] | None, *, option: str = "-X") -> dict[str, str]:
+def parse_settings(texts: list[str] | None, *, option: str = "-X") -> dict[str, str]:
     """Parse `key=value` arguments. Raises UsageError when one has another form."""
     pairs = {}
     for text in texts or []:

@@ -2,7 +2,7 @@
 
 Clients and other Kafka clusters choose many of the names and texts that commands print. So each
 function here that prints a line shows control characters and line breaks in it as escapes. Only
-`document` and `raw` print several lines, and leave them unchanged for a pipe or a file.
+`document` and `write_bytes` print several lines, and leave them unchanged for a pipe or a file.
 
 When the output is not a terminal, it has no colours and no line is cut off. Rich is imported only
 for what needs it, because its import takes longer than most commands do.
@@ -15,18 +15,18 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from kcluster.basics.command_hints import typed, without_password
+from kcluster.basics.command_hints import rewrite_commands, without_password
 from kcluster.basics.model import printable
-from kcluster.basics.quantities import size_text
+from kcluster.basics.quantities import format_size
 from kcluster.errors import ApiError, KclusterError, UsageError
 
 if TYPE_CHECKING:
     from rich.console import Console
     from rich.text import Text
 
-    from kcluster.cli.framework.table import Table
+    from kcluster.cli.framework.table import TextTable
 
-size = size_text
+size = format_size
 
 WIDE = 10_000
 """Columns for output that is not a terminal, so that no line is cut off."""
@@ -43,7 +43,7 @@ def be_quiet_if(is_wanted: bool) -> None:
     _is_quiet = _is_quiet or is_wanted
 
 
-def be_loud() -> None:
+def reset_quiet() -> None:
     """Print progress and hints again, for the next command of this process."""
     global _is_quiet  # noqa: PLW0603 - as above
     _is_quiet = False
@@ -77,7 +77,7 @@ def document(text: str) -> None:
     sys.stdout.flush()
 
 
-def raw(content: bytes) -> None:
+def write_bytes(content: bytes) -> None:
     """Write bytes of the command's result unchanged."""
     # With PYTHONUNBUFFERED, a write that a signal interrupts takes only a part.
     while content:
@@ -99,8 +99,9 @@ def json_result(**fields: object) -> None:
 
 
 def note(text: str) -> None:
-    """Print progress or a hint. `typed` adapts the commands in it to this user's command line."""
-    _note(printable(typed(text)))
+    """Print progress or a hint. `rewrite_commands` adapts the commands in it to this user's command
+    line."""
+    _write_note(printable(rewrite_commands(text)))
 
 
 def warning(text: str) -> None:
@@ -109,13 +110,13 @@ def warning(text: str) -> None:
     sys.stderr.flush()
 
 
-def _note(text: str) -> None:
+def _write_note(text: str) -> None:
     if not _is_quiet:
         sys.stderr.write(text + "\n")
         sys.stderr.flush()
 
 
-def live(text: str) -> None:
+def show_progress(text: str) -> None:
     """Print progress on a terminal, in place of the current line."""
     if not _is_quiet:
         import shutil
@@ -126,26 +127,26 @@ def live(text: str) -> None:
         sys.stderr.flush()
 
 
-def tick(text: str) -> None:
+def success(text: str) -> None:
     """Print a line with a check mark on standard error, to say that a step is complete."""
-    _note(f"{_mark('ok', sys.stderr)} {printable(typed(text))}")
+    _write_note(f"{_verdict_mark('ok', sys.stderr)} {printable(rewrite_commands(text))}")
 
 
-def finding(verdict: str, subject: str, text: str, hint: str = "") -> None:
+def print_check(verdict: str, subject: str, text: str, hint: str = "") -> None:
     """Print the result of one check.
 
     `verdict` is ok, warning or wrong. `hint` says what to do about it, in a second line.
     """
-    sys.stdout.write(f"{_mark(verdict, sys.stdout)} ")
+    sys.stdout.write(f"{_verdict_mark(verdict, sys.stdout)} ")
     data(f"{printable(subject):<13} {text}")
     if hint:
-        data(f"  {'':<13} try: {typed(hint)}")
+        data(f"  {'':<13} try: {rewrite_commands(hint)}")
 
 
 _MARKS = {"ok": ("✓", 32), "warning": ("!", 33), "wrong": ("✗", 31)}
 
 
-def _mark(verdict: str, stream: Any) -> str:
+def _verdict_mark(verdict: str, stream: Any) -> str:
     mark, colour = _MARKS[verdict]
     return f"\x1b[{colour}m{mark}\x1b[0m" if _has_colour(stream) else mark
 
@@ -169,7 +170,7 @@ def error(problem: KclusterError) -> None:
     else:
         lines = [f"error: {problem}"]
     for text in filter(None, lines):
-        sys.stderr.write(printable(without_password(typed(text))) + "\n")
+        sys.stderr.write(printable(without_password(rewrite_commands(text))) + "\n")
     sys.stderr.flush()
 
 
@@ -191,7 +192,7 @@ def table(
         import shutil
 
         width = WIDE if is_whole or not is_terminal else shutil.get_terminal_size().columns
-        text = layout.text(width, has_styles=is_terminal)
+        text = layout.render(width, has_styles=is_terminal)
         if text is not None:
             sys.stdout.write(text)
             sys.stdout.flush()
@@ -205,14 +206,14 @@ def table(
 
 def make_table(
     columns: Sequence[str], rows: Sequence[Sequence[Any]], *, numbers: Sequence[str] = ()
-) -> Table:
-    from kcluster.cli.framework.table import Table
+) -> TextTable:
+    from kcluster.cli.framework.table import TextTable
 
-    cells = [[(_cell(cell), _STYLES.get(str(cell), "")) for cell in row] for row in rows]
-    return Table(columns, cells, numbers)
+    cells = [[(_format_cell(cell), _STYLES.get(str(cell), "")) for cell in row] for row in rows]
+    return TextTable(columns, cells, numbers)
 
 
-def styled(text: str, style: str = "") -> Text:
+def styled_line(text: str, style: str = "") -> Text:
     """Return a line in this Rich style, with its control characters escaped."""
     from rich.text import Text
 
@@ -233,7 +234,7 @@ def console(*, is_error: bool = False) -> Console:
     )
 
 
-def moment(wall_ms: int | None) -> str | None:
+def format_time(wall_ms: int | None) -> str | None:
     """Return a wall time in the local time zone, such as 2026-01-31 12:00:00.123."""
     import time
 
@@ -246,7 +247,7 @@ def moment(wall_ms: int | None) -> str | None:
     return f"{clock}.{wall_ms % 1000:03d}"
 
 
-def confirms(question: str) -> bool:
+def ask_yes_no(question: str) -> bool:
     """Ask a question on the terminal. Returns True for yes, and False without a terminal."""
     if not sys.stdin.isatty():
         return False
@@ -263,7 +264,7 @@ _STYLES = {
 }  # fmt: skip
 
 
-def _cell(value: Any) -> str:
+def _format_cell(value: Any) -> str:
     if value is None:
         return "-"
     if isinstance(value, list | tuple):

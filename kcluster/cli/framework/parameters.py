@@ -66,7 +66,7 @@ def flag(usage: str, help: str, **more: Any) -> bool:
     return option(usage, help, default=False, **more)
 
 
-def shared(usage: str, help: str, **more: Any) -> Any:
+def shared_option(usage: str, help: str, **more: Any) -> Any:
     """Declare an option inside of `Annotated`, for several commands. Each gives it a default."""
     return option(usage, help, default=..., **more)
 
@@ -77,7 +77,7 @@ def argument(metavar: str, help: str, default: T | EllipsisType = ...) -> T:
     return typing.cast(T, typer.Argument(default, metavar=metavar or None, help=help))
 
 
-class Declared(NamedTuple):
+class ParamDeclaration(NamedTuple):
     """The type, the range and the help text with which a parameter was declared."""
 
     kind: type[str | int | float | Path | enum.Enum] = bool
@@ -87,7 +87,7 @@ class Declared(NamedTuple):
     help: str = ""
 
 
-class Reader:
+class ParamParser:
     """Reads the values of one parameter. It takes the place of the parameter's `process_value`,
     which Click calls with each value, wherever that comes from."""
 
@@ -97,7 +97,7 @@ class Reader:
         self._inner = param.process_value
 
     @property
-    def declared(self) -> Declared:
+    def declaration(self) -> ParamDeclaration:
         return _declarations(self._function)[self._param.name]
 
     def __call__(self, context: Any, given: Any) -> Any:
@@ -114,7 +114,7 @@ class Reader:
     def read(self, value: Any, context: Any = None) -> Any:
         """Read one value, which is a string or a default. Raises typer.BadParameter."""
         try:
-            return _read(value, self.declared, self._param.metavar)
+            return _convert_value(value, self.declaration, self._param.metavar)
         except ValueError as problem:
             message = f"{problem}."
         except UsageError as problem:
@@ -122,9 +122,9 @@ class Reader:
         raise typer.BadParameter(message, context, self._param)
 
 
-def reader(param: Any) -> Reader:
+def parser_of(param: Any) -> ParamParser:
     """Return the object that parses the values of a command's parameter."""
-    parser: Reader = param.process_value
+    parser: ParamParser = param.process_value
     return parser
 
 
@@ -137,7 +137,7 @@ def source_of(context: Any, name: str) -> str:
 def choices(param: Any) -> list[str]:
     """Return the strings that an enum parameter accepts, or an empty list for any other
     parameter."""
-    kind = reader(param).declared.kind
+    kind = parser_of(param).declaration.kind
     return [str(member.value) for member in kind] if issubclass(kind, enum.Enum) else []
 
 
@@ -147,10 +147,12 @@ parameter of this name, the command of this name (such as "topic delete"), or al
 callbacks of these options get their values."""
 
 
-def make(app: typer.Typer, additions: Additions) -> Any:
+def build_command(app: typer.Typer, additions: Additions) -> Any:
     """Make the command, or the group of commands, of a Typer app."""
     command = typer.main.get_command(app)
-    _prepare(command, [(name, func, _options(func)) for name, func in additions.items()])
+    _prepare_command(
+        command, [(name, func, _declared_options(func)) for name, func in additions.items()]
+    )
     return command
 
 
@@ -180,7 +182,9 @@ def list_in_sections(group: Any, sections: Mapping[str, Sequence[str]]) -> None:
     group.format_commands = format_commands
 
 
-def overrule(command: Any, choose: Callable[[Any, dict[str, Any]], Container[str]]) -> None:
+def ignore_config_values(
+    command: Any, choose: Callable[[Any, dict[str, Any]], Container[str]]
+) -> None:
     """Let `choose` name the options that keep their default although a file or variable sets them.
 
     It is called once, before any value is read, with the context and the values of those options
@@ -189,7 +193,7 @@ def overrule(command: Any, choose: Callable[[Any, dict[str, Any]], Container[str
     options = [param for param in command.params if param.param_type_name == "option"]
     consumers = {param.name: param.consume_value for param in options}
 
-    def consume(param: Any, context: Any, parsed: Any) -> tuple[Any, Any]:
+    def consume_option(param: Any, context: Any, parsed: Any) -> tuple[Any, Any]:
         key = "kcluster.overruled"
         if key not in context.meta:
             values = {name: consumer(context, parsed) for name, consumer in consumers.items()}
@@ -203,10 +207,10 @@ def overrule(command: Any, choose: Callable[[Any, dict[str, Any]], Container[str
         return value, source
 
     for param in options:
-        param.consume_value = functools.partial(consume, param)
+        param.consume_value = functools.partial(consume_option, param)
 
 
-def precede(command: Any, step: Callable[[Any], None]) -> None:
+def before_invoke(command: Any, step: Callable[[Any], None]) -> None:
     """Call `step` with the context when all values are read, before the command runs."""
     run = command.invoke
 
@@ -217,30 +221,30 @@ def precede(command: Any, step: Callable[[Any], None]) -> None:
     command.invoke = invoke
 
 
-def _options(function: Callable[..., None]) -> list[Any]:
+def _declared_options(function: Callable[..., None]) -> list[Any]:
     app = typer.Typer(add_completion=False)
     app.command()(function)
     params: list[Any] = typer.main.get_command(app).params
     return params
 
 
-def _prepare(
+def _prepare_command(
     command: Any, additions: list[tuple[str, Callable[..., None], list[Any]]], path: str = ""
 ) -> None:
     command.get_help_option = functools.partial(_help_option, command.get_help_option)
     if hasattr(command, "commands"):
         for name, below in command.commands.items():
-            _prepare(below, additions, f"{path} {name}".lstrip())
+            _prepare_command(below, additions, f"{path} {name}".lstrip())
         return
     function = inspect.unwrap(command.callback)
     for param in command.params:
-        param.process_value = Reader(param, function)
-        _show(param)
+        param.process_value = ParamParser(param, function)
+        _set_help_format(param)
     names = {"", path, *(param.name for param in command.params)}
     for name, declaring, options in additions:
         for param in map(copy.copy, options if name in names else ()):
             param.expose_value = False
-            param.process_value = Reader(param, declaring)
+            param.process_value = ParamParser(param, declaring)
             command.params.append(param)
 
 
@@ -251,7 +255,7 @@ def _help_option(make_option: Callable[[Any], Any], context: Any) -> Any:
     return param
 
 
-def _show(param: Any) -> None:
+def _set_help_format(param: Any) -> None:
     """Make `--help` show a parameter in the same way with all releases of Typer."""
     if param.param_type_name == "option":
         if param.metavar is None and (known := choices(param)):
@@ -266,7 +270,7 @@ def _show(param: Any) -> None:
         name, usage = name + ending, usage + ending
 
     def help_record(_: Any) -> tuple[str, str]:
-        about = reader(param).declared.help  # with Click 8.5, `param.help` is empty
+        about = parser_of(param).declaration.help  # with Click 8.5, `param.help` is empty
         return name, f"{about}  [required]" if param.required else about
 
     param.get_help_record = help_record
@@ -275,7 +279,7 @@ def _show(param: Any) -> None:
 
 
 @functools.cache
-def _declarations(function: Callable[..., Any]) -> dict[str, Declared]:
+def _declarations(function: Callable[..., Any]) -> dict[str, ParamDeclaration]:
     """Return the declaration of each parameter of a command's function."""
     declarations = {}
     kinds = typing.get_type_hints(function, include_extras=True)
@@ -288,11 +292,11 @@ def _declarations(function: Callable[..., Any]) -> dict[str, Declared]:
         if typing.get_origin(kind) is list:
             (kind,) = typing.get_args(kind)
         bounds = getattr(info, "min", None), getattr(info, "max", None)
-        declarations[name] = Declared(kind, *bounds, getattr(info, "help", None) or "")
+        declarations[name] = ParamDeclaration(kind, *bounds, getattr(info, "help", None) or "")
     return declarations
 
 
-def _read(value: Any, declared: Declared, metavar: str | None) -> Any:
+def _convert_value(value: Any, declared: ParamDeclaration, metavar: str | None) -> Any:
     """Convert a value to its declared type. Raises ValueError or UsageError if it is not valid."""
     kind = declared.kind
     if issubclass(kind, enum.Enum):

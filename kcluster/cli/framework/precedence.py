@@ -25,7 +25,7 @@ from kcluster.cli.framework.parameters import TYPED, source_of
 from kcluster.errors import InvalidInput, UsageError
 
 
-class Place(enum.IntEnum):
+class OptionSource(enum.IntEnum):
     """Where the value of an option comes from. A source with a higher number takes precedence."""
 
     USER_FILE = 1
@@ -34,19 +34,19 @@ class Place(enum.IntEnum):
     COMMAND_LINE = 4
 
 
-class Given(NamedTuple):
+class SourcedValue(NamedTuple):
     value: Any
-    place: Place
+    place: OptionSource
     origin: str = ""
     """The name of the variable, or the key and the file, as messages show it."""
 
 
-Options = ChainMap[str, Given]
+Options = ChainMap[str, SourcedValue]
 """The option values of each source, by parameter name. Sources with higher precedence come
 first."""
 
 
-class Choice(NamedTuple):
+class TargetParams(NamedTuple):
     """The parameters that together choose one cluster or one registry."""
 
     names: tuple[str, ...]
@@ -61,17 +61,17 @@ class Choice(NamedTuple):
 
 SECURITY: Final = ("tls", "ca", "user", "password_file")
 SAVING: Final = ("save", "save_read_only")
-REGISTRY: Final = Choice(
+REGISTRY: Final = TargetParams(
     ("registry",), "", ("registry_ca", "registry_user", "registry_password_file")
 )
-BROKERS: Final = Choice(
+BROKERS: Final = TargetParams(
     ("bootstrap", "cluster"),
     "client_config",
     (*SECURITY, *SAVING, "allow_changes", *REGISTRY.names, *REGISTRY.dependents),
 )
 SIDES: Final = (
-    Choice(("source",), "from_config", ("from_registry",)),
-    Choice(("target",), "to_config", ("to_registry",)),
+    TargetParams(("source",), "from_config", ("from_registry",)),
+    TargetParams(("target",), "to_config", ("to_registry",)),
 )
 """The two clusters of `copy`."""
 
@@ -86,32 +86,32 @@ _NOTES: Final = "kcluster.unused"
 """Key in Click's `Context.meta` for the values that `report_choice` lists."""
 
 
-def overruled(command: str, context: Any, typed: Mapping[str, Any]) -> set[str]:
+def overridden_params(command: str, context: Any, typed: Mapping[str, Any]) -> set[str]:
     """Return the parameters of `command` whose values from files and variables must not be used.
 
     `typed` has the options of the command line. Raises UsageError when its -c could mean either
     side of `copy`.
     """
-    connection_options.forget_files()
+    connection_options.clear_properties_cache()
     has_bootstrap = any(param.name == "bootstrap" for param in context.command.params)
     if not (has_bootstrap or command in ("copy", *FOR_ALL_CLUSTERS)):
         return set()
-    given = _options(command, context, typed)
+    given = _options_by_source(command, context, typed)
     if command == "copy":
-        unused = _of_copy(given)
+        unused = _unused_copy_params(given)
     elif command in FOR_ALL_CLUSTERS:
-        unused = _later(given, "cluster", (FOR_ALL_CLUSTERS[command],))
+        unused = _lower_precedence(given, "cluster", (FOR_ALL_CLUSTERS[command],))
     else:
-        unused = _of_choice(given, BROKERS) | _of_choice(given, REGISTRY)
+        unused = _unused_params(given, BROKERS) | _unused_params(given, REGISTRY)
         for name, others in REPLACES.items():
-            unused |= set() if name in unused else _later(given, name, others)
+            unused |= set() if name in unused else _lower_precedence(given, name, others)
     # Users expect that one name or address replaces another, so only the rest is listed.
     listed = unused - {"cluster", "bootstrap", "source", "target"}
     context.meta[_NOTES] = [option.origin for name, option in given.items() if name in listed]
     return unused
 
 
-def explain(context: Any) -> None:
+def report_choice(context: Any) -> None:
     """Before a command runs: let its hints name the cluster as Click has read it, and print which
     files and which values of files and variables it does not use."""
     target: tuple[str, ...] = ()
@@ -123,33 +123,41 @@ def explain(context: Any) -> None:
     reads_file = "like_kafka" in context.params or source_of(context, "cluster") == "DEFAULT"
     # A reset names the files that it applies, and the parent's may be one of them.
     has_other = target or context.params.get("file") or context.info_name == "reset"
-    if reads_file and not has_other and (note := command_hints.unused_parent_file()):
+    if reads_file and not has_other and (note := command_hints.unused_project_file_note()):
         output.note(note)
     if unused := context.meta.get(_NOTES):
         output.note(f"these settings do not apply to this command line: {', '.join(unused)}")
 
 
-def _options(command: str, context: Any, typed: Mapping[str, Any]) -> Options:
+def _options_by_source(command: str, context: Any, typed: Mapping[str, Any]) -> Options:
     options = defaults.options_by_key(context.command)
     places = [
-        {name: Given(value, Place.COMMAND_LINE) for name, value in typed.items()},
+        {name: SourcedValue(value, OptionSource.COMMAND_LINE) for name, value in typed.items()},
         {
-            param.name: Given(value, Place.VARIABLE, param.envvar)
+            param.name: SourcedValue(value, OptionSource.VARIABLE, param.envvar)
             for param in options.values()
             if (value := os.environ.get(param.envvar or ""))
         },
     ]
     names = {key: option.name for key, option in options.items()}
-    for file in reversed(defaults.files() if context.default_map else []):
-        place = Place.USER_FILE if file == defaults.user_file() else Place.PROJECT_FILE
-        values = defaults.in_file(file, command)
+    for file in reversed(defaults.existing_files() if context.default_map else []):
+        place = (
+            OptionSource.USER_FILE
+            if file == defaults.user_config_file()
+            else OptionSource.PROJECT_FILE
+        )
+        values = defaults.values_in_file(file, command)
         places.append(
-            {names[k]: Given(values[k], place, f"{k} in {file}") for k in values if k in names}
+            {
+                names[k]: SourcedValue(values[k], place, f"{k} in {file}")
+                for k in values
+                if k in names
+            }
         )
     return ChainMap(*places)
 
 
-def _later(given: Options, name: str, others: tuple[str, ...]) -> set[str]:
+def _lower_precedence(given: Options, name: str, others: tuple[str, ...]) -> set[str]:
     """Return those options in `others` whose source has lower precedence than that of `name`."""
     first = given.get(name)
     return {
@@ -157,47 +165,50 @@ def _later(given: Options, name: str, others: tuple[str, ...]) -> set[str]:
     }
 
 
-def _of_choice(given: Options, choice: Choice) -> set[str]:
+def _unused_params(given: Options, choice: TargetParams) -> set[str]:
     """Return the parameters of `choice` that the three rules of this module leave unused."""
     options = {n: given[n] for n in (*choice.names, choice.file, *choice.dependents) if n in given}
     if len({option.place for option in options.values()}) < 2:
         return set()
-    named = [option for place in given.maps for option in _named(place, choice)]
+    named = [option for place in given.maps for option in _named_targets(place, choice)]
     # A properties file that another one overrides chooses no cluster.
     visible = (
         {n: option for n, option in place.items() if option is given[n]} for place in given.maps
     )
-    chosen = next((option for place in visible for option in _named(place, choice)), None)
+    chosen = next((option for place in visible for option in _named_targets(place, choice)), None)
     if chosen is None:
         return set()
 
-    def applies(name: str, place: Place) -> bool:
-        from kcluster.supervisor_client.find import is_saved
+    def applies_to_chosen(name: str, place: OptionSource) -> bool:
+        from kcluster.supervisor_client.find import is_saved_name
 
         intended = next((option.value for option in named if option.place <= place), None)
-        is_local = intended is not None and ":" not in intended and not is_saved(intended)
+        is_local = intended is not None and ":" not in intended and not is_saved_name(intended)
         if intended is not None and not (is_local and ":" in chosen.value):
             return not set(intended.split(",")).isdisjoint(chosen.value.split(","))
         if ":" in chosen.value:
             return True
-        return "registry" not in name and not is_saved(chosen.value)
+        return "registry" not in name and not is_saved_name(chosen.value)
 
     return {
         name
         for name, option in options.items()
-        if option.place < chosen.place and (name in choice.names or not applies(name, option.place))
+        if option.place < chosen.place
+        and (name in choice.names or not applies_to_chosen(name, option.place))
     }
 
 
-def _named(given: Mapping[str, Given], choice: Choice) -> Iterator[Given]:
+def _named_targets(
+    given: Mapping[str, SourcedValue], choice: TargetParams
+) -> Iterator[SourcedValue]:
     """Yield the cluster names and addresses in one source, in order of precedence. The address in a
     properties file overrides -c, unless -c is on the command line."""
     names = [name for name in choice.names if name in given]
-    is_weak = "cluster" in names and given["cluster"].place is not Place.COMMAND_LINE
+    is_weak = "cluster" in names and given["cluster"].place is not OptionSource.COMMAND_LINE
     yield from (given[name] for name in names if name != "cluster" or not is_weak)
     if (file := given.get(choice.file)) is not None:
         try:
-            address = connection_options.address_in(file.value)
+            address = connection_options.bootstrap_from_file(file.value)
         except UsageError:
             address = file.value  # the command reports the error if it uses this file
         if address:
@@ -206,10 +217,10 @@ def _named(given: Mapping[str, Given], choice: Choice) -> Iterator[Given]:
         yield given["cluster"]
 
 
-def _of_copy(given: Options) -> set[str]:
+def _unused_copy_params(given: Options) -> set[str]:
     """Return the parameters of `copy` that stay unused. -c stands for the side that no other option
     names. If both sides are named, it replaces the one whose source has lower precedence."""
-    unused = {name for side in SIDES for name in _of_choice(given, side)}
+    unused = {name for side in SIDES for name in _unused_params(given, side)}
     if (cluster := given.get("cluster")) is None:
         return unused
     places = {
@@ -220,9 +231,9 @@ def _of_copy(given: Options) -> set[str]:
     later = free or [side for side in SIDES if max(places[side]) < cluster.place]
     if len(later) == 1:
         [side] = later
-        unused |= _of_choice(given, side._replace(names=(*side.names, "cluster")))
-        unused |= _later(given, "cluster", (side.file,))
-    elif later and not free and cluster.place is Place.COMMAND_LINE:
+        unused |= _unused_params(given, side._replace(names=(*side.names, "cluster")))
+        unused |= _lower_precedence(given, "cluster", (side.file,))
+    elif later and not free and cluster.place is OptionSource.COMMAND_LINE:
         raise InvalidInput(
             f"-c {cluster.value} could be the source or the target",
             "config files or variables name both of them",

@@ -5,19 +5,19 @@ The supervisor imports its code meanwhile, which makes the start faster.
 
 from __future__ import annotations
 
-from kcluster.processes.launch import Launch
+from kcluster.processes.launch import SupervisorProcess
 
-_started: Launch | None = None
+_started: SupervisorProcess | None = None
 
 
-def launch() -> None:
+def launch_supervisor() -> None:
     """Start the supervisor now; `take_supervisor` returns it later."""
     global _started  # noqa: PLW0603 - there is one command line in a process
-    _started = Launch()
+    _started = SupervisorProcess()
 
 
-def take() -> Launch:
+def take_supervisor() -> SupervisorProcess:
     """Return the supervisor that `launch_supervisor` has started, or else start a new one."""
     global _started
     started, _started = _started, None
-    return started or Launch()
+    return started or SupervisorProcess()

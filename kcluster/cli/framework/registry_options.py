@@ -19,12 +19,12 @@ from kcluster.client.security.local_user import local_security
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import InvalidInput
 from kcluster.registry.client import RegistryClient, local_registry, split_url
-from kcluster.supervisor_client.passwords import given_password
+from kcluster.supervisor_client.passwords import read_password_file
 
 PREFIX: Final = "schema.registry."
 
 
-def of_cluster(
+def local_client(
     cluster: str, url: str, security: ClientSecurity | str | None, given: Mapping[str, Any]
 ) -> RegistryClient | None:
     """Return a client for the registry of a local cluster. `security` is what the options say for
@@ -33,27 +33,27 @@ def of_cluster(
         return local_registry(cluster)
     security = security or local_security(cluster)[1]
     assert isinstance(security, ClientSecurity)
-    return RegistryClient(url, _with_options(security, given))
+    return RegistryClient(url, _apply_registry_options(security, given))
 
 
-def named(
+def remote_client(
     given: Mapping[str, Any], own: str, settings: Mapping[str, str], file: str
 ) -> RegistryClient:
     """Return a client for the registry that the options in `given` name, or else for the one at
     `own`, which is the URL in the `settings` of the properties file."""
     url = given.get("registry") or own
     is_for_it = not own or split_url(own)[0] == split_url(url)[0]
-    security = _from_file(settings, file) if is_for_it else ClientSecurity()
+    security = _security_from_file(settings, file) if is_for_it else ClientSecurity()
     if "registry" in given and split_url(url)[2]:
         security = replace(security, user="", password="", mechanism="")
-    return RegistryClient(url, _with_options(security, given))
+    return RegistryClient(url, _apply_registry_options(security, given))
 
 
-def _with_options(security: ClientSecurity, given: Mapping[str, Any]) -> ClientSecurity:
+def _apply_registry_options(security: ClientSecurity, given: Mapping[str, Any]) -> ClientSecurity:
     security = replace(security, ca=given.get("registry_ca", security.ca))
     user, file = given.get("registry_user"), given.get("registry_password_file")
     if user and file:
-        password = given_password(Path(file))
+        password = read_password_file(Path(file))
         return replace(security, user=user, password=password, mechanism="", token_file="")
     if user or file:
         what = "--registry-user and --registry-password-file need each other"
@@ -61,14 +61,14 @@ def _with_options(security: ClientSecurity, given: Mapping[str, Any]) -> ClientS
     return security
 
 
-def _from_file(settings: Mapping[str, str], file: str) -> ClientSecurity:
+def _security_from_file(settings: Mapping[str, str], file: str) -> ClientSecurity:
     configs = {name: value for name, value in settings.items() if name.startswith("basic.auth.")}
     configs |= {n.removeprefix(PREFIX): v for n, v in settings.items() if n.startswith(PREFIX)}
     tls = {name: value for name, value in configs.items() if name.startswith("ssl.")}
-    security = properties.security({"security.protocol": "SSL", **tls}, file)
+    security = properties.parse_security({"security.protocol": "SSL", **tls}, file)
     source = configs.get("basic.auth.credentials.source", "").strip().upper()
     if source == "SASL_INHERIT":
-        kafka = properties.security(settings, file)
+        kafka = properties.parse_security(settings, file)
         return replace(security, user=kafka.user, password=kafka.password)
     user, _, password = configs.get("basic.auth.user.info", "").strip().partition(":")
     if source == "URL" or not (user or password):

@@ -29,19 +29,19 @@ WAKE: Final = signal.SIGURG
 
 
 @contextmanager
-def handling(
+def handle_signals(
     numbers: Iterable[int], handler: Callable[[int, FrameType | None], None]
 ) -> Iterator[None]:
     """In the block, `handler` receives these signals. After it, the previous handlers do."""
     terminals = [descriptor for descriptor in (1, 2) if os.isatty(descriptor)]
 
-    def receive(number: int, frame: FrameType | None) -> None:
+    def on_signal(number: int, frame: FrameType | None) -> None:
         if number in ENDING_SIGNALS and terminals:
-            _stop_waiting_for(terminals.copy())
+            _abandon_dead_terminals(terminals.copy())
             terminals.clear()
         handler(number, frame)
 
-    before = {number: signal.signal(number, receive) for number in numbers}
+    before = {number: signal.signal(number, on_signal) for number in numbers}
     try:
         yield
     finally:
@@ -50,7 +50,7 @@ def handling(
 
 
 @contextmanager
-def following(*, has_children: bool = False) -> Iterator[None]:
+def until_terminated(*, has_children: bool = False) -> Iterator[None]:
     """Run a command that prints until it is terminated. It can also be a decorator.
 
     If standard output is a terminal, the command exits when that is closed. A signal that ends it
@@ -81,7 +81,7 @@ def following(*, has_children: bool = False) -> Iterator[None]:
 
     numbers = [sig for sig in ENDING_SIGNALS if signal.getsignal(sig) is not signal.SIG_IGN]
     try:
-        with handling(numbers, interrupt):
+        with handle_signals(numbers, interrupt):
             if is_terminal:
                 threading.Thread(target=end_without_terminal, name="terminal", daemon=True).start()
             yield
@@ -91,26 +91,26 @@ def following(*, has_children: bool = False) -> Iterator[None]:
             signal.raise_signal(received[0])
 
 
-def _stop_waiting_for(terminals: list[int]) -> None:
+def _abandon_dead_terminals(terminals: list[int]) -> None:
     """Stop writing to these descriptors: at once if their terminal is closed, and otherwise as soon
     as it blocks."""
     signal.signal(WAKE, lambda *_: None)
     for descriptor in terminals:
         if os.isatty(descriptor):
             # A handler cannot use `threading`, whose locks the interrupted code may hold.
-            _thread.start_new_thread(_give_up_when_stuck, (descriptor,))
+            _thread.start_new_thread(_abandon_when_blocked, (descriptor,))
         else:
-            _give_up(descriptor)
+            _abandon_terminal(descriptor)
 
 
-def _give_up_when_stuck(descriptor: int) -> None:
+def _abandon_when_blocked(descriptor: int) -> None:
     while os.isatty(descriptor) and select.select([], [descriptor], [], STUCK_S)[1]:
         time.sleep(POLL_S)
-    _give_up(descriptor)
+    _abandon_terminal(descriptor)
     _signal_main_thread(WAKE)  # Python repeats the interrupted write, with the new file
 
 
-def _give_up(descriptor: int) -> None:
+def _abandon_terminal(descriptor: int) -> None:
     """Disconnect a descriptor from its terminal. Afterwards notes are dropped, and results raise
     BrokenPipeError, as after `| head`, so that no command commits a record that nobody has
     received."""

@@ -9,13 +9,13 @@ import typer
 
 from kcluster.basics.limits import BROKERS_MAX, FIRST_ID_MAX
 from kcluster.cli.framework import defaults
-from kcluster.cli.framework.options import rack_names, settings
-from kcluster.cli.framework.parameters import TYPED, shared, source_of
+from kcluster.cli.framework.options import parse_settings, rack_names
+from kcluster.cli.framework.parameters import TYPED, shared_option, source_of
 from kcluster.errors import InvalidInput
 
 Brokers = Annotated[
     int | None,
-    shared(
+    shared_option(
         "-n, --brokers N",
         "Number of brokers. A new cluster has 3, unless kcluster.toml has another number.",
         min=1,
@@ -25,7 +25,7 @@ Brokers = Annotated[
 
 Variables = Annotated[
     list[str] | None,
-    shared(
+    shared_option(
         "--env NAME",
         "Set this environment variable to the bootstrap addresses, too; can be repeated.",
     ),
@@ -33,7 +33,7 @@ Variables = Annotated[
 
 Port = Annotated[
     int | None,
-    shared(
+    shared_option(
         "-p, --port PORT",
         "Port of the first broker; the other brokers use the next ports. By default, free"
         " ports are chosen.",
@@ -43,12 +43,13 @@ Port = Annotated[
 ]
 
 Host = Annotated[
-    str | None, shared("--host ADDRESS,...", "Addresses on which brokers listen (127.0.0.1).")
+    str | None,
+    shared_option("--host ADDRESS,...", "Addresses on which brokers listen (127.0.0.1)."),
 ]
 
 FirstId = Annotated[
     int | None,
-    shared(
+    shared_option(
         "--first-id ID",
         "Id of the first broker (1 by default); the other brokers get the next ids.",
         min=0,
@@ -58,7 +59,7 @@ FirstId = Annotated[
 
 AdvertisedHost = Annotated[
     str | None,
-    shared(
+    shared_option(
         "--advertise NAME",
         "Host name that brokers give to clients, instead of the address to which the"
         " client connected; '' removes it.",
@@ -66,12 +67,12 @@ AdvertisedHost = Annotated[
 ]
 
 Racks = Annotated[
-    str | None, shared("--racks A,B,...", "Racks to which the brokers are assigned in turn.")
+    str | None, shared_option("--racks A,B,...", "Racks to which the brokers are assigned in turn.")
 ]
 
 LikeKafka = Annotated[
     str | None,
-    shared(
+    shared_option(
         "--like-kafka VERSION",
         "Give a new cluster the APIs, defaults and slow failover of this release of Apache Kafka,"
         " such as 3.9; see docs/guides/like-kafka.md.",
@@ -80,25 +81,25 @@ LikeKafka = Annotated[
 
 NewTopics = Annotated[
     list[str] | None,
-    shared("--topic NAME[:PARTITIONS[:REPLICAS]]", "Create this topic; can be repeated."),
+    shared_option("--topic NAME[:PARTITIONS[:REPLICAS]]", "Create this topic; can be repeated."),
 ]
 
 StartTimeout = Annotated[
-    str, shared("--timeout TIME", "Longest time to wait until the cluster has started.")
+    str, shared_option("--timeout TIME", "Longest time to wait until the cluster has started.")
 ]
 
 BrokerConfigs = Annotated[
     list[str] | None,
-    shared(
+    shared_option(
         "-X KEY=VALUE",
         "Set a broker config; can be repeated. A start with -X replaces the -X of earlier starts.",
-        callback=defaults.with_file,
+        callback=defaults.merge_file_configs,
     ),
 ]
 
 Tls = Annotated[
     bool | None,
-    shared(
+    shared_option(
         "--tls/--no-tls",
         "Clients connect with TLS. The cluster makes a certificate. For mTLS, see"
         " docs/guides/security.md.",
@@ -108,24 +109,24 @@ Tls = Annotated[
 
 Auth = Annotated[
     str | None,
-    shared(
+    shared_option(
         "--auth MECHANISM,...",
         "Clients must authenticate: scram, scram-sha-256, scram-sha-512, plain, oauthbearer.",
     ),
 ]
 
-NoAuth = Annotated[bool, shared("--no-auth", "Clients need not authenticate.")]
+NoAuth = Annotated[bool, shared_option("--no-auth", "Clients need not authenticate.")]
 
 Acls = Annotated[
     bool | None,
-    shared(
+    shared_option(
         "--acls/--no-acls", "Clients may only do what an ACL allows their user.", show_default=False
     ),
 ]
 
 SchemaRegistry = Annotated[
     bool | None,
-    shared(
+    shared_option(
         "--schema-registry/--no-schema-registry",
         "Run a schema registry, on port 8081 or the next free one.",
         show_default=False,
@@ -134,7 +135,7 @@ SchemaRegistry = Annotated[
 
 Schemas = Annotated[
     Path | None,
-    shared("--schemas DIR", "Register the schema files in DIR; implies --schema-registry."),
+    shared_option("--schemas DIR", "Register the schema files in DIR; implies --schema-registry."),
 ]
 
 
@@ -146,7 +147,7 @@ def cluster_arguments(context: typer.Context) -> dict[str, Any]:
     example = f"kcluster {context.info_name} --racks a,b,c"
     plain = "brokers", "port", "host", "advertise", "first_id", "like_kafka", "tls", "auth", "acls"
     return {name: params[name] for name in plain} | {
-        "config": settings(params["config"]),
+        "config": parse_settings(params["config"]),
         "racks": None if params["racks"] is None else rack_names(params["racks"], example),
         "schema_registry": registry,
         "schemas": params["schemas"] if registry else None,

@@ -23,7 +23,7 @@ from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, GROUPS, quoted
+from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, GROUPS, shell_quote
 from kcluster.cli.framework import loader
 from kcluster.cli.framework.foreign_commands import (
     CONFIRMING,
@@ -55,7 +55,7 @@ BROKER_COMMANDS = {"up": "start-broker", "down": "stop-broker", "purge": "remove
 Words = list[str]
 
 
-class Candidate(NamedTuple):
+class CommandCandidate(NamedTuple):
     """A command line that the user may have meant."""
 
     name: Words
@@ -79,7 +79,7 @@ class CommandMatch(NamedTuple):
         return hasattr(self.command, "commands")
 
 
-class Commands(NamedTuple):
+class CommandTree(NamedTuple):
     """All commands of kcluster. They are only imported when a command line is not valid."""
 
     root: Any
@@ -105,11 +105,11 @@ class Commands(NamedTuple):
         needed = NEEDED.get(" ".join(name))
         return needed is None or any(params[name] for name in needed)
 
-    def suggested(self, candidates: Sequence[Candidate]) -> Words:
+    def best_suggestion(self, candidates: Sequence[CommandCandidate]) -> Words:
         """Return the first candidate that is valid, if necessary with renamed options or with
         example arguments. If none is, return the command line for the help of the first one."""
         for name, rest, tail in candidates:
-            corrected = renamed(tail, self.find(name).command)
+            corrected = translate_options(tail, self.find(name).command)
             example = EXAMPLES.get(" ".join(name), "").split()
             for options in (tail, corrected, [*corrected, *example]):
                 is_named = rest or options or " ".join(name) not in DELETING
@@ -122,36 +122,38 @@ class Commands(NamedTuple):
         return [*self.find(name).name, "--help"]
 
 
-def unknown_command(arguments: Sequence[str]) -> UsageError:
+def unknown_command_error(arguments: Sequence[str]) -> UsageError:
     """Return the error for a command line that names no command, with a suggestion."""
-    commands = Commands(loader.syntax())
+    commands = CommandTree(loader.cached_commands())
     leading, rest = _leading_options(arguments)
     end = next((at for at, word in enumerate(rest) if word[:1] == "-"), len(rest))
     typed = rest[:end]
     if typed and typed[0].lower() in DELETE and _are_clusters(typed[1:]):
         why = "topic delete, group delete and purge each delete another kind of thing"
-        return _refusal(f"there is no command {typed[0]!r}", why, ["--help"])
-    candidates = list(_candidates(typed, [*rest[end:], *leading], commands))
-    line = commands.suggested(candidates) if candidates else ["--help"]
+        return _error_with_suggestion(f"there is no command {typed[0]!r}", why, ["--help"])
+    candidates = list(_guess_commands(typed, [*rest[end:], *leading], commands))
+    line = commands.best_suggestion(candidates) if candidates else ["--help"]
     found = commands.find(typed)
     if leading and not (found.rest and found.is_group):
         what = f"option {leading[0]} stands before the command"
-        return _refusal(what, "options of a command follow its name", line)
+        return _error_with_suggestion(what, "options of a command follow its name", line)
     if found.name:
         why = f"there are {', '.join(found.command.commands)}"
     elif candidates:
         why = f"it is called {' '.join(commands.find(line).name)!r} here"
     else:
         why = "kcluster --help lists all commands"
-    return _refusal(f"there is no command {' '.join([*found.name, *found.rest[:1]])!r}", why, line)
+    return _error_with_suggestion(
+        f"there is no command {' '.join([*found.name, *found.rest[:1]])!r}", why, line
+    )
 
 
-def _refusal(what: str, why: str, line: Sequence[str]) -> UsageError:
-    return InvalidInput(what, why, _joined(line))
+def _error_with_suggestion(what: str, why: str, line: Sequence[str]) -> UsageError:
+    return InvalidInput(what, why, _format_command_line(line))
 
 
-def _joined(line: Sequence[str]) -> str:
-    return " ".join(["kcluster", *map(quoted, line)])
+def _format_command_line(line: Sequence[str]) -> str:
+    return " ".join(["kcluster", *map(shell_quote, line)])
 
 
 def _leading_options(arguments: Sequence[str]) -> tuple[Words, Words]:
@@ -165,25 +167,25 @@ def _leading_options(arguments: Sequence[str]) -> tuple[Words, Words]:
     return leading, rest
 
 
-def _candidates(typed: Words, tail: Words, commands: Commands) -> Iterator[Candidate]:
+def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterator[CommandCandidate]:
     """Yield the commands that the user may have meant, the most probable first. `typed` has the
     words before the first option, `tail` the others."""
     if typed[:1] == ["help"]:
-        yield Candidate(typed[1:], [], ["--help"])
+        yield CommandCandidate(typed[1:], [], ["--help"])
         return
-    typed = _reordered(list(itertools.dropwhile(PREFIXES.__contains__, typed)))
-    script = _script(typed, tail)
+    typed = _reorder_verb_and_noun(list(itertools.dropwhile(PREFIXES.__contains__, typed)))
+    script = _translate_kafka_script(typed, tail)
     if script is not None:
         yield script
         return
     command, group, below = found = commands.find(typed)
     if group and not (below and found.is_group):
-        yield Candidate(group, below, tail)
+        yield CommandCandidate(group, below, tail)
         return
     if typed and typed[0].lower() in DELETE and " ".join(typed[:2]).lower() not in WORDS:
         # With several words, one may be the kind of thing, as in `delete offsets billing`.
         name = ["remove-broker"] if _are_brokers(typed[1:]) else ["topic", "delete"]
-        yield Candidate(name, typed[1:], tail if len(typed) == 2 else ["--help"])
+        yield CommandCandidate(name, typed[1:], tail if len(typed) == 2 else ["--help"])
         return
     for count in range(min(WORDS_MAX, len(typed)), 0, -1):
         target = WORDS.get(" ".join(typed[:count]).lower())
@@ -191,27 +193,27 @@ def _candidates(typed: Words, tail: Words, commands: Commands) -> Iterator[Candi
             continue
         rest = typed[count:]
         if rest and target.endswith(" ls"):  # `topics create`: the word stands for the group
-            yield from _candidates([*target.split()[:-1], *rest], tail, commands)
+            yield from _guess_commands([*target.split()[:-1], *rest], tail, commands)
             return
         if _are_brokers(rest):
             target = BROKER_COMMANDS.get(target, target)
-        yield Candidate(target.split(), rest, tail)
+        yield CommandCandidate(target.split(), rest, tail)
         if count == 1 and target not in DELETING:  # `describe orders`
             for kind in ("topic", "group"):
-                yield Candidate(
-                    [kind, _own_verb(typed[0], commands.root.commands[kind])], rest, tail
+                yield CommandCandidate(
+                    [kind, _matching_subcommand(typed[0], commands.root.commands[kind])], rest, tail
                 )
         return
-    word = _own_verb(below[0].lower(), command) if below else ""
-    if similar := _similar(word, command.commands):
+    word = _matching_subcommand(below[0].lower(), command) if below else ""
+    if similar := _closest_name(word, command.commands):
         # `group delete-offsets billing` is similar to `group delete billing`, but asks for less.
         is_unsafe = similar != word and " ".join([*group, similar]) in DELETING
-        yield Candidate([*group, similar], below[1:], ["--help"] if is_unsafe else tail)
+        yield CommandCandidate([*group, similar], below[1:], ["--help"] if is_unsafe else tail)
     elif group:
-        yield Candidate([*group, "describe"], below, tail)
+        yield CommandCandidate([*group, "describe"], below, tail)
 
 
-def _reordered(typed: Words) -> Words:
+def _reorder_verb_and_noun(typed: Words) -> Words:
     """Return the words with a verb and its noun in the order of kcluster: `topic create` for
     `create topic` and `create-topic`, and `kill-broker` for `kill broker` and `broker kill`."""
     match typed:
@@ -224,7 +226,7 @@ def _reordered(typed: Words) -> Words:
     return typed
 
 
-def _own_verb(word: str, group: Any) -> str:
+def _matching_subcommand(word: str, group: Any) -> str:
     """Return the command of a group that means the same as `word`, or else the word itself."""
     same = next((verbs for verbs in VERBS if word in verbs), set())
     return next((name for name in group.commands if name in same), word)
@@ -232,16 +234,16 @@ def _own_verb(word: str, group: Any) -> str:
 
 def _are_clusters(words: Words) -> bool:
     """Whether each word is the name of a cluster. The result is True without any word."""
-    from kcluster.supervisor_client.find import list_recorded
+    from kcluster.supervisor_client.find import list_recorded_clusters
 
-    return {*words} <= {name for name, _ in list_recorded()}
+    return {*words} <= {name for name, _ in list_recorded_clusters()}
 
 
 def _are_brokers(words: Words) -> bool:
     return bool(words) and all(re.fullmatch(r"(broker-)?\d+(,\d+)*", word) for word in words)
 
 
-def _similar(word: str, names: Collection[str]) -> str | None:
+def _closest_name(word: str, names: Collection[str]) -> str | None:
     """Return the name that is `word` or has a similar spelling, or None."""
     if word in names:
         return word
@@ -251,7 +253,7 @@ def _similar(word: str, names: Collection[str]) -> str | None:
     return near[0] if near and len(word) > 2 else None
 
 
-def _script(typed: Words, tail: Words) -> Candidate | None:
+def _translate_kafka_script(typed: Words, tail: Words) -> CommandCandidate | None:
     """Return the kcluster command for a call of one of Kafka's scripts, such as
     `kafka-topics.sh`."""
     if not typed:
@@ -269,18 +271,18 @@ def _script(typed: Words, tail: Words) -> Candidate | None:
         tail = [*tail, "--dry-run"]  # Kafka's script changes nothing without --execute
     if target == ["acl", "rm"]:
         tail = ["--help"]  # with the same options, it removes more ACLs than Kafka's script
-    return _with_arguments(target, [word for word in tail if word not in actions])
+    return _options_to_arguments(target, [word for word in tail if word not in actions])
 
 
-def _positions(name: Words) -> tuple[str, ...]:
+def _positional_options(name: Words) -> tuple[str, ...]:
     """Return the options of other tools whose value is a positional argument of this command."""
     return POSITIONS.get(name[0], ()) if name and name[-1] != "ls" else ()
 
 
-def _with_arguments(name: Words, tail: Words) -> Candidate:
+def _options_to_arguments(name: Words, tail: Words) -> CommandCandidate:
     """Return the command line with the values of options such as `--topic` turned into
     arguments."""
-    positions = _positions(name)
+    positions = _positional_options(name)
     rest: Words = []
     others: Words = []
     words = iter(tail)
@@ -290,64 +292,66 @@ def _with_arguments(name: Words, tail: Words) -> Candidate:
             rest += [value] if equals else itertools.islice(words, 1)
         else:
             others.append(word)
-    return Candidate(name, rest, others)
+    return CommandCandidate(name, rest, others)
 
 
-def extra_argument(arguments: Sequence[str]) -> UsageError | None:
+def extra_argument_error(arguments: Sequence[str]) -> UsageError | None:
     """Return the error for an argument that may be the name of a cluster, or the id of a broker,
     as in `down other` and `down 2`. None when it is neither."""
-    commands = Commands(loader.syntax())
+    commands = CommandTree(loader.cached_commands())
     command, name, rest = commands.find(list(arguments))
     if any(param.param_type_name == "argument" for param in command.params):
         return None
     what = f"{' '.join(name)} takes no argument"
     other = BROKER_COMMANDS.get(name[0])
     if other is not None and _are_brokers(rest[:1]):
-        line = commands.suggested([Candidate([other], rest[:1], rest[1:])])
-        return _refusal(what, f"the command for a broker is called {other!r}", line)
+        line = commands.best_suggestion([CommandCandidate([other], rest[:1], rest[1:])])
+        return _error_with_suggestion(what, f"the command for a broker is called {other!r}", line)
     if name == ["reset"]:
-        line = commands.suggested([Candidate(["group", "reset"], rest[:1], rest[1:])])
-        return _refusal(what, "it empties a whole cluster; a group has its own command", line)
+        line = commands.best_suggestion([CommandCandidate(["group", "reset"], rest[:1], rest[1:])])
+        return _error_with_suggestion(
+            what, "it empties a whole cluster; a group has its own command", line
+        )
     if {"-c", "--cluster"}.isdisjoint(rest):
         for at, word in enumerate(rest):
             line = [*name, *rest[:at], "-c", *rest[at:]]
             if word[:1].isalpha() and commands.accepts(line):
-                return _refusal(what, "the name of a cluster follows -c", line)
+                return _error_with_suggestion(what, "the name of a cluster follows -c", line)
     return None
 
 
 # --- options ----------------------------------------------------------------------------------
 
 
-def unknown_option(option: str, arguments: Sequence[str], context: Any) -> UsageError | None:
+def unknown_option_error(option: str, arguments: Sequence[str], context: Any) -> UsageError | None:
     """Return the error for an unknown option, or None when no option of the command is similar."""
     command = context.command
-    refuse = partial(_refusal, f"there is no option {option!r}")
+    refuse = partial(_error_with_suggestion, f"there is no option {option!r}")
     if option in CONNECTION_OPTIONS:
         why = "this command uses connections of the cluster's owner, who need not authenticate"
         return refuse(why, _without_authentication(arguments, command))
-    commands = Commands(loader.syntax())
+    commands = CommandTree(loader.cached_commands())
     _, name, rest = commands.find(list(arguments))
-    if option in _positions(name):
-        line = commands.suggested([_with_arguments(name, rest)])
+    if option in _positional_options(name):
+        line = commands.best_suggestion([_options_to_arguments(name, rest)])
         return refuse("the name is an argument here", line)
     if option in CONFIRMING and any(param.name == "confirm" for param in command.params):
         why = "--confirm with the name answers the question here"
-        return refuse(why, _confirmed(name, rest, context))
-    own_name = _own_name(option, command)
+        return refuse(why, _with_confirm_option(name, rest, context))
+    own_name = _equivalent_option(option, command)
     if own_name is None:
         return None
-    line = renamed(list(arguments), command)
+    line = translate_options(list(arguments), command)
     if not commands.accepts(line):
-        _, names, options = _with_arguments(name, rest)
-        line = [*name, *names, *renamed(options, command)]
+        _, names, options = _options_to_arguments(name, rest)
+        line = [*name, *names, *translate_options(options, command)]
     if not commands.accepts(line):
         line = [*name, "--help"]
     called = f"it is called {own_name!r} here" if own_name else "it is not needed here"
     return refuse(called, line)
 
 
-def _confirmed(name: Words, rest: Words, context: Any) -> Words:
+def _with_confirm_option(name: Words, rest: Words, context: Any) -> Words:
     """Return the command line with `--confirm NAME` in place of an option such as --yes."""
     rest = [word for word in rest if word not in CONFIRMING]
     try:
@@ -371,13 +375,15 @@ def _without_authentication(words: Sequence[str], command: Any) -> Words:
     ]
 
 
-def renamed(words: Words, command: Any) -> Words:
+def translate_options(words: Words, command: Any) -> Words:
     """Replace options that the command does not have by its own names for them."""
     flags = {flag for param in command.params for flag in param.opts}
     line: Words = []
     for word in words:
         name, equals, value = word.partition("=")
-        own_name = _own_name(name, command) if name[:1] == "-" and name not in flags else None
+        own_name = (
+            _equivalent_option(name, command) if name[:1] == "-" and name not in flags else None
+        )
         if own_name is None:
             line.append(word)
         else:
@@ -385,7 +391,7 @@ def renamed(words: Words, command: Any) -> Words:
     return line
 
 
-def _own_name(option: str, command: Any) -> str | None:
+def _equivalent_option(option: str, command: Any) -> str | None:
     """Return the command's own name for an option that it does not have.
 
     "" means that the option can be left out, None that no option is similar.
@@ -399,14 +405,16 @@ def _own_name(option: str, command: Any) -> str | None:
     return near[0] if near and option.startswith("--") else None
 
 
-def setting_as_cluster(arguments: Sequence[str], value: str) -> UsageError:
+def config_as_cluster_error(arguments: Sequence[str], value: str) -> UsageError:
     """Return the error for `-c retention.ms=1000`, because -c sets a config in rpk."""
     line = ["-X" if arguments[at + 1 : at + 2] == [value] else word
             for at, word in enumerate(arguments)]  # fmt: skip
-    return _refusal(f"{value!r} is not the name of a cluster", "configs are set with -X", line)
+    return _error_with_suggestion(
+        f"{value!r} is not the name of a cluster", "configs are set with -X", line
+    )
 
 
-def completed(hint: str, value: str | None, arguments: Sequence[str]) -> str:
+def complete_hint(hint: str, value: str | None, arguments: Sequence[str]) -> str:
     """Complete a hint that has only a value or an option to a whole command line.
 
     For `load --duration soon` and the hint `5s`, the result is `kcluster load --duration 5s`.
@@ -421,7 +429,7 @@ def completed(hint: str, value: str | None, arguments: Sequence[str]) -> str:
         line += word.split("=", 1) if word[:2] == "--" else [word]
     places = [at for at, word in enumerate(line) if word == value]
     if flag and not places:
-        params = Commands(loader.syntax(line[0])).find(line).command.params
+        params = CommandTree(loader.cached_commands(line[0])).find(line).command.params
         names = next((param.opts for param in params if flag[0] in param.opts), flag)
         places = [at for at in range(1, len(line)) if line[at - 1] in names]
     if places:
@@ -430,4 +438,4 @@ def completed(hint: str, value: str | None, arguments: Sequence[str]) -> str:
         line += words
     else:
         return hint
-    return _joined(line)
+    return _format_command_line(line)

@@ -20,14 +20,14 @@ CODES: Final = {"bold": "1", "dim": "2", "red": "31", "green": "32", "yellow": "
 
 
 @dataclass(frozen=True, slots=True)
-class Table:
+class TextTable:
     """Rows of (text, style) under bold headings. Columns in `numbers` are aligned to the right."""
 
     columns: Sequence[str]
     rows: Sequence[Sequence[tuple[str, str]]]
     numbers: Sequence[str]
 
-    def cells(self, width: int) -> list[tuple[str, str]] | None:
+    def layout_cells(self, width: int) -> list[tuple[str, str]] | None:
         """Return all cells with the gaps and the ends of lines between them, as (text, style). None
         when the table is wider than `width`, or has characters of unknown width."""
         lines = [[(column, "bold") for column in self.columns], *self.rows]
@@ -44,10 +44,10 @@ class Table:
             for cell in ((align(text, size), style), (gap, ""))
         ]
 
-    def text(self, width: int, *, has_styles: bool) -> str | None:
+    def render(self, width: int, *, has_styles: bool) -> str | None:
         """Return the table as a string, with ANSI codes if `has_styles`. The result is None if that
         of `layout_cells` is."""
-        cells = self.cells(width)
+        cells = self.layout_cells(width)
         if cells is None:
             return None
         return "".join(
@@ -62,15 +62,15 @@ class Table:
     ) -> Iterator[Segment | RenderableType]:
         from rich.segment import Segment
 
-        cells = self.cells(options.max_width)
+        cells = self.layout_cells(options.max_width)
         if cells is None:
-            yield self.of_rich()  # which cuts cells off, and knows the widths of all characters
+            yield self.to_rich_table()  # Rich cuts cells off, and knows all characters' widths.
             return
         styles = {style: console.get_style(style) for _, style in cells if style}
         for text, style in cells:
             yield Segment(text, styles.get(style))
 
-    def of_rich(self) -> RichTable:
+    def to_rich_table(self) -> RichTable:
         from rich.table import Table as RichTable
         from rich.text import Text
 

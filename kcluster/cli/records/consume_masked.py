@@ -11,71 +11,77 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from kcluster.cli.framework import output
-from kcluster.client.admin import admin_for
+from kcluster.client.admin import connect_admin
 from kcluster.client_core.places import ConsumerRecord, From, Place
 from kcluster.errors import UsageError
-from kcluster.tools.copy.masks.masking import Doubt, Masks
-from kcluster.tools.copy.records import RecordCopy
-from kcluster.tools.copy.request import Side
+from kcluster.tools.copy.masks.masking import MaskWarning, TopicMasker
+from kcluster.tools.copy.records import RecordCopier
+from kcluster.tools.copy.request import CopyEndpoint
 from kcluster.tools.copy.run import named_topics
-from kcluster.tools.copy.task import Selection, TopicTask
+from kcluster.tools.copy.task import RecordSelection, TopicCopyTask
 
 
 @contextmanager
-def masking(
-    source: Side, topics: Sequence[str], start: From, file: Path, *, strict: bool | None
+def open_masker(
+    source: CopyEndpoint, topics: Sequence[str], start: From, file: Path, *, strict: bool | None
 ) -> Iterator[Callable[[Sequence[ConsumerRecord]], list[ConsumerRecord]]]:
     """Check the rules as the plan of a copy does, and yield the function that masks records. Both
     raise UsageError for a refusal.
 
     `strict` is that of a copy. None is like True, but allows tables for other topics."""
-    masks, warned = Masks(file, source.registry), set[str]()
+    masks, warned = TopicMasker(file, source.registry), set[str]()
 
-    def warn(texts: Iterable[tuple[str, str]]) -> None:
+    def warn_once(texts: Iterable[tuple[str, str]]) -> None:
         for line in (f"{topic}: {text}" for topic, text in texts if text):
             if line not in warned:  # It is printed also with --quiet, as the plan of a copy is.
                 warned.add(line)
                 output.warning(line)
 
-    def judge(doubts: list[Doubt], what: str, *, is_strict: bool = strict is not False) -> None:
+    def refuse_or_warn(
+        doubts: list[MaskWarning], what: str, *, is_strict: bool = strict is not False
+    ) -> None:
         if refusals := [doubt for doubt in doubts if doubt.is_mistake or is_strict]:
             why = "\n".join(f"{doubt.topic}: {doubt.text}" for doubt in refusals)
             hints = (doubt.hint for doubt in refusals if doubt.hint)
-            raise _refusal(what, why, next(hints, "--no-strict, which makes this a warning"))
-        warn((doubt.topic, doubt.text) for doubt in doubts)
+            raise _mask_error(what, why, next(hints, "--no-strict, which makes this a warning"))
+        warn_once((doubt.topic, doubt.text) for doubt in doubts)
 
-    def one(consumed: ConsumerRecord) -> ConsumerRecord:
-        change = masks.for_topic(consumed.topic)
+    def mask_record(consumed: ConsumerRecord) -> ConsumerRecord:
+        change = masks.mask_function(consumed.topic)
         try:
             record = change(consumed.record) if change else consumed.record
         except UsageError as error:
             what = f"the output is incomplete: {error.what}"
-            raise _refusal(what, error.why, error.hint) from None
+            raise _mask_error(what, error.why, error.hint) from None
         masks.try_record(consumed.topic, consumed.record)
         return ConsumerRecord(consumed.tp, record)
 
-    def masked(taken: Sequence[ConsumerRecord]) -> list[ConsumerRecord]:
-        records = list(map(one, taken))
-        judge(masks.record_doubts(names), "the output is incomplete: later records are refused")
+    def mask_records(taken: Sequence[ConsumerRecord]) -> list[ConsumerRecord]:
+        records = list(map(mask_record, taken))
+        refuse_or_warn(
+            masks.recheck_rules(names), "the output is incomplete: later records are refused"
+        )
         return records
 
-    with admin_for(source.brokers) as admin:
+    with connect_admin(source.brokers) as admin:
         here = admin.topics(internal=True)
     names = [topic.name for topic in named_topics(source, topics, here)]
     # A rule that finds its field only in the oldest records proves nothing about later ones.
-    selection = Selection(last=None if start.place is Place.START else 1)
-    tasks = [TopicTask(name, selection, masks.for_topic(name)) for name in names]
-    with RecordCopy(source.brokers, source.brokers, tasks, follows=False) as reader:
+    selection = RecordSelection(last=None if start.place is Place.START else 1)
+    tasks = [TopicCopyTask(name, selection, masks.mask_function(name)) for name in names]
+    with RecordCopier(source.brokers, source.brokers, tasks, follows=False) as reader:
         reader.sample(masks.try_record)  # This only reads, so it needs no other target.
-    for line in masks.lines():
+    for line in masks.plan_lines():
         output.note(line)
-    tables = list(masks.table_doubts([topic.name for topic in here], names))
-    judge(tables, "no record was printed", is_strict=bool(strict))
-    judge(masks.doubts(names), "no record was printed")
-    warn((name, masks.twins(name)) for name in names)
-    yield masked
-    warn([*masks.notes(names), *((name, masks.twins(name)) for name in names)])
+    tables = list(masks.check_unused_tables([topic.name for topic in here], names))
+    refuse_or_warn(tables, "no record was printed", is_strict=bool(strict))
+    refuse_or_warn(masks.check_rules(names), "no record was printed")
+    warn_once((name, masks.lookalike_warning(name)) for name in names)
+    yield mask_records
+    warn_once(
+        [*masks.result_notes(names), *((name, masks.lookalike_warning(name)) for name in names)]
+    )
 
 
-def _refusal(what: str, why: str, hint: str) -> UsageError:
+def _mask_error(what: str, why: str, hint: str) -> UsageError:
     return UsageError(what, why, hint.replace("--from-registry", "--registry"))

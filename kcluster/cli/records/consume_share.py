@@ -7,10 +7,15 @@ from typing import Final
 
 import typer
 
-from kcluster.basics.command_hints import quoted
+from kcluster.basics.command_hints import shell_quote
 from kcluster.cli.framework import output
-from kcluster.cli.framework.kafka import admin_of
-from kcluster.cli.records.reading import MEMBER_POLL_MS, WAIT_FOR_TOPIC, Reading, signals
+from kcluster.cli.framework.kafka import open_admin
+from kcluster.cli.records.reading import (
+    MEMBER_POLL_MS,
+    WAIT_FOR_TOPIC,
+    ConsumeSession,
+    catch_signals,
+)
 from kcluster.client.runners.driver import Transport
 from kcluster.client.share_consumer import ShareConsumer
 from kcluster.client_core.places import Place
@@ -33,10 +38,10 @@ EXCLUDED: Final = {
 """The options that cannot be used with --share, and why."""
 
 
-def check(group: str, start: str | None, given: Mapping[str, object], command: str) -> None:
+def check_options(group: str, start: str | None, given: Mapping[str, object], command: str) -> None:
     """Raise UsageError for options that make no sense in a share group. `given` has the values of
     the options in `EXCLUDED`, or None. `command` begins the hints."""
-    hint = f"{command} --share {quoted(group or 'GROUP')}"
+    hint = f"{command} --share {shell_quote(group or 'GROUP')}"
     if not group:
         raise InvalidInput("--share needs the name of a group", "the name is empty", hint)
     for name, why in EXCLUDED.items():
@@ -50,11 +55,11 @@ def check(group: str, start: str | None, given: Mapping[str, object], command: s
         )  # fmt: skip
 
 
-def prepare(
-    reading: Reading, group: str, cluster: str, bootstrap: str | None, *, has_start: bool
+def prepare_group(
+    reading: ConsumeSession, group: str, cluster: str, bootstrap: str | None, *, has_start: bool
 ) -> None:
     """Print which topics are missing. With --from, set where the group begins if it is new."""
-    with admin_of(cluster, bootstrap) as admin:
+    with open_admin(cluster, bootstrap) as admin:
         reading.check_topics(lambda: [topic.name for topic in admin.topics(internal=True)])
         if not has_start:
             return
@@ -66,7 +71,7 @@ def prepare(
             output.note(f"group {group} exists and goes on where it was: --from has no effect")
 
 
-def read(transport: Transport, reading: Reading, group: str, ack: str) -> None:
+def read_share_group(transport: Transport, reading: ConsumeSession, group: str, ack: str) -> None:
     """Print records, and then acknowledge them as `ack` says. The records that were not printed are
     released at the end, also after Ctrl-C. A second Ctrl-C ends the command at once."""
 
@@ -83,11 +88,11 @@ def read(transport: Transport, reading: Reading, group: str, ack: str) -> None:
         on_acknowledged=note_failure, timeouts=WAIT_FOR_TOPIC,
     )  # fmt: skip
     acknowledge = getattr(consumer, ack)
-    named = f"{quoted(group)}{reading.at}"
-    with signals() as received, consumer:
-        while not received and not reading.has_all:
+    named = f"{shell_quote(group)}{reading.at}"
+    with catch_signals() as received, consumer:
+        while not received and not reading.has_reached_limit:
             try:
-                taken = consumer.poll(*reading.allowance(MEMBER_POLL_MS))
+                taken = consumer.poll(*reading.next_poll_limits(MEMBER_POLL_MS))
             except ApiError as problem:
                 if problem.code is ErrorCode.CORRUPT_MESSAGE:
                     output.note(str(problem))
@@ -96,7 +101,7 @@ def read(transport: Transport, reading: Reading, group: str, ack: str) -> None:
                     hint = f"kcluster group ls{reading.at}"
                     raise UsageError(str(problem), problem.code.name, hint) from None
                 raise
-            reading.show(taken)
+            reading.print_records(taken)
             for record in taken:
                 acknowledge(record)
             if reading.is_idle and consumer.assignment:
@@ -107,5 +112,5 @@ def read(transport: Transport, reading: Reading, group: str, ack: str) -> None:
                         f" without members, this moves it: kcluster group reset {named} --to start"
                     )
     if received:
-        reading.report()
+        reading.print_count()
         raise typer.Exit(128 + received[0])

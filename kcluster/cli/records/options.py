@@ -13,17 +13,17 @@ from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
 
 
 @contextlib.contextmanager
-def reach(cluster: str, bootstrap: str | None) -> Iterator[Transport]:
+def open_transport(cluster: str, bootstrap: str | None) -> Iterator[Transport]:
     """Yield a connection to the brokers of a kcluster cluster, or of any Kafka at `bootstrap`."""
-    with waiting.shown():
-        transport = connection_options.target(cluster, bootstrap).reach()
+    with waiting.show_reasons():
+        transport = connection_options.broker_target(cluster, bootstrap).connect()
         try:
             yield transport
         finally:
             transport.close()
 
 
-def refusal(
+def error_for_code(
     code: ErrorCode, message: str, topic: str, at: str, *, lacks_topic: bool = False, size: int = 0
 ) -> UsageError:
     """Return the error to show for an error code. `at` is the result of `kafka.target_options`.

@@ -11,12 +11,12 @@ from contextlib import contextmanager
 from dataclasses import KW_ONLY, dataclass
 
 from kcluster.basics import command_hints
-from kcluster.basics.model import counted, similar_names
+from kcluster.basics.model import pluralize, similar_names
 from kcluster.cli.framework import output
-from kcluster.cli.framework.kafka import note_deleted
-from kcluster.cli.framework.signal_handlers import handling
+from kcluster.cli.framework.kafka import note_deleted_records
+from kcluster.cli.framework.signal_handlers import handle_signals
 from kcluster.cli.reports import waiting
-from kcluster.cli.reports.search_progress import Grep
+from kcluster.cli.reports.search_progress import GrepSearch
 from kcluster.client.consumer import Consumer
 from kcluster.client_core.consumer import From, Place
 from kcluster.client_core.pending_requests import Timeouts
@@ -47,7 +47,7 @@ class Isolation(enum.StrEnum):
 
 
 @dataclass(eq=False)
-class Reading:
+class ConsumeSession:
     """The state of one `kcluster consume`: what it reads, and how many records it has printed."""
 
     topics: list[str]
@@ -62,7 +62,7 @@ class Reading:
     _: KW_ONLY
     exits_at_end: bool
     isolation: Isolation
-    grep: Grep | None = None
+    grep: GrepSearch | None = None
 
     def __post_init__(self) -> None:
         self._due = time.monotonic()
@@ -80,7 +80,7 @@ class Reading:
         return self.limit is not None or self.rate is not None
 
     @property
-    def has_all(self) -> bool:
+    def has_reached_limit(self) -> bool:
         return self._count == self.limit
 
     @property
@@ -89,9 +89,9 @@ class Reading:
         return self._idle_at is not None and time.monotonic() >= self._idle_at
 
     def is_over(self, consumer: Consumer) -> bool:
-        return self.has_all or (self.exits_at_end and consumer.is_at_end)
+        return self.has_reached_limit or (self.exits_at_end and consumer.is_at_end)
 
-    def allowance(self, timeout_ms: int) -> tuple[int, int | None]:
+    def next_poll_limits(self, timeout_ms: int) -> tuple[int, int | None]:
         """Return the timeout and the record limit of the next poll. The limit is 0 until the rate
         allows another record, because a member still has to take part in rebalances."""
         left = None if self.limit is None else self.limit - self._count
@@ -104,7 +104,7 @@ class Reading:
         allowed = int((now - self._due) * self.rate) + 1
         return timeout_ms, allowed if left is None else min(left, allowed)
 
-    def show(self, taken: Sequence[ConsumerRecord]) -> None:
+    def print_records(self, taken: Sequence[ConsumerRecord]) -> None:
         """Print these records, and count them."""
         if taken:
             if self.rate is not None:
@@ -120,17 +120,17 @@ class Reading:
 
     def poll(self, consumer: Consumer, timeout_ms: int) -> list[ConsumerRecord]:
         """Print the records that arrive within this time, and return them."""
-        timeout_ms, left = self.allowance(timeout_ms)
+        timeout_ms, left = self.next_poll_limits(timeout_ms)
         if left == 0:
             return consumer.poll(timeout_ms, limit=0)
         taken = consumer.poll(timeout_ms, limit=left, stops_at_end=self.exits_at_end)
         deleted = consumer.take_deleted()
         if self.grep is not None and (deleted or (taken and sys.stdout.isatty())):
             self.grep.erase()
-        note_deleted(deleted)
-        self.show(taken)
+        note_deleted_records(deleted)
+        self.print_records(taken)
         if self.grep is not None:
-            self.grep.count(len(taken), sum(deleted.values()))
+            self.grep.record_poll(len(taken), sum(deleted.values()))
         if not taken and self.is_idle:
             self._print_idle(consumer)
         return taken
@@ -138,7 +138,7 @@ class Reading:
     def _print_idle(self, consumer: Consumer) -> None:
         if consumer.is_at_end and consumer.assignment and not self.exits_at_end:
             if self.grep is not None:
-                self.grep.report()
+                self.grep.print_summary()
             begins_at_end = self.position.place is Place.END
             also = "; use --from start to read existing ones" if begins_at_end else ""
             if self.grep is not None and not begins_at_end:
@@ -148,11 +148,11 @@ class Reading:
                 command = f"kcluster transaction ls{self.at}"
                 output.note(f"records of open transactions follow after their commit: {command}")
 
-    def report(self) -> None:
+    def print_count(self) -> None:
         """Print the number of records when Ctrl-C ends the command. A search reports itself."""
         if self.grep is None:
             output.note("")
-            output.note(f"{counted(self._count, 'record')} read")
+            output.note(f"{pluralize(self._count, 'record')} read")
 
     def check_topics(self, listed: Callable[[], list[str]]) -> None:
         """Print which topics do not exist yet, with similar names. With --exit that is a
@@ -173,9 +173,9 @@ class Reading:
             near = similar_names(topic, known)
             if not self.exits_at_end:
                 similar = f" (did you mean {' or '.join(near)}?)" if near else ""
-                waiting.say(f"topic {topic} does not exist", f"{similar}; waiting for it")
+                waiting.print_reason(f"topic {topic} does not exist", f"{similar}; waiting for it")
                 continue
-            hint = "topic ls" if command_hints.is_saved() else f"topic create {topic}"
+            hint = "topic ls" if command_hints.is_saved_cluster() else f"topic create {topic}"
             if near:
                 hint = f"consume {near[0]} --from start -e"
             raise NotFound(
@@ -192,15 +192,15 @@ class Reading:
 
 
 @contextmanager
-def signals() -> Iterator[list[int]]:
+def catch_signals() -> Iterator[list[int]]:
     """Yield a list that receives the number of the first SIGINT or SIGTERM, so that the command can
     finish its work. A second signal raises KeyboardInterrupt."""
     received: list[int] = []
 
-    def note(number: int, _: object) -> None:
+    def on_signal(number: int, _: object) -> None:
         if received:
             raise KeyboardInterrupt
         received.append(number)
 
-    with handling((signal.SIGINT, signal.SIGTERM), note):
+    with handle_signals((signal.SIGINT, signal.SIGTERM), on_signal):
         yield received

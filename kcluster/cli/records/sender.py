@@ -14,16 +14,16 @@ from dataclasses import dataclass
 
 import typer
 
-from kcluster.basics.command_hints import naming
-from kcluster.basics.model import counted
+from kcluster.basics.command_hints import command_with_name
+from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
-from kcluster.cli.framework.signal_handlers import handling
+from kcluster.cli.framework.signal_handlers import handle_signals
 from kcluster.cli.records import options
 from kcluster.client.producer import Producer
 from kcluster.client.runners.interrupts import uninterrupted
 from kcluster.client_core.producer import Delivered, Delivery, Failed, ProducerSettings
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
-from kcluster.observe.files.jsonl import Input
+from kcluster.observe.files.jsonl import InputRecord
 from kcluster.wire.records.batches import Header
 
 CHUNK_BYTES = 1 << 18
@@ -83,7 +83,7 @@ class Sender:
         self._sent = 0
         self._acknowledged = 0
         self._last: Delivered | None = None
-        self._failed: Input | None = None
+        self._failed: InputRecord | None = None
         """The first record that was refused, if it was large or named its partition."""
         self._has_partition = False
         """Whether a refused record had a partition, so that its topic is not what is missing."""
@@ -97,7 +97,7 @@ class Sender:
         """In the block, SIGTERM and SIGHUP abort a transaction as Ctrl-C does, because readers
         would otherwise wait for it."""
         numbers = [] if self.settings.transactional_id is None else [signal.SIGTERM, signal.SIGHUP]
-        return handling(numbers, signal.default_int_handler)
+        return handle_signals(numbers, signal.default_int_handler)
 
     @contextmanager
     def in_transaction(self, *, aborts: bool) -> Iterator[None]:
@@ -115,7 +115,7 @@ class Sender:
             self._outcome = TransactionOutcome.UNKNOWN
         self._outcome = TransactionOutcome.COMMITTED
 
-    def read(self) -> bytes:
+    def read_input(self) -> bytes:
         """Return the next chunk of standard input, or b"" at its end. Records are sent while it
         waits."""
         if sys.stdin is None:
@@ -123,7 +123,7 @@ class Sender:
         descriptor = sys.stdin.fileno()
         while not select.select([descriptor], [], [], 0)[0]:
             if self.producer.is_idle:
-                self.producer._raise_failure()
+                self.producer._raise_background_error()
                 select.select([descriptor], [], [], FAILURE_CHECK_S)
             else:
                 self._poll(INPUT_CHECK_MS)
@@ -131,13 +131,13 @@ class Sender:
 
     @uninterrupted
     def _poll(self, timeout_ms: int) -> None:
-        self._check(self.producer.poll(timeout_ms))
+        self._check_deliveries(self.producer.poll(timeout_ms))
 
     @uninterrupted
     def send(
-        self, record: Input, key: bytes | None, headers: list[Header], partition: int | None
+        self, record: InputRecord, key: bytes | None, headers: list[Header], partition: int | None
     ) -> None:
-        self.producer._raise_failure()
+        self.producer._raise_background_error()
         timestamp_ms = record.timestamp_ms
         if (
             timestamp_ms is not None
@@ -165,7 +165,7 @@ class Sender:
             while (left_ms := int((self._due - time.monotonic()) * 1000)) > 0:
                 self._poll(left_ms)
         elif self._sent % RESULT_CHECK_RECORDS == 0:
-            self._check(self.producer.take())
+            self._check_deliveries(self.producer.take())
 
     def finish(self) -> None:
         """Wait until all records are acknowledged, and print how many there were."""
@@ -173,17 +173,17 @@ class Sender:
             self._flush()
         except KeyboardInterrupt:
             output.note("")
-            self.give_up()
+            self.finish_interrupted()
             return
         except (UsageError, ApiError) as problem:
             self.fail(problem)
-        self._report()
+        self._print_result()
 
-    def give_up(self) -> None:
+    def finish_interrupted(self) -> None:
         """Finish after Ctrl-C: wait up to GIVE_UP_S for the records in flight, and print the
         result."""
         self._wait_for_in_flight()
-        self._report()
+        self._print_result()
         if self._acknowledged < self._sent or self.settings.transactional_id is not None:
             raise typer.Exit(128 + 2)
 
@@ -195,13 +195,15 @@ class Sender:
             size = len(failed.value or b"") + len(failed.key or b"") + OVERHEAD_BYTES
         if problem.__class__ is ApiError:
             refused = problem.code, str(problem), self.topic, self.at
-            problem = options.refusal(*refused, lacks_topic=not self._has_partition, size=size)
+            problem = options.error_for_code(
+                *refused, lacks_topic=not self._has_partition, size=size
+            )
         if isinstance(problem, ApiError):
-            raise self._transaction_failed(problem) from None
-        why = f"{problem.why}; {self._so_far()}" if problem.why else self._so_far()
+            raise self._transaction_error(problem) from None
+        why = f"{problem.why}; {self._progress_text()}" if problem.why else self._progress_text()
         raise problem.reworded(why=f"line {failed.number}: {why}" if failed else why) from None
 
-    def _transaction_failed(self, problem: ApiError) -> UsageError:
+    def _transaction_error(self, problem: ApiError) -> UsageError:
         """Return the error for a transaction that could not begin or was not committed. The message
         of `problem` says what has become of it."""
         if problem.code is ErrorCode.INVALID_TRANSACTION_TIMEOUT:
@@ -210,7 +212,9 @@ class Sender:
                 "it is longer than the setting transaction.max.timeout.ms of the brokers",
                 "--transaction-timeout 1m",
             )  # fmt: skip
-        hint = naming("transaction describe", self.settings.transactional_id or "", self.at)
+        hint = command_with_name(
+            "transaction describe", self.settings.transactional_id or "", self.at
+        )
         return UsageError(str(problem), problem.code.name, hint)
 
     @uninterrupted
@@ -219,8 +223,8 @@ class Sender:
         UsageError if the brokers do not respond in time."""
         timeout_ms = self.settings.delivery_timeout_ms + self.settings.request_ms
         is_done = self.producer.flush(timeout_ms / 1000 + LATE_S)
-        self._check(self.producer.take())
-        self.producer._raise_failure()
+        self._check_deliveries(self.producer.take())
+        self.producer._raise_background_error()
         if not is_done:
             raise UsageError(
                 "not all records were acknowledged",
@@ -230,14 +234,14 @@ class Sender:
 
     def _wait_for_in_flight(self) -> None:
         self.producer.flush(GIVE_UP_S)
-        self._count(self.producer.take())
+        self._count_deliveries(self.producer.take())
 
-    def _check(self, events: list[Delivered | Failed]) -> None:
+    def _check_deliveries(self, events: list[Delivered | Failed]) -> None:
         """Count acknowledged records. A refused one raises ApiError, which ends the command."""
-        if refused := self._count(events):
+        if refused := self._count_deliveries(events):
             raise _RecordRefused if self._commits else ApiError(refused.code, refused.message)
 
-    def _count(self, events: list[Delivered | Failed]) -> Failed | None:
+    def _count_deliveries(self, events: list[Delivered | Failed]) -> Failed | None:
         """Count acknowledged records, and return the first batch that was refused."""
         refused = None
         for event in events:
@@ -249,40 +253,40 @@ class Sender:
                 refused = refused or event
         return refused
 
-    def _remember_if_refused(self, record: Input) -> Callable[[Delivery], None]:
+    def _remember_if_refused(self, record: InputRecord) -> Callable[[Delivery], None]:
         def on_delivery(delivery: Delivery) -> None:
             if delivery.error is not None and self._failed is None:
                 self._failed = record
 
         return on_delivery
 
-    def _so_far(self) -> str:
+    def _progress_text(self) -> str:
         """Return a phrase that says how many records were acknowledged before an error."""
         if self.settings.transactional_id is not None:
             return f"transaction {self.settings.transactional_id} was aborted"
         if self._acknowledged < self._sent:
-            return f"{self._acknowledged:,} of {counted(self._sent, 'record')} were acknowledged"
+            return f"{self._acknowledged:,} of {pluralize(self._sent, 'record')} were acknowledged"
         verb = "was" if self._acknowledged == 1 else "were"
-        return f"{counted(self._acknowledged, 'record')} before it {verb} written"
+        return f"{pluralize(self._acknowledged, 'record')} before it {verb} written"
 
-    def _report(self) -> None:
+    def _print_result(self) -> None:
         if self.settings.transactional_id is not None:
             self._report_transaction(self.settings.transactional_id)
             return
         if self._acknowledged == 1 and self._last is not None and self._last.base_offset >= 0:
-            output.tick(f"written to {self._last.tp} at offset {self._last.base_offset}")
+            output.success(f"written to {self._last.tp} at offset {self._last.base_offset}")
             return
-        written = f"{counted(self._acknowledged, 'record')} written to {self.topic}"
+        written = f"{pluralize(self._acknowledged, 'record')} written to {self.topic}"
         if missing := self._sent - self._acknowledged:
             output.note(f"{written}; {missing:,} not acknowledged")
         else:
-            output.tick(written)
+            output.success(written)
 
     def _report_transaction(self, name: str) -> None:
-        written = counted(self._acknowledged, "record")
+        written = pluralize(self._acknowledged, "record")
         match self._outcome:
             case TransactionOutcome.COMMITTED:
-                output.tick(f"transaction {name} committed: {written} written to {self.topic}")
+                output.success(f"transaction {name} committed: {written} written to {self.topic}")
             case TransactionOutcome.ABORTED:
                 output.note(f"transaction {name} aborted: read_committed skips its {written}")
             case TransactionOutcome.UNKNOWN:

@@ -9,13 +9,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
-from kcluster.basics.model import counted, duration_text, first_names, printable
-from kcluster.cli.commands.load import interrupts
+from kcluster.basics.model import duration_text, join_first_names, pluralize, printable
+from kcluster.cli.commands.load import catch_interrupts
 from kcluster.cli.framework import output
 from kcluster.errors import UsageError
-from kcluster.tools.copy.report import Plan, Problem, Result, Watcher
-from kcluster.tools.copy.request import Request
-from kcluster.tools.copy.task import Progress
+from kcluster.tools.copy.report import CopyPlan, CopyProblem, CopyResult, CopyWatcher
+from kcluster.tools.copy.request import CopyRequest
+from kcluster.tools.copy.task import CopyProgress
 
 LIVE_S: Final = 0.25
 LOGGED_S: Final = 5.0
@@ -27,9 +27,9 @@ NAMED_MAX: Final = 8
 INTERRUPTED: Final = "interrupted: the same command goes on, and gives the topics their retention"
 
 
-def show_plan(plan: Plan, source: str, target: str, request: Request) -> None:
+def show_plan(plan: CopyPlan, source: str, target: str, request: CopyRequest) -> None:
     only = f", only {request.label}" if request.label else ""
-    output.data(f"{counted(len(plan.topics), 'topic')} from {source} to {target}{only}")
+    output.data(f"{pluralize(len(plan.topics), 'topic')} from {source} to {target}{only}")
     rows = [
         [
             topic.name,
@@ -47,142 +47,148 @@ def show_plan(plan: Plan, source: str, target: str, request: Request) -> None:
     lines = [*plan.schemas, *plan.masks]
     if not any(note.subject == "groups" for note in plan.notes):
         none = "this user sees none that has offsets in these topics"
-        lines.append(f"Groups: {_some(plan.groups) or none}.")
+        lines.append(f"Groups: {_abbreviate_names(plan.groups) or none}.")
     if plan.acls is not None:
         lines.append(f"ACLs: all {plan.acls:,} of the source.")
     for line in lines:
         output.data(line)
-    _show("warning", _warnings(plan))
-    _show("wrong", plan.refusals)
+    _print_problems("warning", _plan_warnings(plan))
+    _print_problems("wrong", plan.refusals)
 
 
-def note_warnings(plan: Plan) -> None:
+def note_warnings(plan: CopyPlan) -> None:
     """Print the warnings before the first write, where the plan itself is printed last, as JSON."""
-    for problem in _warnings(plan):
+    for problem in _plan_warnings(plan):
         output.note(f"warning: {problem.subject}: {problem.text}")
 
 
-def _warnings(plan: Plan) -> list[Problem]:
+def _plan_warnings(plan: CopyPlan) -> list[CopyProblem]:
     topics: dict[str, list[str]] = {}
     for topic in plan.topics:
         for text in topic.notes:
             topics.setdefault(text, []).append(topic.name)
-    joined = [Problem(_some(names), text) for text, names in topics.items()]
-    return [*joined, *plan.notes, *_users(plan)]
+    joined = [CopyProblem(_abbreviate_names(names), text) for text, names in topics.items()]
+    return [*joined, *plan.notes, *_missing_users_warning(plan)]
 
 
-def refusal(plan: Plan) -> UsageError:
-    subjects = _some(list(dict.fromkeys(problem.subject for problem in plan.refusals)))
+def refusal_error(plan: CopyPlan) -> UsageError:
+    subjects = _abbreviate_names(list(dict.fromkeys(problem.subject for problem in plan.refusals)))
     return UsageError("nothing was copied", printable(f"the plan refuses {subjects}"))
 
 
-def show_result(plan: Plan, result: Result) -> None:
-    copied = f"{counted(result.records, 'record')} ({output.size(result.bytes)}) copied in this run"
-    output.finding("ok" if result.is_complete else "warning", "records", copied)
+def show_result(plan: CopyPlan, result: CopyResult) -> None:
+    copied = (
+        f"{pluralize(result.records, 'record')} ({output.size(result.bytes)}) copied in this run"
+    )
+    output.print_check("ok" if result.is_complete else "warning", "records", copied)
     if not result.is_complete:
-        _show("warning", result.notes)
+        _print_problems("warning", result.notes)
         return
     if same := [group.name for group in result.groups if not group.note]:
-        _show("ok", [Problem("groups", f"go on at the same records: {_some(same)}")])
+        _print_problems(
+            "ok", [CopyProblem("groups", f"go on at the same records: {_abbreviate_names(same)}")]
+        )
     noted = [group for group in result.groups if group.note and not group.is_missing]
-    _show("warning", [Problem(f"group {group.name}", group.note) for group in noted])
+    _print_problems("warning", [CopyProblem(f"group {group.name}", group.note) for group in noted])
     if plan.acls and not any(problem.subject == "ACLs" for problem in result.differences):
-        output.finding("ok", "ACLs", f"{plan.acls:,} copied")
-    _show("warning", [*result.notes, *_users(plan)])
-    _show("wrong", result.differences)
+        output.print_check("ok", "ACLs", f"{plan.acls:,} copied")
+    _print_problems("warning", [*result.notes, *_missing_users_warning(plan)])
+    _print_problems("wrong", result.differences)
     if not plan.topics:
-        output.finding("warning", "comparison", "nothing was compared, as there is no topic")
+        output.print_check("warning", "comparison", "nothing was compared, as there is no topic")
     elif not result.differences:
-        partitions = counted(sum(topic.partitions for topic in plan.topics), "partition")
-        output.finding("ok", "comparison", f"no difference in {partitions}")
+        partitions = pluralize(sum(topic.partitions for topic in plan.topics), "partition")
+        output.print_check("ok", "comparison", f"no difference in {partitions}")
 
 
-def _users(plan: Plan) -> list[Problem]:
+def _missing_users_warning(plan: CopyPlan) -> list[CopyProblem]:
     text = "passwords cannot be read, so create these in the target: "
-    return [Problem("users", text + ", ".join(plan.users_to_create))][: len(plan.users_to_create)]
+    return [CopyProblem("users", text + ", ".join(plan.users_to_create))][
+        : len(plan.users_to_create)
+    ]
 
 
-def _show(verdict: str, problems: Iterable[Problem]) -> None:
+def _print_problems(verdict: str, problems: Iterable[CopyProblem]) -> None:
     for problem in problems:
-        output.finding(verdict, problem.subject, problem.text, problem.hint)
+        output.print_check(verdict, problem.subject, problem.text, problem.hint)
 
 
-def _some(names: Sequence[str]) -> str:
-    return first_names(names, NAMED_MAX)
+def _abbreviate_names(names: Sequence[str]) -> str:
+    return join_first_names(names, NAMED_MAX)
 
 
-class Meter(Watcher):
+class CopyProgressPrinter(CopyWatcher):
     """Prints the plan, and progress and rate on standard error. Ctrl-C ends the copy."""
 
-    def __init__(self, show_plan: Callable[[Plan], None], follows: bool) -> None:
+    def __init__(self, show_plan: Callable[[CopyPlan], None], follows: bool) -> None:
         self._show_plan, self._follows = show_plan, follows
         self._interrupted = threading.Event()
         self._is_ending = False
         self._is_terminal = sys.stderr.isatty()
         self._every_s = LIVE_S if self._is_terminal else LOGGED_S
         self._shown_at = self._latest_at = 0.0
-        self._shown = self._latest = Progress(0, 0, 0, 0)
+        self._shown = self._latest = CopyProgress(0, 0, 0, 0)
 
-    def planned(self, plan: Plan) -> None:
+    def on_plan(self, plan: CopyPlan) -> None:
         self._show_plan(plan)
 
     @contextmanager
-    def writing(self) -> Iterator[None]:
+    def while_writing(self) -> Iterator[None]:
         self._shown_at = began = time.monotonic()
-        with interrupts() as self._interrupted:
+        with catch_interrupts() as self._interrupted:
             try:
                 yield
             except KeyboardInterrupt:
-                self._erase()
+                self._erase_progress()
                 output.note(INTERRUPTED)
                 raise
             finally:
-                self._erase()
+                self._erase_progress()
         if self._latest.records and not self._follows:
             took_s = self._latest_at - began
-            rate = _rate(self._latest, Progress(0, 0, 0, 0), took_s)
+            rate = _format_rate(self._latest, CopyProgress(0, 0, 0, 0), took_s)
             output.note(f"the records took {duration_text(1000 * took_s)}: {rate}")
 
-    def copied(self, progress: Progress) -> None:
+    def on_copy_progress(self, progress: CopyProgress) -> None:
         now = time.monotonic()
         self._latest, self._latest_at = progress, now
         if now - self._shown_at >= self._every_s and (self._is_terminal or progress != self._shown):
-            rate = _rate(progress, self._shown, now - self._shown_at)
-            copied = f"{counted(progress.records, 'record')}, {output.size(progress.bytes)}"
-            self._print(f"{_percent(progress)} copied: {copied}, {rate}")
+            rate = _format_rate(progress, self._shown, now - self._shown_at)
+            copied = f"{pluralize(progress.records, 'record')}, {output.size(progress.bytes)}"
+            self._print_progress(f"{_format_percent(progress)} copied: {copied}, {rate}")
             self._shown = progress
 
-    def compared(self, progress: Progress) -> None:
+    def on_compare_progress(self, progress: CopyProgress) -> None:
         if self._interrupted.is_set() and not self._follows:
             raise KeyboardInterrupt
         if time.monotonic() - self._shown_at >= self._every_s:
-            self._print(f"{_percent(progress)} compared")
+            self._print_progress(f"{_format_percent(progress)} compared")
 
-    def note(self, problem: Problem) -> None:
-        self._erase()
+    def on_problem(self, problem: CopyProblem) -> None:
+        self._erase_progress()
         output.note(f"{problem.subject}: {problem.text}")
 
     def wants_end(self) -> bool:
         if self._interrupted.is_set() and not self._is_ending:
             self._is_ending = True
-            self._erase()
+            self._erase_progress()
             output.note("ending the copy; another Ctrl-C stops it at once")
         return self._is_ending
 
-    def _print(self, text: str) -> None:
+    def _print_progress(self, text: str) -> None:
         self._shown_at = time.monotonic()
-        (output.live if self._is_terminal else output.note)(text)
+        (output.show_progress if self._is_terminal else output.note)(text)
 
-    def _erase(self) -> None:
+    def _erase_progress(self) -> None:
         if self._is_terminal:
-            output.live("")
+            output.show_progress("")
 
 
-def _percent(progress: Progress) -> str:
+def _format_percent(progress: CopyProgress) -> str:
     total = progress.offsets_total
     return f"{100 * progress.offsets_done // total if total else 100}%"
 
 
-def _rate(now: Progress, before: Progress, seconds: float) -> str:
+def _format_rate(now: CopyProgress, before: CopyProgress, seconds: float) -> str:
     records, size = now.records - before.records, now.bytes - before.bytes
     return f"{records / seconds:,.0f} records/s, {output.size(int(size / seconds))}/s"

@@ -11,29 +11,29 @@ from typing import Final
 
 from kcluster.cli.framework import output
 from kcluster.tools.learn import progress
-from kcluster.tools.learn.course import Course, Noticed
+from kcluster.tools.learn.course import LessonCourse, StepCompleted
 from kcluster.tools.learn.lesson import CheckedLesson
-from kcluster.tools.learn.session import Session
+from kcluster.tools.learn.session import CourseSession
 from kcluster.tui.widgets.lines import clean
 
 LINES_SHOWN: Final = 10
 """Only this many last lines of the output of a step's commands are printed."""
 
 
-class Left(Exception):
+class CourseQuit(Exception):
     """The user has ended the course."""
 
 
-class Talk:
+class LessonDialog:
     """Prints the texts of lessons, and reads what the user types."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: CourseSession) -> None:
         self._session = session
         self._typed: queue.SimpleQueue[str | None] = queue.SimpleQueue()
         """Lines of the standard input; None at its end."""
-        threading.Thread(target=self._read, name="input", daemon=True).start()
+        threading.Thread(target=self._read_input, name="input", daemon=True).start()
 
-    def _read(self) -> None:
+    def _read_input(self) -> None:
         for line in sys.stdin or ():
             self._typed.put(line.strip().lower())
         self._typed.put(None)
@@ -43,20 +43,20 @@ class Talk:
         end of the input."""
         for line in question.split("\n"):
             output.note(line)
-        while (answer := self._answer()) is None:
-            self._session.look()
+        while (answer := self._poll_answer()) is None:
+            self._session.poll()
         return answer
 
-    def _answer(self) -> str | None:
+    def _poll_answer(self) -> str | None:
         """Return the next line that the user has typed, or None if there is none yet."""
         if self._typed.empty():
             return None
         answer = self._typed.get()
         if answer in (None, "q"):
-            raise Left
+            raise CourseQuit
         return answer
 
-    def lesson(self, name: str) -> None:
+    def run_lesson(self, name: str) -> None:
         session = self._session
         session.begin(name)
         lesson, course = session.lesson, session.course
@@ -67,35 +67,37 @@ class Talk:
         for place, choice in enumerate(guess.choices, 1):
             output.data(f"  {place}  {choice}")
         answer = self.ask("Type the number of your guess.")
-        course.guess(_number(answer, len(guess.choices)), time.monotonic_ns())
+        course.submit_guess(_parse_choice(answer, len(guess.choices)), time.monotonic_ns())
         while lesson.step is not None:
-            self._step()
-        output.document(f"\n{lesson.verdict()}\n\n{course.fill_in(end.why)}")
-        if skipped := lesson.skipped():
+            self._run_step()
+        output.document(f"\n{lesson.guess_feedback()}\n\n{course.fill_in(end.why)}")
+        if skipped := lesson.skipped_steps_note():
             output.note(skipped)
         output.document(f"\nNot true: {end.untrue}\n\n{end.question}")
         self.ask("Enter shows the answer.")
         output.document(f"{end.answer}\n\nRemember: {lesson.lesson.learn}")
-        course.forward(time.monotonic_ns())
+        course.go_forward(time.monotonic_ns())
 
-    def _step(self) -> None:
+    def _run_step(self) -> None:
         session = self._session
         lesson, course = session.lesson, session.course
-        output.document(f"\nStep {lesson.place} of {lesson.end - 1}: {course.task()}")
+        output.document(f"\nStep {lesson.place} of {lesson.end - 1}: {course.current_task()}")
         for command in course.commands():
-            output.data(f"  {session.commands.shown(command)}")
+            output.data(f"  {session.commands.to_shell_command(command)}")
         output.note("x runs the command, s skips the step, q ends the course.")
         session.printed.clear()
-        while (noticed := session.look()) is None:
-            answer = self._answer()
+        while (noticed := session.poll()) is None:
+            answer = self._poll_answer()
             if answer == "s":
-                course.forward(time.monotonic_ns())
+                course.go_forward(time.monotonic_ns())
                 return
-            if answer == "x" and (why := course.start(session.commands.run, time.monotonic_ns())):
+            if answer == "x" and (
+                why := course.start_commands(session.commands.run, time.monotonic_ns())
+            ):
                 output.note(why)
-        self._show(noticed)
+        self._print_step_result(noticed)
 
-    def _show(self, noticed: Noticed) -> None:
+    def _print_step_result(self, noticed: StepCompleted) -> None:
         printed = self._session.printed
         for step in sorted({step for step, _ in printed}):
             output.data(f"  Output of the commands of step {step}:")
@@ -104,28 +106,28 @@ class Talk:
         output.document(noticed.text)
 
 
-def _number(answer: str, count: int) -> int:
+def _parse_choice(answer: str, count: int) -> int:
     """Return the number from 1 to `count` that the user has typed, or 0 for any other answer."""
     return next((number for number in range(1, count + 1) if answer == str(number)), 0)
 
 
-def carry_out(cluster: str, lessons: Sequence[CheckedLesson]) -> None:
+def run_lessons(cluster: str, lessons: Sequence[CheckedLesson]) -> None:
     """Run one lesson after another, until the user quits."""
-    file = progress.path_of()
-    course = Course(lessons, progress.load(file))
-    with Session(cluster, course) as session:
-        talk = Talk(session)
+    file = progress.progress_path()
+    course = LessonCourse(lessons, progress.load_progress(file))
+    with CourseSession(cluster, course) as session:
+        talk = LessonDialog(session)
         number = 0
         try:
             while True:
                 try:
-                    talk.lesson(lessons[number - 1].name if number else course.next_lesson())
+                    talk.run_lesson(lessons[number - 1].name if number else course.next_lesson())
                 finally:
-                    if problem := progress.save(course.progress, file):
+                    if problem := progress.save_progress(course.progress, file):
                         output.note(problem)
                 answer = talk.ask(
                     "\nEnter begins the next lesson, a number that lesson, and q ends the course."
                 )
-                number = _number(answer, len(lessons))
-        except Left:
+                number = _parse_choice(answer, len(lessons))
+        except CourseQuit:
             return

@@ -31,15 +31,15 @@ class RecoveryLine:
         self._is_shown = False
         self._printed_s = -REPEATED_S
 
-    def show(self, broker: int, done_bytes: int, total_bytes: int) -> None:
+    def show_recovery(self, broker: int, done_bytes: int, total_bytes: int) -> None:
         done, total = output.size(done_bytes), output.size(total_bytes)
-        self.say(broker, f"is recovering its logs: {done} of {total}")
+        self.show_activity(broker, f"is recovering its logs: {done} of {total}")
 
-    def say(self, broker: int, doing: str) -> None:
+    def show_activity(self, broker: int, doing: str) -> None:
         self._brokers[broker] = f"broker {broker} {doing}"
         now = time.monotonic()
         if self._is_live:
-            output.live("; ".join(self._brokers.values()))
+            output.show_progress("; ".join(self._brokers.values()))
             self._is_shown = True
         elif now - self._printed_s >= REPEATED_S:
             output.note("; ".join(self._brokers.values()))
@@ -52,23 +52,25 @@ class RecoveryLine:
         """
         self._brokers.pop(-1 if broker is None else broker, None)
         if self._is_shown:
-            output.live("")
+            output.show_progress("")
             self._is_shown = False
 
 
 @contextmanager
-def recoveries_shown(control: ControlClient) -> Iterator[RecoveryLine]:
+def show_recoveries(control: ControlClient) -> Iterator[RecoveryLine]:
     """Within the context, show the recovery progress that the supervisor reports."""
     line = RecoveryLine()
 
-    def show(working: Working) -> None:
+    def on_progress(working: Working) -> None:
         for recovery in working.recoveries:
-            line.show(recovery.id, recovery.done_bytes, recovery.total_bytes)
+            line.show_recovery(recovery.id, recovery.done_bytes, recovery.total_bytes)
         for id, left_ms in working.sessions_left_ms.items():
             left = duration_text(left_ms)
-            line.say(id, f"waits for up to {left}, until the session of its last process has ended")
+            line.show_activity(
+                id, f"waits for up to {left}, until the session of its last process has ended"
+            )
 
-    control.on_working = show
+    control.on_working = on_progress
     try:
         yield line
     finally:

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from kcluster.basics.model import TopicPartition, counted
+from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.cli.framework import output
 from kcluster.client.consumer import Consumer
 from kcluster.client_core.places import Progress
@@ -30,7 +30,7 @@ NAMED_MAX = 8
 """A search that ends early names the positions of at most this number of partitions."""
 
 
-class Grep:
+class GrepSearch:
     """Runs the search of `consume --grep`, and prints its progress."""
 
     _consumer: Consumer
@@ -68,11 +68,11 @@ class Grep:
             # The terminal has echoed Ctrl-C in the last line.
             self._has_line = self._is_terminal
             if self._progress:
-                self.report()
+                self.print_summary()
             raise
-        self.report()
+        self.print_summary()
 
-    def count(self, matches: int, deleted: int) -> None:
+    def record_poll(self, matches: int, deleted: int) -> None:
         """Add the result of a poll once it is printed, and print the progress when that is due."""
         self._matches += matches
         self._deleted += deleted
@@ -88,10 +88,10 @@ class Grep:
         if self._consumer.is_at_end or not self._progress:
             self.erase()
         elif self._is_terminal:
-            output.live(self._summary())
+            output.show_progress(self._format_summary())
             self._has_line = True
         else:
-            output.note(self._summary())
+            output.note(self._format_summary())
 
     def check_complete(self) -> None:
         """Raise UsageError if matches may be missing because a schema was unavailable."""
@@ -105,13 +105,13 @@ class Grep:
     def erase(self) -> None:
         """Remove the progress from the terminal, so that other text can take its line."""
         if self._has_line:
-            output.live("")
+            output.show_progress("")
             self._has_line = False
 
-    def report(self) -> None:
+    def print_summary(self) -> None:
         """Print how much was searched, and where the rest begins."""
         self.erase()
-        output.note(self._summary())
+        output.note(self._format_summary())
         progress, rest = self._progress, []
         for tp in self._consumer.assignment:
             if tp not in progress:
@@ -119,15 +119,15 @@ class Grep:
             elif progress[tp].next_offset < progress[tp].end_offset:
                 rest.append(f"{tp} from offset {progress[tp].next_offset}")
         if len(rest) > NAMED_MAX:
-            rest[NAMED_MAX:] = [f"and {counted(len(rest) - NAMED_MAX, 'other partition')}"]
+            rest[NAMED_MAX:] = [f"and {pluralize(len(rest) - NAMED_MAX, 'other partition')}"]
         if rest:
             output.note(f"not searched: {', '.join(rest)}")
 
-    def _summary(self) -> str:
+    def _format_summary(self) -> str:
         progress = self._progress.values()
         done = sum(p.next_offset - p.begin_offset for p in progress) - self._deleted
         total = sum(p.end_offset - p.begin_offset for p in progress) - self._deleted
         searched = f"{done:,} of {total:,} offsets ({100 * done // max(1, total)}%)"
         if done == total:
-            searched = counted(done, "offset")
-        return f"searched {searched}: {counted(self._matches, 'match')}"
+            searched = pluralize(done, "offset")
+        return f"searched {searched}: {pluralize(self._matches, 'match')}"

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from kcluster.basics.command_hints import quoted
+from kcluster.basics.command_hints import shell_quote
 from kcluster.cli.framework import numbers, output
 from kcluster.cli.framework.options import Format
 from kcluster.client.admin import Admin
@@ -57,39 +57,43 @@ def alter_configs(
 ) -> None:
     """Change the settings of a topic or a group. Brokers accept the removal of any name, so this
     raises ApiError for one that neither kcluster nor the cluster knows, and changes nothing."""
-    if unknown := {key for key in removed if key not in _definitions(kind)}:
+    if unknown := {key for key in removed if key not in _config_definitions(kind)}:
         unknown -= {config.name for config in admin.configs(name, kind)}
     if unknown:
         raise ApiError(ErrorCode.INVALID_CONFIG, f"Unknown {kind} config name: {min(unknown)}")
     admin.alter_configs(name, pairs, removed, kind)
 
 
-def as_options(pairs: Mapping[str, str]) -> str:
+def format_x_options(pairs: Mapping[str, str]) -> str:
     """Return these configs as -X options for a hint, each after a space."""
-    return "".join(f" -X {quoted(f'{key}={value}')}" for key, value in pairs.items())
+    return "".join(f" -X {shell_quote(f'{key}={value}')}" for key, value in pairs.items())
 
 
-def corrected(kind: str, pairs: Mapping[str, str], removed: Sequence[str], error: ApiError) -> str:
+def corrected_options(
+    kind: str, pairs: Mapping[str, str], removed: Sequence[str], error: ApiError
+) -> str:
     """Return the options for a hint after `error`, with what the user probably meant in place of
     invalid settings: ` -X retention.ms=86400000` for retention=1d. "" if that is not clear.
 
     `kind` is topic or group. `removed` has the keys of --delete."""
     if error.code is not ErrorCode.INVALID_CONFIG:
         return ""
-    meant = dict(next(_corrections(*pair, _definitions(kind)), pair) for pair in pairs.items())
+    meant = dict(
+        next(_guess_settings(*pair, _config_definitions(kind)), pair) for pair in pairs.items()
+    )
     if len(meant) < len(pairs) or meant == pairs:
         return ""
-    return as_options(meant) + "".join(f" --delete {quoted(key)}" for key in removed)
+    return format_x_options(meant) + "".join(f" --delete {shell_quote(key)}" for key in removed)
 
 
-def _definitions(kind: str) -> Mapping[str, Definition]:
+def _config_definitions(kind: str) -> Mapping[str, Definition]:
     from kcluster.config.groups import GROUP_SETTINGS
     from kcluster.config.topics import TOPIC_SETTINGS
 
     return TOPIC_SETTINGS if kind == "topic" else GROUP_SETTINGS
 
 
-def _corrections(
+def _guess_settings(
     key: str, value: str, known: Mapping[str, Definition]
 ) -> Iterator[tuple[str, str]]:
     """Yield the valid settings that `key=value` may stand for; the first is itself if it is valid.
@@ -112,9 +116,9 @@ def _corrections(
         texts = [value, *get_close_matches(value, known[name].choices, 1, SIMILARITY_MIN)]
         with contextlib.suppress(UsageError, ValueError):
             if name.endswith(".ms") and has_unit:
-                texts.append(str(numbers.milliseconds(value)))
+                texts.append(str(numbers.parse_duration_ms(value)))
             elif name.endswith(".bytes"):
-                texts.append(str(numbers.whole(value, is_size=True)))
+                texts.append(str(numbers.parse_integer(value, is_size=True)))
         for text in texts:
             with contextlib.suppress(ApiError):
                 known[name].parse(text)

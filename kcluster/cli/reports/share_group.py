@@ -4,22 +4,28 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from kcluster.basics.model import TopicPartition, counted, duration_text, first_names, member_name
+from kcluster.basics.model import (
+    TopicPartition,
+    duration_text,
+    join_first_names,
+    member_name,
+    pluralize,
+)
 from kcluster.cli.framework import output
 from kcluster.client_core.results import Group
-from kcluster.config.dead_letters import ENABLED, objection
+from kcluster.config.dead_letters import ENABLED, why_topic_is_refused
 from kcluster.core.event_rate_limit import SHOWN
-from kcluster.core.rebalance_texts import MAYBE_MORE, letters_text, range_text
+from kcluster.core.rebalance_texts import MAYBE_MORE, describe_dead_letters, format_range
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.observe import shares
-from kcluster.observe.local_time import clock
+from kcluster.observe.local_time import format_local_time
 from kcluster.observe.shares import InFlight
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect, locate
 
 if TYPE_CHECKING:
     from kcluster.client.admin import Admin
-    from kcluster.observe.redeliveries import DeadLetters
+    from kcluster.observe.redeliveries import DeadLetterEvent
 
 RANGES_SHOWN: Final = 10
 """How many ranges of each partition are printed, unless the output is wide."""
@@ -28,10 +34,10 @@ RANGES_SHOWN: Final = 10
 def in_flight(cluster: str, group: str | None = None) -> dict[str, InFlight]:
     """Return the records in flight in a running local cluster, by the name of the share group."""
     with connect(cluster) as control, BusClient() as servers:
-        return shares.in_flight(control, servers, group)
+        return shares.request_in_flight(control, servers, group)
 
 
-def dead_letters(cluster: str, group: str, states: InFlight) -> list[DeadLetters]:
+def dead_letters(cluster: str, group: str, states: InFlight) -> list[DeadLetterEvent]:
     """Return the dead letters of a group's archived records that the event journal has, the oldest
     first. The journal is read only for a group that has a dead-letter topic."""
     if not any(state.dead_letter_topic for state in states.values()):
@@ -40,7 +46,9 @@ def dead_letters(cluster: str, group: str, states: InFlight) -> list[DeadLetters
     from kcluster.processes.datadir.journal import read_events
 
     events = read_events(locate(cluster) / "logs")
-    return redeliveries.dead_letters(event for event in events if rebalances.is_about(event, group))
+    return redeliveries.dead_letter_events(
+        event for event in events if rebalances.is_about_group(event, group)
+    )
 
 
 def print_dead_letters(cluster: str, group: str, states: InFlight, *, is_wide: bool) -> None:
@@ -53,10 +61,11 @@ def print_dead_letters(cluster: str, group: str, states: InFlight, *, is_wide: b
     shown = letters if is_wide else letters[-RANGES_SHOWN:]
     for letter in shown:
         output.line(
-            f"{clock(letter.at_ms)}  {letter.topic}-{letter.partition} {letters_text(letter)}"
+            f"{format_local_time(letter.at_ms)}  {letter.topic}-{letter.partition}"
+            f" {describe_dead_letters(letter)}"
         )
     if left_out := len(letters) - len(shown):
-        output.note(f"and {counted(left_out, 'earlier range')}; -o wide shows them")
+        output.note(f"and {pluralize(left_out, 'earlier range')}; -o wide shows them")
     if len(letters) >= SHOWN:
         output.note(MAYBE_MORE)
 
@@ -70,7 +79,7 @@ def warn_of_lost_letters(admin: Admin, topic: str) -> None:
         output.note(f"the dead-letter topic was not checked: {error}")
         return
     values = {config.name: config.value or "" for config in broker}
-    if reason := objection(topic, is_enabled, lambda name: values.get(name, "")):
+    if reason := why_topic_is_refused(topic, is_enabled, lambda name: values.get(name, "")):
         output.warning(f"dead letters to {topic} will be lost, because {reason}")
 
 
@@ -97,8 +106,8 @@ def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) ->
         ]
         rows.append([
             *tp, partition.committed, partition.log_end, partition.lag,
-            None if state is None else shares.count(state.ranges),
-            first_names(names, len(names) if is_wide else 1) or None,
+            None if state is None else shares.count_offsets(state.ranges),
+            join_first_names(names, len(names) if is_wide else 1) or None,
         ])  # fmt: skip
     columns = ["TOPIC", "PARTITION", "START", "LOG END", "LAG", "IN FLIGHT", "MEMBERS"]
     output.table(columns, rows, numbers=columns[1:6])
@@ -111,12 +120,12 @@ def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) ->
 def _print_ranges(states: InFlight, *, is_wide: bool) -> None:
     rows, left_out = [], 0
     for tp, state in states.items():
-        ranges = state.ranges if is_wide else shares.unfinished(state)
+        ranges = state.ranges if is_wide else shares.unfinished_ranges(state)
         shown = ranges if is_wide else ranges[:RANGES_SHOWN]
         left_out += len(ranges) - len(shown)
         rows += [
-            [str(tp), range_text(span.first_offset, span.last_offset), span.state,
-             f"{span.delivery_count} of {state.delivery_limit}", shares.holder(span) or None,
+            [str(tp), format_range(span.first_offset, span.last_offset), span.state,
+             f"{span.delivery_count} of {state.delivery_limit}", shares.lock_holder(span) or None,
              duration_text(span.lock_left_ms) if span.state == shares.ACQUIRED else None]
             for span in shown
         ]  # fmt: skip
@@ -125,6 +134,6 @@ def _print_ranges(states: InFlight, *, is_wide: bool) -> None:
         columns = ["PARTITION", "OFFSETS", "STATE", "DELIVERIES", "HELD BY", "LOCK LEFT"]
         output.table(columns, rows, numbers=["DELIVERIES", "LOCK LEFT"])
     if left_out:
-        output.note(f"and {counted(left_out, 'more range')}; -o wide shows all")
-    if text := shares.full_text(states.values()):
+        output.note(f"and {pluralize(left_out, 'more range')}; -o wide shows all")
+    if text := shares.describe_full_partition(states.values()):
         output.note(text)

@@ -4,32 +4,32 @@ from __future__ import annotations
 
 import msgspec
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
 from kcluster.cluster.clients import ClientMethods
-from kcluster.cluster.description import Description
+from kcluster.cluster.description import ClusterSpec
 from kcluster.cluster.project.plan import Plan
 from kcluster.cluster.starting import check_same_options
-from kcluster.processes.network.broker_ports import check_count
-from kcluster.processes.supervisor.startup import checked_request, running_already
-from kcluster.supervisor_client.find import holder, read_cluster
+from kcluster.processes.network.broker_ports import check_broker_count
+from kcluster.processes.supervisor.startup import describe_if_running, normalize_request
+from kcluster.supervisor_client.find import lock_holder_pid, read_cluster
 from kcluster.supervisor_client.like_kafka import check_release
 from kcluster.wire.bus.control import Up
 
 
-def print_plan(description: Description) -> None:
+def print_plan(description: ClusterSpec) -> None:
     """Print what `kcluster up` would do. Raises the UsageError with which `up` would fail, as far
     as that is known in advance."""
-    name, content, place = description.name, description.content, description.place
-    request = checked_request(msgspec.convert(description.request(), Up))
-    recorded, expected = read_cluster(place), description.expected()
-    if running := running_already(request, place, holder(place), recorded):
+    name, content, place = description.name, description.content, description.data_dir
+    request = normalize_request(msgspec.convert(description.up_request(), Up))
+    recorded, expected = read_cluster(place), description.expected_state()
+    if running := describe_if_running(request, place, lock_holder_pid(place), recorded):
         check_same_options(msgspec.to_builtins(running))
         output.data(f"cluster {name} is already running")
         if content:
             with (
                 ClientMethods._connected_to(name) as cluster,
-                content.planned(cluster, output.warning) as plan,
+                content.open_plan(cluster, output.warning) as plan,
             ):
                 _print_changes(plan)
     else:
@@ -37,10 +37,10 @@ def print_plan(description: Description) -> None:
             output.data(f"would delete the data of cluster {name} in {place}")
         elif recorded:
             check_release(recorded, request.like_kafka)
-            check_count(recorded, len(expected.brokers))
-        output.data(f"would start cluster {name} with {counted(len(expected.brokers), 'broker')}")
+            check_broker_count(recorded, len(expected.brokers))
+        output.data(f"would start cluster {name} with {pluralize(len(expected.brokers), 'broker')}")
         for config, value in sorted(
-            expected.options.items() - description.recorded.options.items()
+            expected.options.items() - description.last_start.options.items()
         ):
             output.data(f"would set {config}={value} for the brokers")
         for config, value in description.dropped_configs().items():

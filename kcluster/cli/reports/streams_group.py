@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kcluster.basics.model import process_name
+from kcluster.basics.model import streams_instance_name
 from kcluster.cli.framework import output
 from kcluster.client_core.results import Group, Tasks
 
@@ -15,11 +15,11 @@ def print_tasks(group: Group) -> None:
     for thread in sorted(group.members, key=lambda member: member.process_id or ""):
         current, target = thread.tasks or Tasks(), thread.target_tasks or Tasks()
         rows.append({
-            "PROCESS": process_name(thread.process_id), "MEMBER": thread.member,
+            "PROCESS": streams_instance_name(thread.process_id), "MEMBER": thread.member,
             "INSTANCE": thread.instance_id, "HOST": thread.host, "EPOCH": str(thread.epoch),
-            "ACTIVE": _text(current.active, target.active),
-            "STANDBY": _text(current.standby, target.standby),
-            "WARM-UP": _text(current.warmup, target.warmup),
+            "ACTIVE": _format_tasks(current.active, target.active),
+            "STANDBY": _format_tasks(current.standby, target.standby),
+            "WARM-UP": _format_tasks(current.warmup, target.warmup),
         })  # fmt: skip
     columns = [
         name
@@ -30,7 +30,7 @@ def print_tasks(group: Group) -> None:
     output.table(columns, cells, numbers=["EPOCH"], is_whole=True)
 
 
-def _text(current: Sequence[str], target: Sequence[str]) -> str:
+def _format_tasks(current: Sequence[str], target: Sequence[str]) -> str:
     """Return the current tasks of a member and, if its target tasks differ, those after an
     arrow."""
     if current == target:

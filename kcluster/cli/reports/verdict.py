@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
-from kcluster.cli.framework.parameters import shared
+from kcluster.cli.framework.parameters import shared_option
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY
 
 if TYPE_CHECKING:
-    from kcluster.tools.chaos.reports.report import Report
+    from kcluster.tools.chaos.reports.report import LoadReport
 
 
 class VerdictFormat(enum.StrEnum):
@@ -27,14 +27,18 @@ class VerdictFormat(enum.StrEnum):
 
 VerdictOutput = Annotated[
     VerdictFormat,
-    shared("-o, --output", "Output format: text, JSON, JUnit XML, or a page with a time line."),
+    shared_option(
+        "-o, --output", "Output format: text, JSON, JUnit XML, or a page with a time line."
+    ),
 ]
 
 NOT_REPEATED = ("output_format", "progress")
 """Parameters that do not belong to a command that repeats a run."""
 
 
-def store_report(report: Report, cluster: str, bootstrap: str | None, command: str) -> Report:
+def store_report(
+    report: LoadReport, cluster: str, bootstrap: str | None, command: str
+) -> LoadReport:
     """Add the command that repeats the run to the report, store the report for `chaos report`, and
     return it."""
     import msgspec
@@ -42,12 +46,12 @@ def store_report(report: Report, cluster: str, bootstrap: str | None, command: s
     from kcluster.tools.chaos.reports import last_verdict
 
     report = msgspec.structs.replace(report, command=command)
-    if problem := last_verdict.save(report, cluster, bootstrap):
+    if problem := last_verdict.save_report(report, cluster, bootstrap):
         output.note(problem)
     return report
 
 
-def command_of(context: typer.Context, **further: object) -> str:
+def rebuild_command_line(context: typer.Context, **further: object) -> str:
     """Return the command line of this command, with the options that the user has set in any way.
 
     `further` has options that were chosen at random, such as a seed.
@@ -61,7 +65,9 @@ def command_of(context: typer.Context, **further: object) -> str:
         is_given = name in further or (source is not None and source.name != "DEFAULT")
         if not is_given or value is None or name in NOT_REPEATED:
             continue
-        texts = [_text(item) for item in (value if isinstance(value, list | tuple) else [value])]
+        texts = [
+            _format_value(item) for item in (value if isinstance(value, list | tuple) else [value])
+        ]
         if param.param_type_name == "argument":
             arguments += ["--", *texts] if texts[0].startswith("-") or name == "program" else texts
         elif isinstance(value, bool):
@@ -71,43 +77,43 @@ def command_of(context: typer.Context, **further: object) -> str:
     return shlex.join([*words, *arguments])
 
 
-def _text(value: object) -> str:
+def _format_value(value: object) -> str:
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 
-def show(report: Report, output_format: VerdictFormat) -> None:
+def print_verdict(report: LoadReport, output_format: VerdictFormat) -> None:
     match output_format:
         case VerdictFormat.JSON:
             output.json(as_json(report))
         case VerdictFormat.JUNIT:
             from kcluster.tools.chaos.reports import junit
 
-            output.document(junit.document(report))
+            output.document(junit.render_junit(report))
         case VerdictFormat.HTML:
             from kcluster.tools.chaos.reports import html_page
 
-            output.document(html_page.document(report))
+            output.document(html_page.render_html(report))
         case _:
             print_report(report)
 
 
-def as_json(report: Report) -> dict[str, object]:
+def as_json(report: LoadReport) -> dict[str, object]:
     from kcluster.tools.chaos.reports import wording
 
     return wording.as_json(report)
 
 
-def exit_code(report: Report) -> int:
+def exit_code(report: LoadReport) -> int:
     if report.verdict in ("incomplete", "untested"):
         return EXIT_UNHEALTHY
     return 0 if report.verdict == "ok" else EXIT_CHECK_FAILED
 
 
-def print_report(report: Report) -> None:
+def print_report(report: LoadReport) -> None:
     from kcluster.tools.chaos.reports import wording
 
-    if struck := wording.faults_struck(report):
-        output.data(f"warning: {struck}" if wording.warning(report) else struck)
+    if struck := wording.fault_count_sentence(report):
+        output.data(f"warning: {struck}" if wording.few_faults_warning(report) else struck)
     load = report.load
     output.data(
         f"{report.records_per_s:,.0f} records/s of {load.value_bytes} bytes"
@@ -137,10 +143,10 @@ def print_report(report: Report) -> None:
             f" partition {report.longest_partition_gap_ms:,.0f} ms"
         )
     for who, outage in wording.outages(report):
-        output.data(f"time without service for {who}: {wording.waited(outage)}")
+        output.data(f"time without service for {who}: {wording.describe_outage(outage)}")
     if load.readers:
         output.data(
-            f"read {counted(report.polled, 'record')}, {report.repeated:,} of them repeatedly"
+            f"read {pluralize(report.polled, 'record')}, {report.repeated:,} of them repeatedly"
         )
     if report.share is not None:
         output.data(f"share group {load.group}:")
@@ -153,11 +159,11 @@ def print_report(report: Report) -> None:
         f"  diverged {report.diverged:,}"
         + (f"  expired {report.expired:,}" if report.expired else "")
     )
-    if scope := wording.scope(report):
+    if scope := wording.scope_note(report):
         output.data(scope)
-    for name, anomaly in wording.in_order(report):
-        output.data(wording.heading(name, anomaly, report))
-        for line in wording.details(name, anomaly, report):
+    for name, anomaly in wording.sorted_anomalies(report):
+        output.data(wording.anomaly_heading(name, anomaly, report))
+        for line in wording.anomaly_details(name, anomaly, report):
             output.data(f"    {line}")
     for hazard in report.program_warnings:
         output.data(f"warning: {hazard.text}")
@@ -167,6 +173,7 @@ def print_report(report: Report) -> None:
         (output.data if has_program and number == len(report.notes) else output.note)(note)
     whole = [replica for replica in report.replicas if not replica.problem]
     output.data(
-        f"{len(whole)} of {counted(len(report.replicas), 'replica')} read to their high watermark;"
+        f"{len(whole)} of {pluralize(len(report.replicas), 'replica')}"
+        " read to their high watermark;"
         f" {wording.conclusion(report)}"
     )

@@ -23,7 +23,7 @@ _printed: set[str] = set()
 dropped."""
 
 
-def say(reason: str, more: str = "") -> None:
+def print_reason(reason: str, more: str = "") -> None:
     """Print a reason at once, instead of after the two seconds that the client waits."""
     _printed.add(reason)
     output.note(f"{reason}{more}")
@@ -40,13 +40,13 @@ class _PrintingHandler(logging.Handler):
         if not is_printed and now - self._last_logged.get(text, -REPEATED_S) >= REPEATED_S:
             # The text replaces a line of progress, if there is one. That line is printed again.
             if sys.stderr.isatty():
-                output.live("")
+                output.show_progress("")
             output.note(text)
         self._last_logged[text] = now
 
 
 @contextmanager
-def shown() -> Iterator[None]:
+def show_reasons() -> Iterator[None]:
     """Within the context, print why the client waits. With -q nothing is printed."""
     from kcluster.client.runners.driver import LOGGER
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.admin_calls import AdminCalls
+from kcluster.client.admin_calls import AdminBase
 from kcluster.client.runners.interrupts import public
 from kcluster.client.runners.threads import BlockingRunner
 from kcluster.client_core import operations, results
@@ -17,7 +17,7 @@ from kcluster.errors import ApiError
 from kcluster.wire.acl import Acl, AclFilter
 
 
-class AdminMethods(AdminCalls, BlockingRunner):
+class AdminMethods(AdminBase, BlockingRunner):
     @public
     def upsert_user_scram_credentials(self, user: str, password: str) -> None:
         """Create a user or change its password, for SCRAM-SHA-256 and SCRAM-SHA-512.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.client.producer_calls import CLOSE_S, ProducerCalls
+from kcluster.client.producer_calls import CLOSE_S, ProducerBase
 from kcluster.client.runners.asyncio import AsyncRunner
 from kcluster.client.runners.interrupts import public
 from kcluster.client_core.producer import (
@@ -10,7 +10,7 @@ from kcluster.client_core.producer import (
 )
 
 
-class AsyncProducerMethods(ProducerCalls, AsyncRunner):
+class AsyncProducerMethods(ProducerBase, AsyncRunner):
     @public
     async def flush(self, timeout_s: float = CLOSE_S) -> bool:
         """Send all buffered records, and wait until each is acknowledged or has failed.

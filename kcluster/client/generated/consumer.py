@@ -7,14 +7,14 @@ from collections.abc import Iterable, Mapping
 from kcluster.basics.model import TopicPartition
 from kcluster.client.consumer_calls import (
     COMMIT_S,
-    ConsumerCalls,
+    ConsumerBase,
 )
 from kcluster.client.runners.interrupts import public
 from kcluster.client.runners.threads import OneThreadRunner
 from kcluster.client_core.places import ConsumerRecord
 
 
-class ConsumerMethods(ConsumerCalls, OneThreadRunner):
+class ConsumerMethods(ConsumerBase, OneThreadRunner):
     @public
     def poll(
         self, timeout_ms: float = 500, limit: int | None = None, *, stops_at_end: bool = False

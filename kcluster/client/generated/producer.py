@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kcluster.client.producer_calls import CLOSE_S, ProducerCalls
+from kcluster.client.producer_calls import CLOSE_S, ProducerBase
 from kcluster.client.runners.interrupts import public
 from kcluster.client.runners.threads import BlockingRunner
 from kcluster.client_core.producer import (
@@ -10,7 +10,7 @@ from kcluster.client_core.producer import (
 )
 
 
-class ProducerMethods(ProducerCalls, BlockingRunner):
+class ProducerMethods(ProducerBase, BlockingRunner):
     @public
     def flush(self, timeout_s: float = CLOSE_S) -> bool:
         """Send all buffered records, and wait until each is acknowledged or has failed.

@@ -7,12 +7,12 @@ from kcluster.client.runners.interrupts import (
     public,
 )
 from kcluster.client.runners.threads import OneThreadRunner
-from kcluster.client.share_calls import COMMIT_S, ShareCalls
+from kcluster.client.share_calls import COMMIT_S, ShareConsumerBase
 from kcluster.client_core.share_records import AcquiredRecord
 from kcluster.errors import ApiError
 
 
-class ShareConsumerMethods(ShareCalls, OneThreadRunner):
+class ShareConsumerMethods(ShareConsumerBase, OneThreadRunner):
     @public
     def poll(self, timeout_ms: float = 500, limit: int | None = None) -> list[AcquiredRecord]:
         """Return records as soon as there are any, at most `limit`; [] after `timeout_ms`.

@@ -14,12 +14,12 @@ import contextlib
 from typing import TypeVar
 
 from kcluster.basics import clock
-from kcluster.basics.forks import not_here
+from kcluster.basics.forks import used_after_fork_error
 from kcluster.client.runners import interrupts
 from kcluster.client.runners.driver import Transport
-from kcluster.client.runners.interrupts import HELD, raise_held, shielded, wrap_handlers
+from kcluster.client.runners.interrupts import HELD, raise_deferred, shielded, wrap_signal_handlers
 from kcluster.client.runners.runner import CALLBACKS, Runner, Waiting
-from kcluster.client.transport.connect import refused
+from kcluster.client.transport.connect import connection_error
 from kcluster.client.transport.tcp import TcpTransport
 from kcluster.errors import AuthenticationFailed
 
@@ -32,10 +32,10 @@ class AsyncRunner(Runner):
 
     def _connect(self) -> Transport:
         """Start to connect. `_wait_until_connected` waits for the result."""
-        return self._target.begin()
+        return self._target.start_connecting()
 
-    def _open(self, transport: Transport) -> None:
-        super()._open(transport)
+    def _initialize(self, transport: Transport) -> None:
+        super()._initialize(transport)
         self._loop = asyncio.get_running_loop()
         self._waiters: set[asyncio.Future[None]] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -47,7 +47,7 @@ class AsyncRunner(Runner):
         self._loop.add_reader(self._descriptor, self._step)
 
     @shielded
-    async def _connected(self) -> None:
+    async def _wait_until_connected(self) -> None:
         """Return when a broker has accepted a connection. When none does, this closes the client
         and raises UsageError."""
         try:
@@ -59,12 +59,12 @@ class AsyncRunner(Runner):
 
     @shielded
     async def _run(self, waiting: Waiting[T]) -> T:
-        wrap_handlers()
+        wrap_signal_handlers()
         try:
             while True:
                 timeout_ms = next(waiting)
                 if timeout_ms == CALLBACKS:
-                    self._call_back()
+                    self._run_callbacks()
                 else:
                     await self._wait(timeout_ms)
         except StopIteration as end:
@@ -74,11 +74,11 @@ class AsyncRunner(Runner):
             waiting.close()
 
     async def _wait(self, timeout_ms: float) -> None:
-        if self._is_copy:
-            raise not_here(self)
-        has_changed = self._advance()
+        if self._is_forked_copy:
+            raise used_after_fork_error(self)
+        has_changed = self._process_io()
         if HELD:
-            raise_held()
+            raise_deferred()
         if self._failure is not None:
             raise self._failure
         if self._refusal is not None:
@@ -90,7 +90,7 @@ class AsyncRunner(Runner):
             return
         waiter: asyncio.Future[None] = self._loop.create_future()
         self._waiters.add(waiter)
-        timer = self._loop.call_later(timeout_ms / 1000, _wake, waiter)
+        timer = self._loop.call_later(timeout_ms / 1000, _wake_waiter, waiter)
         try:
             await waiter
         finally:
@@ -105,13 +105,13 @@ class AsyncRunner(Runner):
 
     def _wake(self) -> None:
         with contextlib.suppress(RuntimeError):  # The event loop is closed.
-            self._loop.call_soon_threadsafe(raise_held)
+            self._loop.call_soon_threadsafe(raise_deferred)
 
     @shielded
     def _step(self) -> None:
-        self._advance()
+        self._process_io()
 
-    def _advance(self) -> bool:
+    def _process_io(self) -> bool:
         """Send and receive what is possible without waiting. Returns whether anything was sent or
         received; all waiting methods are then woken."""
         self._is_step_due = False
@@ -126,7 +126,7 @@ class AsyncRunner(Runner):
             if is_connecting and isinstance(transport, TcpTransport):
                 has_changed |= transport.is_connected
                 if transport.is_refused:
-                    raise refused(transport)
+                    raise connection_error(transport)
         except Exception as failure:  # `_wait` raises it in the methods that wait
             if isinstance(failure, AuthenticationFailed) and not is_connecting:
                 # The client keeps running: other brokers may accept it, or this one after a change.
@@ -135,17 +135,17 @@ class AsyncRunner(Runner):
                 self._failure = failure
                 self._loop.remove_reader(self._descriptor)
             has_changed = True
-        self._arm()
+        self._schedule_timer()
         if has_changed:
             for waiter in self._waiters:
-                _wake(waiter)
+                _wake_waiter(waiter)
         self._after_step()
         return has_changed
 
     def _after_step(self) -> None:
         """A hook for subclasses, called after each step."""
 
-    def _arm(self) -> None:
+    def _schedule_timer(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -159,17 +159,17 @@ class AsyncRunner(Runner):
         if wait_s:
             # Deadlines are rounded to whole ms. The lower bound avoids a timer that fires too early
             # and has to be set again.
-            self._timer = self._loop.call_later(max(0.0005, min(wait_s)), self._due)
+            self._timer = self._loop.call_later(max(0.0005, min(wait_s)), self._on_timer)
 
     @shielded
-    def _due(self) -> None:
+    def _on_timer(self) -> None:
         self._timer = None
         self._step()
         for waiter in self._waiters:
-            _wake(waiter)
+            _wake_waiter(waiter)
 
     def _close(self) -> None:
-        if self._is_copy:
+        if self._is_forked_copy:
             return  # The event loop shares its epoll with that of the parent.
         if self._timer is not None:
             self._timer.cancel()
@@ -178,9 +178,9 @@ class AsyncRunner(Runner):
             self._loop.remove_reader(self._descriptor)
             self._failure = RuntimeError("this client is closed")
         self._transport.close()
-        interrupts.closed(self)
+        interrupts.unregister_client(self)
 
 
-def _wake(waiter: asyncio.Future[None]) -> None:
+def _wake_waiter(waiter: asyncio.Future[None]) -> None:
     if not waiter.done():
         waiter.set_result(None)

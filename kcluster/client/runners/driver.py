@@ -18,10 +18,10 @@ from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
 from kcluster.basics import clock
-from kcluster.client.read_only import refuse_change
-from kcluster.client_core.exchange import Exchange, Outgoing
-from kcluster.client_core.explanation import Explanation
-from kcluster.client_core.negotiation import CORRELATION, Negotiation, OnUnsupported
+from kcluster.client.read_only import require_read_only
+from kcluster.client_core.exchange import Exchange, OutgoingRequest
+from kcluster.client_core.explanation import WaitExplainer
+from kcluster.client_core.negotiation import CORRELATION, OnUnsupported, VersionNegotiator
 from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.codec.frame import parse_response_header, request_frame
 from kcluster.wire.codec.message import decode
@@ -116,13 +116,13 @@ class SharedTransport(Transport, Protocol):
         """Make the current or the next `wait` return at once. Any thread may call this."""
         ...
 
-    def abandon(self) -> None:
+    def close_after_fork(self) -> None:
         """Close the inherited descriptors in a forked child process, without ending the parent's
         connections."""
         ...
 
 
-class Core(Protocol):
+class ClientStateMachine(Protocol):
     """A state machine of `client_core` that the driver can run."""
 
     exchange: Exchange
@@ -135,24 +135,24 @@ class Core(Protocol):
 class Driver:
     def __init__(
         self,
-        core: Core,
+        core: ClientStateMachine,
         transport: Transport,
         *,
         on_unsupported: OnUnsupported | None = None,
         logs_waits: bool = True,
     ) -> None:
-        """`on_unsupported` is passed to `Negotiation`. With `logs_waits`, long waits are logged to
-        LOGGER."""
+        """`on_unsupported` is passed to `VersionNegotiator`. With `logs_waits`, long waits are
+        logged to LOGGER."""
         self._logs_waits = logs_waits
         self.lock = threading.RLock()
         self._core = core
         self._exchange = core.exchange
-        self._explanation = Explanation(core.exchange)
+        self._explanation = WaitExplainer(core.exchange)
         self._transport = transport
         self._is_read_only = getattr(transport, "is_read_only", False)
         self._shared = transport if isinstance(transport, SharedTransport) else None
-        self._negotiation = None if transport.is_ours else Negotiation(on_unsupported)
-        self._in_flight: dict[tuple[int, int], Outgoing] = {}
+        self._negotiation = None if transport.is_ours else VersionNegotiator(on_unsupported)
+        self._in_flight: dict[tuple[int, int], OutgoingRequest] = {}
         """Requests without a response, by (broker id, correlation id)."""
         if hasattr(transport, "state_of"):
             self._exchange.state_of = transport.state_of
@@ -172,10 +172,10 @@ class Driver:
         if self._shared is not None:
             self._shared.wake()
 
-    def abandon(self) -> None:
+    def close_after_fork(self) -> None:
         """Close the inherited connections of this driver in a forked child process."""
         if self._shared is not None:
-            self._shared.abandon()
+            self._shared.close_after_fork()
 
     @property
     def has_requests(self) -> bool:
@@ -194,47 +194,47 @@ class Driver:
         `step` again: with ZeroMQ, a send can clear the descriptor's signal for a response that has
         already arrived."""
         with self.lock:
-            self._flush()
+            self._send_outgoing()
             deadline = self._core.next_deadline()
         wait_ms = min(timeout_ms, STEP_MS_MAX)
         if deadline is not None:
             wait_ms = min(wait_ms, max(0, deadline - self.now_ms()))
         events = self._transport.wait(wait_ms)
         with self.lock:
-            return self._process(events)
+            return self._process_events(events)
 
-    def _process(self, events: list[Arrived | Lost]) -> bool:
+    def _process_events(self, events: list[Arrived | Lost]) -> bool:
         for event in events:
             if isinstance(event, Lost):
-                self._lost(event.broker_id)
+                self._on_connection_lost(event.broker_id)
             else:
-                self._arrived(event)
+                self._on_response(event)
         now_ms = self.now_ms()
         self._core.tick(now_ms)
-        for broker_id in self._exchange.take_silent():
+        for broker_id in self._exchange.take_timed_out_connections():
             if not self._transport.is_ours:
                 self._transport.hang_up(broker_id)
-                self._lost(broker_id, "it did not respond in time")
+                self._on_connection_lost(broker_id, "it did not respond in time")
         if self._logs_waits and now_ms >= self._next_reason_check_ms:
             self._next_reason_check_ms = now_ms + REASON_CHECK_MS
-            self._log_reason(now_ms)
-        return self._flush() or bool(events)
+            self._log_wait_reason(now_ms)
+        return self._send_outgoing() or bool(events)
 
-    def _flush(self) -> bool:
+    def _send_outgoing(self) -> bool:
         negotiation, has_sent = self._negotiation, False
         while self._exchange.outgoing:
             outgoing, self._exchange.outgoing = self._exchange.outgoing, []
             for request in outgoing if self._is_read_only else ():
-                refuse_change(request.request)
+                require_read_only(request.request)
             if negotiation is not None:
                 outgoing = [
-                    admitted for request in outgoing for admitted in negotiation.admit(request)
+                    admitted for request in outgoing for admitted in negotiation.prepare(request)
                 ]
             self._send(outgoing)
             has_sent = True
         return has_sent
 
-    def _send(self, requests: list[Outgoing]) -> None:
+    def _send(self, requests: list[OutgoingRequest]) -> None:
         unreachable: set[int] = set()
         for outgoing in requests:
             if outgoing.broker_id in unreachable:
@@ -247,27 +247,29 @@ class Driver:
             elif outgoing.response is not None:
                 self._in_flight[outgoing.broker_id, outgoing.correlation] = outgoing
         for broker_id in unreachable:
-            self._lost(broker_id)
+            self._on_connection_lost(broker_id)
 
-    def _log_reason(self, now_ms: int) -> None:
+    def _log_wait_reason(self, now_ms: int) -> None:
         """Log why the client waits. Each reason is logged once, until the client has stopped
         waiting."""
-        reason = self._explanation.reason(now_ms)
+        reason = self._explanation.wait_reason(now_ms)
         if reason is not None and reason not in self._logged_reasons:
             self._logged_reasons.add(reason)
             logging.getLogger(LOGGER).warning("still waiting: %s", reason)
         elif reason is None and self._logged_reasons and not self._exchange.waits.open:
             self._logged_reasons.clear()
 
-    def _lost(self, broker_id: int, why: str = "") -> None:
+    def _on_connection_lost(self, broker_id: int, why: str = "") -> None:
         self._in_flight = {
             key: sent for key, sent in self._in_flight.items() if sent.broker_id != broker_id
         }
         if self._negotiation is not None:
-            self._negotiation.lost(broker_id)
-        self._exchange.lost(broker_id, self.now_ms(), why or self._transport.why_lost(broker_id))
+            self._negotiation.forget_broker(broker_id)
+        self._exchange.on_connection_lost(
+            broker_id, self.now_ms(), why or self._transport.why_lost(broker_id)
+        )
 
-    def _arrived(self, event: Arrived) -> None:
+    def _on_response(self, event: Arrived) -> None:
         frame = memoryview(event.frame)
         if len(frame) < 4:
             raise RemoteProtocolError(
@@ -286,7 +288,7 @@ class Driver:
                 [
                     request
                     for request in released
-                    if request.correlation == CORRELATION or self._exchange.awaits(request)
+                    if request.correlation == CORRELATION or self._exchange.is_still_wanted(request)
                 ]
             )
             return
@@ -302,4 +304,4 @@ class Driver:
                     self._transport.learn(coordinator.node_id, coordinator.host, coordinator.port)
             if not response.coordinators and response.error_code == ErrorCode.NONE:
                 self._transport.learn(response.node_id, response.host, response.port)
-        self._exchange.arrived(correlation, response, self.now_ms())
+        self._exchange.on_response(correlation, response, self.now_ms())

@@ -28,7 +28,7 @@ from typing import Any, Final, Protocol, TypeVar, cast
 
 from kcluster.basics import clock
 from kcluster.basics.signals import ENDING_SIGNALS
-from kcluster.client.arguments import Arguments
+from kcluster.client.arguments import ArgumentChecker
 
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
@@ -51,7 +51,7 @@ _shielded: Final[set[CodeType]] = set()
 _clients: Final[dict[int, weakref.ref[Interruptible]]] = {}
 """The open clients, by their `id`."""
 _handlers: list[object] = []
-"""The handlers of ENDING_SIGNALS after the last call of `wrap_handlers`."""
+"""The handlers of ENDING_SIGNALS after the last call of `wrap_signal_handlers`."""
 
 
 # --- shields
@@ -67,7 +67,7 @@ def shielded(function: F) -> F:
     return function
 
 
-def uninterrupted(method: F, arguments: Arguments | None = None) -> F:
+def uninterrupted(method: F, arguments: ArgumentChecker | None = None) -> F:
     """Decorate a method or a coroutine, so that Ctrl-C is deferred until it waits or returns.
 
     If the deferred exception is raised in place of the result of a method `name`, the result is
@@ -77,10 +77,10 @@ def uninterrupted(method: F, arguments: Arguments | None = None) -> F:
 
     @functools.wraps(method)
     @shielded
-    def call(self: Any, *args: Any, **given: Any) -> Any:
+    def shielded_call(self: Any, *args: Any, **given: Any) -> Any:
         try:
             if arguments is not None and (args or given):
-                args, given = arguments.taken(args, given)
+                args, given = arguments.convert_all(args, given)
             result = method(self, *args, **given)
         except BaseException:
             if HELD:
@@ -91,10 +91,10 @@ def uninterrupted(method: F, arguments: Arguments | None = None) -> F:
 
     @functools.wraps(method)
     @shielded
-    async def coroutine(self: Any, *args: Any, **given: Any) -> Any:
+    async def shielded_coroutine(self: Any, *args: Any, **given: Any) -> Any:
         try:
             if arguments is not None and (args or given):
-                args, given = arguments.taken(args, given)
+                args, given = arguments.convert_all(args, given)
             result = await method(self, *args, **given)
         except BaseException:
             if HELD:
@@ -102,13 +102,13 @@ def uninterrupted(method: F, arguments: Arguments | None = None) -> F:
             raise
         return leave_shield(result, getattr(self, give_back, None)) if HELD else result
 
-    return cast("F", coroutine if inspect.iscoroutinefunction(method) else call)
+    return cast("F", shielded_coroutine if inspect.iscoroutinefunction(method) else shielded_call)
 
 
 def public(method: F) -> F:
     """Decorate a public client method, so that its arguments are checked (`checked`) and Ctrl-C is
     deferred (`uninterrupted`)."""
-    return uninterrupted(method, Arguments(method, method.__name__, has_self=True))
+    return uninterrupted(method, ArgumentChecker(method, method.__name__, has_self=True))
 
 
 def leave_shield(result: T, give_back: Callable[[T], None] | None = None) -> T:
@@ -117,17 +117,17 @@ def leave_shield(result: T, give_back: Callable[[T], None] | None = None) -> T:
     if _is_main_thread() and not _is_shielded(sys._getframe(1).f_back):
         if give_back is not None:
             give_back(result)
-        raise_held()
+        raise_deferred()
     return result
 
 
-def raise_held() -> None:
+def raise_deferred() -> None:
     """Raise the deferred exception, if there is one and this is the main thread."""
     if HELD and _is_main_thread():
         raise HELD.pop()[0]
 
 
-def call_program(calls: Iterable[tuple[Callable[[T], object], T]]) -> None:
+def run_user_callbacks(calls: Iterable[tuple[Callable[[T], object], T]]) -> None:
     """Call each callback of the program with its argument. Ctrl-C can interrupt them."""
     for callback, argument in calls:
         callback(argument)
@@ -136,7 +136,7 @@ def call_program(calls: Iterable[tuple[Callable[[T], object], T]]) -> None:
 def _is_shielded(frame: FrameType | None) -> bool:
     while frame is not None and frame.f_code not in _shielded:
         frame = frame.f_back
-        if frame is not None and frame.f_code is call_program.__code__:
+        if frame is not None and frame.f_code is run_user_callbacks.__code__:
             return False
     return frame is not None
 
@@ -148,7 +148,7 @@ def _is_main_thread() -> bool:
 # --- signal handlers
 
 
-class _Wrapper:
+class _DeferringHandler:
     """A signal handler that calls the program's handler, and defers its exception while a shielded
     function runs."""
 
@@ -170,7 +170,7 @@ class _Wrapper:
                     client._wake()
 
 
-def wrap_handlers() -> None:
+def wrap_signal_handlers() -> None:
     """Wrap the signal handlers that the program has set since the last call. This does nothing
     outside the main thread."""
     get = _signal.getsignal
@@ -182,21 +182,21 @@ def wrap_handlers() -> None:
         module = getattr(getattr(handler, "func", handler), "__module__", None) or ""
         if callable(handler) and module != __name__ and not module.startswith("asyncio."):
             with contextlib.suppress(ValueError):  # Only the main interpreter can set handlers.
-                _signal.signal(number, _Wrapper(handler))
+                _signal.signal(number, _DeferringHandler(handler))
     _handlers[:] = map(_signal.getsignal, ENDING_SIGNALS)
 
 
-def opened(client: Interruptible) -> None:
+def register_client(client: Interruptible) -> None:
     key = id(client)
     _clients[key] = weakref.ref(client, lambda _: _clients.pop(key, None))
-    wrap_handlers()
+    wrap_signal_handlers()
 
 
-def closed(client: Interruptible) -> None:
+def unregister_client(client: Interruptible) -> None:
     """Forget a closed client. After the last one, restore the program's own signal handlers."""
     _clients.pop(id(client), None)
     if not _clients and _is_main_thread():
         _handlers.clear()
         for number in ENDING_SIGNALS:
-            if isinstance(wrapper := _signal.getsignal(number), _Wrapper):
+            if isinstance(wrapper := _signal.getsignal(number), _DeferringHandler):
                 _signal.signal(number, wrapper.handler)

@@ -22,9 +22,9 @@ from typing import (
 )
 
 from kcluster.basics import clock
-from kcluster.basics.forks import OfOneProcess, watch
+from kcluster.basics.forks import ProcessBound, watch_for_fork
 from kcluster.client.runners import interrupts
-from kcluster.client.runners.driver import Core, Driver, Transport
+from kcluster.client.runners.driver import ClientStateMachine, Driver, Transport
 from kcluster.client.transport.connect import Target, Where
 from kcluster.client_core.pending_requests import Timeouts
 
@@ -43,7 +43,7 @@ CALLBACKS: Final = -1.0
 Other threads may use the client meanwhile, and so may the callbacks."""
 
 
-class OldNames(TypedDict, total=False):
+class LegacyArguments(TypedDict, total=False):
     """The old names of the arguments of all clients, for type checkers. `arguments.checked`
     replaces them before a constructor runs."""
 
@@ -51,24 +51,26 @@ class OldNames(TypedDict, total=False):
     patience: Timeouts | None
 
 
-class Runner(OfOneProcess):
+class Runner(ProcessBound):
     """The base class of all clients: it has a state machine, and the driver that runs it.
 
     A client has two subclasses of this one as its bases. The first has its arguments and its
-    methods, such as `ConsumerCalls`. The second, `BlockingRunner` or `AsyncRunner`, waits."""
+    methods, such as `ConsumerBase`. The second, `BlockingRunner` or `AsyncRunner`, waits."""
 
     _core: Any
     """The `ClientStateMachine`. If it has a method `unsupported`, that gets the requests which a
     broker does not support."""
 
-    def __init__(self, target: Target, make_core: Callable[[list[int]], Core]) -> None:
+    def __init__(
+        self, target: Target, make_core: Callable[[list[int]], ClientStateMachine]
+    ) -> None:
         """Connect. `make_core` gets the ids of the brokers that can be reached."""
         self._target, self._make_core = target, make_core
-        self._open(self._connect())
-        watch(self)
-        interrupts.opened(self)
+        self._initialize(self._connect())
+        watch_for_fork(self)
+        interrupts.register_client(self)
 
-    def _open(self, transport: Transport) -> None:
+    def _initialize(self, transport: Transport) -> None:
         """Make a new state machine for this transport. Subclasses add their own state."""
         self._core = self._make_core(transport.brokers())
         self._transport = transport
@@ -91,20 +93,22 @@ class Runner(OfOneProcess):
         """Interrupt the wait for sockets. See `interrupts.Interruptible`."""
         self._driver.wake()
 
-    def _call_back(self) -> None:
+    def _run_callbacks(self) -> None:
         """Run the program's pending callbacks. Subclasses override this."""
 
     def _now_ms(self) -> int:
         return self._driver.now_ms()
 
-    def _result(self, admin: AdminCore, operation: Operation[T], timeout_ms: int) -> Waiting[T]:
+    def _wait_for_operation(
+        self, admin: AdminCore, operation: Operation[T], timeout_ms: int
+    ) -> Waiting[T]:
         """Run an operation, and return its result or raise its error."""
         running = admin.start(operation, self._now_ms(), timeout_ms)
         try:
             while not running.is_done:
                 yield 1000
         finally:
-            admin.forget(running)
+            admin.cancel(running)
         if running.error is not None:
             raise running.error
         return running.result  # type: ignore[return-value]
@@ -112,7 +116,7 @@ class Runner(OfOneProcess):
     def forked(self) -> None:
         """kcluster calls this in a forked child process. See `forks.Forkable`."""
         super().forked()
-        self._driver.abandon()
+        self._driver.close_after_fork()
 
 
 class Deadline:
@@ -133,7 +137,7 @@ class Deadline:
         return self.left_ms <= 0
 
 
-class Timeout(Deadline):
+class CallTimeout(Deadline):
     """The deadline of a method that waits. It is not over before the first wait, so that a call
     with a timeout of 0 sends and receives, too."""
 

@@ -23,10 +23,10 @@ import threading
 import weakref
 from typing import Final, TypeVar
 
-from kcluster.basics.forks import not_here
+from kcluster.basics.forks import used_after_fork_error
 from kcluster.client.runners import interrupts
 from kcluster.client.runners.driver import STEP_MS_MAX, Transport
-from kcluster.client.runners.interrupts import HELD, raise_held, wrap_handlers
+from kcluster.client.runners.interrupts import HELD, raise_deferred, wrap_signal_handlers
 from kcluster.client.runners.runner import CALLBACKS, Runner, Waiting
 from kcluster.errors import InvalidInput, UsageError
 
@@ -50,10 +50,10 @@ class BlockingRunner(Runner):
     thread."""
 
     def _connect(self) -> Transport:
-        return self._target.reach()
+        return self._target.connect()
 
-    def _open(self, transport: Transport) -> None:
-        super()._open(transport)
+    def _initialize(self, transport: Transport) -> None:
+        super()._initialize(transport)
         self._changed = threading.Condition(self._lock)
         """Notified after each step of the driving thread, if other threads wait for one."""
         self._waiting = 0
@@ -69,7 +69,7 @@ class BlockingRunner(Runner):
         """When the background thread next checks the state machine, unless it is woken before."""
         self._alone_until_ms = NEVER_MS
         """Before this time, a new record has to wake a thread, because none would send it soon."""
-        self._background: _Background | None = None
+        self._background: _BackgroundThread | None = None
         self._failure: BaseException | None = None
         """The background thread stores its error here. The next method that waits raises it."""
         self._is_closed = False
@@ -81,9 +81,9 @@ class BlockingRunner(Runner):
 
     def _run(self, waiting: Waiting[T]) -> T:
         """Run a method to its end in this thread. The caller is shielded from interrupts."""
-        if self._is_copy:
-            self._begin_anew()
-        wrap_handlers()
+        if self._is_forked_copy:
+            self._reconnect_after_fork()
+        wrap_signal_handlers()
         try:
             while True:
                 with self._lock:
@@ -93,26 +93,26 @@ class BlockingRunner(Runner):
                         result: T = end.value
                         return result
                     if HELD:
-                        raise_held()
-                    drives = timeout_ms != CALLBACKS and self._drives(timeout_ms)
+                        raise_deferred()
+                    drives = timeout_ms != CALLBACKS and self._drive_or_wait(timeout_ms)
                 if drives:
                     self._step(int(timeout_ms))
                 elif timeout_ms == CALLBACKS:
-                    self._call_back()
+                    self._run_callbacks()
         finally:
             with self._lock:
                 waiting.close()
                 if not self._is_closed:
-                    self._hand_over()
+                    self._hand_over_io()
 
-    def _drives(self, timeout_ms: float) -> bool:
+    def _drive_or_wait(self, timeout_ms: float) -> bool:
         """Return True if this thread becomes the one that does the I/O. Otherwise wait for the next
         step of the thread that does. The caller holds the lock. Raises UsageError if the client is
         closed."""
         if self._is_closed:
-            raise self._closed()
-        self._raise_failure()
-        if self._takes_over():
+            raise self._closed_error()
+        self._raise_background_error()
+        if self._try_become_driver():
             return True
         if self._driven_by == BACKGROUND or self._driver.has_requests:
             self._driver.wake()
@@ -124,12 +124,12 @@ class BlockingRunner(Runner):
                 self._waiting -= 1
         return False
 
-    def _raise_failure(self) -> None:
+    def _raise_background_error(self) -> None:
         if self._failure is not None:
             failure, self._failure = self._failure, None
             raise failure
 
-    def _takes_over(self) -> bool:
+    def _try_become_driver(self) -> bool:
         """Make this thread the one that does the I/O, unless another one does, and return whether
         that succeeded. The caller holds the lock."""
         self._stepped_ms = self._now_ms()
@@ -152,11 +152,11 @@ class BlockingRunner(Runner):
                 if self._waiting:
                     self._changed.notify_all()
 
-    def _serve(self) -> None:
+    def _poll_io(self) -> None:
         """Send and receive what is possible without waiting, or have the driving thread do it."""
-        wrap_handlers()
+        wrap_signal_handlers()
         with self._lock:
-            drives = self._takes_over()
+            drives = self._try_become_driver()
         if drives:
             self._step(0)
         else:
@@ -164,11 +164,11 @@ class BlockingRunner(Runner):
 
     def _send_soon(self) -> None:
         with self._lock:
-            self._hand_over()
+            self._hand_over_io()
 
     # --- the background thread
 
-    def _hand_over(self) -> None:
+    def _hand_over_io(self) -> None:
         """Leave the pending I/O to another thread, because this one is leaving a method. The caller
         holds the lock."""
         if self._driven_by is not None:
@@ -177,21 +177,21 @@ class BlockingRunner(Runner):
                 self._driver.wake()
         elif self._needs_background:
             if self._due_ms() < self._background_at_ms:
-                self._look_soon()
+                self._wake_io_thread()
             else:
                 self._alone_until_ms = self._background_at_ms - QUIET_MS
 
-    def _look_soon(self) -> None:
+    def _wake_io_thread(self) -> None:
         """Wake the driving thread or the background thread, because something is due earlier than
         it expects."""
-        wrap_handlers()
+        wrap_signal_handlers()
         with self._lock:
             self._alone_until_ms = 0
             if self._driven_by is not None:
                 self._driver.wake()
                 return
             if self._background is None:
-                self._background = _Background(self)
+                self._background = _BackgroundThread(self)
             self._background_at_ms = 0
             self._background.bell.put(self)
 
@@ -203,7 +203,7 @@ class BlockingRunner(Runner):
         deadline_ms = self._driver.next_deadline_ms()
         return NEVER_MS if deadline_ms is None else max(deadline_ms, self._stepped_ms + QUIET_MS)
 
-    def _attend(self) -> float | None:
+    def _run_background_steps(self) -> float | None:
         """Do I/O in the background thread while something is due and no other thread wants to.
         Return the seconds until the next call, or None to sleep until the thread is woken."""
         while True:
@@ -227,7 +227,7 @@ class BlockingRunner(Runner):
                 self._background_at_ms = self._alone_until_ms = NEVER_MS
                 return None
 
-    def _is_busy(self) -> bool:
+    def _has_unfinished_work(self) -> bool:
         """Whether the background thread has to finish something even if the program has dropped
         this client. For subclasses."""
         return False
@@ -236,12 +236,12 @@ class BlockingRunner(Runner):
 
     def _ensure_usable(self) -> None:
         """Raise UsageError if this client is closed. In a forked child process, connect again."""
-        if self._is_copy:
-            self._begin_anew()
+        if self._is_forked_copy:
+            self._reconnect_after_fork()
         elif self._is_closed:
-            raise self._closed()
+            raise self._closed_error()
 
-    def _closed(self) -> UsageError:
+    def _closed_error(self) -> UsageError:
         kind = type(self).__name__
         return UsageError(
             f"this {kind} is closed", "its `close` was called, or its `with` block is over",
@@ -250,7 +250,7 @@ class BlockingRunner(Runner):
 
     def _close(self) -> None:
         """Close the connections. Threads that are in a method get an error."""
-        if self._is_copy:
+        if self._is_forked_copy:
             return
         with self._lock:
             if self._is_closed:
@@ -265,7 +265,7 @@ class BlockingRunner(Runner):
                 self._waiting -= 1
             self._changed.notify_all()
         self._transport.close()
-        interrupts.closed(self)
+        interrupts.unregister_client(self)
 
     # --- child processes
 
@@ -275,36 +275,36 @@ class BlockingRunner(Runner):
         self._is_usable = False
         self._lock = threading.RLock()
 
-    def _begin_anew(self) -> None:
+    def _reconnect_after_fork(self) -> None:
         """Connect again, because a forked child process uses this client. Raises UsageError if the
         program supplied the transport, because both processes would use it."""
         if isinstance(self._target.where, Transport):
-            raise not_here(self)
+            raise used_after_fork_error(self)
         with self._lock:
-            if self._is_copy:
-                self._open(self._target.begin())
+            if self._is_forked_copy:
+                self._initialize(self._target.start_connecting())
 
 
 class OneThreadRunner(BlockingRunner):
     """The base class of clients that only one thread at a time can use, which are the consumers."""
 
-    def _open(self, transport: Transport) -> None:
-        super()._open(transport)
+    def _initialize(self, transport: Transport) -> None:
+        super()._initialize(transport)
         self._thread = threading.RLock()
         """Held by the thread that uses this consumer."""
 
     def _run(self, waiting: Waiting[T]) -> T:
-        self._claim()
+        self._claim_for_thread()
         try:
             return super()._run(waiting)
         finally:
             self._thread.release()
 
-    def _claim(self) -> None:
+    def _claim_for_thread(self) -> None:
         """Acquire `_thread`. Raises UsageError while another thread uses this consumer, as Java's
         consumer does."""
-        if self._is_copy:
-            raise not_here(self)
+        if self._is_forked_copy:
+            raise used_after_fork_error(self)
         if not self._thread.acquire(blocking=False):
             kind = type(self).__name__
             raise InvalidInput(
@@ -313,7 +313,7 @@ class OneThreadRunner(BlockingRunner):
             )  # fmt: skip
 
 
-class _Background:
+class _BackgroundThread:
     """The background thread of one client. It ends when the client is closed or dropped."""
 
     def __init__(self, client: BlockingRunner) -> None:
@@ -323,13 +323,15 @@ class _Background:
         bell = self.bell
         watched = weakref.ref(client, lambda _: bell.put(None))
         name = f"kcluster {type(client).__name__}"
-        threading.Thread(target=_attend, args=(watched, bell), name=name, daemon=True).start()
+        threading.Thread(
+            target=_background_loop, args=(watched, bell), name=name, daemon=True
+        ).start()
 
 
 _Bell = queue.SimpleQueue[BlockingRunner | None]
 
 
-def _attend(watched: weakref.ref[BlockingRunner], bell: _Bell) -> None:
+def _background_loop(watched: weakref.ref[BlockingRunner], bell: _Bell) -> None:
     wait_s: float | None = None
     while True:
         client: BlockingRunner | None
@@ -339,6 +341,6 @@ def _attend(watched: weakref.ref[BlockingRunner], bell: _Bell) -> None:
             client = watched()
         if client is None or client._is_closed:
             return
-        wait_s = client._attend()
-        if not client._is_busy():
+        wait_s = client._run_background_steps()
+        if not client._has_unfinished_work():
             del client

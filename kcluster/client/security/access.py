@@ -16,12 +16,12 @@ import tempfile
 from pathlib import Path
 from typing import Any, Final
 
-from kcluster.basics.model import address_text
+from kcluster.basics.model import format_address
 from kcluster.client.security import key_stores
 from kcluster.client.security.settings import PEM, ClientSecurity
-from kcluster.client_core.authentication import OtherMechanism, SaslExchange, choose
+from kcluster.client_core.authentication import SaslExchange, UnsupportedMechanism, choose_mechanism
 from kcluster.client_core.credentials import OAUTHBEARER, PLAIN, WITH_PASSWORD, Credentials
-from kcluster.client_core.mechanisms import Refused
+from kcluster.client_core.mechanisms import SaslRefused
 from kcluster.errors import (
     AuthenticationFailed,
     ConnectionOptions,
@@ -64,7 +64,7 @@ ALERTS: Final = {
 """The meaning of each TLS alert of a broker, keyed by the end of the alert's name in OpenSSL."""
 
 
-def _alert(error: ssl.SSLError) -> str:
+def _explain_alert(error: ssl.SSLError) -> str:
     """Return the meaning of the broker's TLS alert, or "" if the error is not in ALERTS."""
     reason = error.reason or ""
     return next((ALERTS[ending] for ending in ALERTS if reason.endswith(ending)), "")
@@ -104,14 +104,14 @@ class TlsSocket(ssl.SSLSocket):
             if not got:
                 raise BlockingIOError from None
         except ssl.SSLError as error:
-            if _alert(error):
+            if _explain_alert(error):
                 self.problem = error
             if not got:
                 raise ConnectionResetError(errno.ECONNRESET, str(error)) from None
         return got
 
 
-class Access:
+class ConnectionSecurity:
     """The TLS context and the SASL settings that all connections of a client share."""
 
     def __init__(self, security: ClientSecurity) -> None:
@@ -130,7 +130,7 @@ class Access:
     def user(self) -> str:
         return self._security.user
 
-    def encrypted(self, opened: socket.socket, host: str) -> ssl.SSLSocket:
+    def wrap_socket(self, opened: socket.socket, host: str) -> ssl.SSLSocket:
         """Wrap the socket with TLS. The caller does the handshake."""
         assert self._context is not None
         return self._context.wrap_socket(
@@ -145,7 +145,7 @@ class Access:
             return None
         mechanism, token = self._mechanism or WITH_PASSWORD[0], ""
         if mechanism == OAUTHBEARER:
-            token = file_text(security.token_file, "the token").strip()
+            token = read_file_or_pem(security.token_file, "the token").strip()
             if not token.isascii():
                 what = f"cannot read the token in {security.token_file}"
                 raise InvalidInput(what, "it is not text in ASCII")
@@ -154,27 +154,29 @@ class Access:
         )
         return SaslExchange(credentials, secrets.token_urlsafe(24), "kcluster")
 
-    def accepts(self, other: OtherMechanism) -> bool:
+    def switch_mechanism(self, other: UnsupportedMechanism) -> bool:
         """Switch to one of the SASL mechanisms that the broker offers. Return whether that is
         possible."""
-        chosen = choose(other.offered, is_encrypted=self.is_encrypted)
+        chosen = choose_mechanism(other.offered, is_encrypted=self.is_encrypted)
         if self._security.mechanism or chosen in ("", other.wanted):
             return False
         self._mechanism = chosen
         return True
 
 
-def not_accepted(address: tuple[str, int], error: Exception, user: str) -> AuthenticationFailed:
+def authentication_error(
+    address: tuple[str, int], error: Exception, user: str
+) -> AuthenticationFailed:
     """Build the error for a failed TLS handshake or SASL authentication with this broker."""
-    at = address_text(*address)
-    if isinstance(error, OtherMechanism | Refused):
+    at = format_address(*address)
+    if isinstance(error, UnsupportedMechanism | SaslRefused):
         what = f"{at} refuses user {user}" if user else f"{at} refuses the token"
-        is_plain = isinstance(error, OtherMechanism) and PLAIN in error.offered
+        is_plain = isinstance(error, UnsupportedMechanism) and PLAIN in error.offered
         hint = "sasl.mechanism=PLAIN in a properties file; it sends the password itself"
         return AuthenticationFailed(what, str(error), hint if is_plain else "")
     if isinstance(error, UsageError):
         return AuthenticationFailed(error.what, error.why, error.hint)
-    why, hint = tls_problem(error), ""
+    why, hint = explain_tls_error(error), ""
     if is_unknown_ca(error):
         hint = ConnectionOptions("--ca FILE, or ssl.truststore.location in a properties file")
     elif isinstance(error, ssl.SSLCertVerificationError):
@@ -187,7 +189,7 @@ def is_unknown_ca(error: Exception) -> bool:
     return isinstance(error, ssl.SSLCertVerificationError) and error.verify_code in UNKNOWN_CA
 
 
-def tls_problem(error: Exception) -> str:
+def explain_tls_error(error: Exception) -> str:
     match error:
         case ssl.SSLCertVerificationError(verify_code=code) if code in OTHER_HOST:
             return f"its certificate is for another host: {error.verify_message.rstrip('.')}"
@@ -196,7 +198,9 @@ def tls_problem(error: Exception) -> str:
             return REASONS.get(error.verify_code, other)
         case ssl.SSLError(reason=str() as reason):
             is_tls = reason not in _NO_TLS
-            return _alert(error) or (f"the handshake failed: {reason}" if is_tls else NOT_TLS)
+            return _explain_alert(error) or (
+                f"the handshake failed: {reason}" if is_tls else NOT_TLS
+            )
     return str(error)
 
 
@@ -222,51 +226,51 @@ def tls_context(security: ClientSecurity) -> ssl.SSLContext:
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if security.ca:
-        trusted = key_stores.pem(file_text(security.ca, "the CA certificates"))
+        trusted = key_stores.normalize_pem(read_file_or_pem(security.ca, "the CA certificates"))
         try:
             context.load_verify_locations(cadata=trusted)
         except (ssl.SSLError, ValueError) as error:
-            raise _unusable(security.ca, "CA certificates", error) from None
+            raise _unusable_pem_error(security.ca, "CA certificates", error) from None
     else:
         context.load_default_certs()
     if security.certificate:
-        _load_key(context, security)
+        _load_client_certificate(context, security)
     return context
 
 
-def _load_key(context: ssl.SSLContext, security: ClientSecurity) -> None:
+def _load_client_certificate(context: ssl.SSLContext, security: ClientSecurity) -> None:
     source = security.certificate
     # Without a password, OpenSSL would ask for it in the terminal.
-    password = security.key_password or _no_password
+    password = security.key_password or _raise_missing_password
     try:
         if PEM not in source and Path(source).expanduser().read_bytes().isascii():
             context.load_cert_chain(Path(source).expanduser(), password=password)
             return
         # Python loads keys from files only. Only the owner can read this one.
         with tempfile.NamedTemporaryFile("w", suffix=".pem") as file:
-            file.write(key_stores.pem(file_text(source, "the client certificate")))
+            file.write(key_stores.normalize_pem(read_file_or_pem(source, "the client certificate")))
             file.flush()
             context.load_cert_chain(file.name, password=password)
     except (OSError, ValueError) as error:
-        raise _unusable(source, "client certificate and private key", error) from None
+        raise _unusable_pem_error(source, "client certificate and private key", error) from None
 
 
-def _no_password() -> str:
+def _raise_missing_password() -> str:
     raise ValueError("the private key is encrypted, and there is no password for it")
 
 
-def file_text(given: str, what: str) -> str:
+def read_file_or_pem(given: str, what: str) -> str:
     """Return `given` itself if it is PEM, and otherwise the text of the file that it names."""
     if PEM in given:
         return given
     try:
-        return key_stores.text(Path(given).expanduser().read_bytes())
+        return key_stores.decode_text(Path(given).expanduser().read_bytes())
     except (OSError, ValueError) as error:
         why = error.strerror if isinstance(error, OSError) else ""
         raise InvalidInput(f"cannot read {what} in {given}", why or str(error)) from None
 
 
-def _unusable(given: str, what: str, error: Exception) -> UsageError:
+def _unusable_pem_error(given: str, what: str, error: Exception) -> UsageError:
     where = "the settings have" if PEM in given else f"{given} has"
     reason = getattr(error, "reason", None) or getattr(error, "strerror", None) or str(error)
     return InvalidInput(f"{where} no usable {what}", reason, "openssl x509 -text -in FILE")
@@ -281,44 +285,44 @@ def open_socket(
     """Open a blocking connection to a broker, with TLS and authentication done. Each step may take
     `timeout_s`. Raises OSError if the broker cannot be reached, and AuthenticationFailed if the
     handshake or the authentication fails."""
-    access = Access(security) if security is not None else None
+    access = ConnectionSecurity(security) if security is not None else None
     while True:
         sasl = access.sasl_exchange() if access is not None else None
         opened = socket.create_connection(address, timeout_s)
         if access is None:
             return opened
         try:
-            return secured(opened, address[0], access, sasl)
-        except OtherMechanism as other:
-            if not access.accepts(other):
-                raise not_accepted(address, other, access.user) from None
-        except (Refused, ssl.SSLError, RemoteProtocolError) as error:
-            raise not_accepted(address, error, access.user) from None
+            return secure_socket(opened, address[0], access, sasl)
+        except UnsupportedMechanism as other:
+            if not access.switch_mechanism(other):
+                raise authentication_error(address, other, access.user) from None
+        except (SaslRefused, ssl.SSLError, RemoteProtocolError) as error:
+            raise authentication_error(address, error, access.user) from None
 
 
-def secured(
-    opened: socket.socket, host: str, access: Access, sasl: SaslExchange | None
+def secure_socket(
+    opened: socket.socket, host: str, access: ConnectionSecurity, sasl: SaslExchange | None
 ) -> socket.socket:
     """Do the TLS handshake and the SASL authentication on a blocking socket. An error closes the
     socket."""
     try:
         if access.is_encrypted:
-            opened = encrypted = access.encrypted(opened, host)
+            opened = encrypted = access.wrap_socket(opened, host)
             encrypted.do_handshake()
         request = None if sasl is None else sasl.begin()
         while sasl is not None and request is not None:
             opened.sendall(request)
-            size = int.from_bytes(_exactly(opened, 4), "big")
+            size = int.from_bytes(_receive_exactly(opened, 4), "big")
             if size > FRAME_BYTES_MAX:
                 raise RemoteProtocolError("it does not speak Kafka's protocol at this port")
-            request = sasl.on_response(_exactly(opened, size))
+            request = sasl.on_response(_receive_exactly(opened, size))
     except BaseException:
         opened.close()
         raise
     return opened
 
 
-def _exactly(opened: socket.socket, size: int) -> bytes:
+def _receive_exactly(opened: socket.socket, size: int) -> bytes:
     parts = []
     while size:
         part = opened.recv(size)

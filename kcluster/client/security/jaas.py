@@ -35,7 +35,7 @@ _LETTERS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Login:
+class LoginModuleConfig:
     module: str
     """The class name of the login module."""
     options: dict[str, str]
@@ -45,10 +45,10 @@ class Login:
         return self.module.rpartition(".")[2] in WITH_PASSWORD
 
 
-def parse(text: str, warn: Callable[[str], None]) -> Login:
+def parse(text: str, warn: Callable[[str], None]) -> LoginModuleConfig:
     """Parse a value of `sasl.jaas.config`, or raise ValueError. `warn` is called with each reason
     for which only Java would refuse the text. No message contains a value."""
-    tokens = _tokens(text, warn)
+    tokens = _tokenize(text, warn)
     if not tokens:
         raise ValueError("it is missing or empty")
     if tokens[-1] != (";", True):
@@ -68,10 +68,10 @@ def parse(text: str, warn: Callable[[str], None]) -> Login:
     # Some products put a package of their own in front of Kafka's.
     if not module.endswith(full := WITH_PASSWORD.get(module.rpartition(".")[2], "")):
         warn(f"the login module in sasl.jaas.config has to be called {full}")
-    return Login(module, options)
+    return LoginModuleConfig(module, options)
 
 
-def _tokens(text: str, warn: Callable[[str], None]) -> list[tuple[str, bool]]:
+def _tokenize(text: str, warn: Callable[[str], None]) -> list[tuple[str, bool]]:
     """Split the text into tokens, each with a flag that says whether it is `;` or `=`."""
     tokens, position = [], 0
     while position < len(text):
@@ -90,12 +90,12 @@ def _tokens(text: str, warn: Callable[[str], None]) -> list[tuple[str, bool]]:
         if kind is not None:
             value = token[kind]
             if kind in ("double", "single"):
-                value = _ESCAPE.sub(_unescaped, value)
+                value = _ESCAPE.sub(_unescape_match, value)
             tokens.append((value, kind == "mark"))
     return tokens
 
 
-def _unescaped(match: re.Match[str]) -> str:
+def _unescape_match(match: re.Match[str]) -> str:
     letter = match[1]
     if letter[0] in "01234567":
         return chr(int(letter, 8))

@@ -27,15 +27,17 @@ UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 Warn = Callable[[str], None]
 
 
-def trust_store(given: Mapping[str, str], warn: Warn) -> str:
+def load_trust_store(given: Mapping[str, str], warn: Warn) -> str:
     """Return the certificates that these settings trust as PEM, or "" if they name none."""
-    return _store(given, "trust", ("ssl.truststore.certificates",), warn)
+    return _load_store(given, "trust", ("ssl.truststore.certificates",), warn)
 
 
-def key_store(given: Mapping[str, str], warn: Warn) -> str:
+def load_key_store(given: Mapping[str, str], warn: Warn) -> str:
     """Return the private key and the certificates of these settings as PEM, or "" if they name
     none."""
-    key_pem = _store(given, "key", ("ssl.keystore.key", "ssl.keystore.certificate.chain"), warn)
+    key_pem = _load_store(
+        given, "key", ("ssl.keystore.key", "ssl.keystore.certificate.chain"), warn
+    )
     if re.search(f"{PEM}(RSA|EC|DSA) PRIVATE KEY", key_pem):
         warn("the private key has to be PKCS8, which `openssl pkcs8 -topk8` makes of it")
     if "ssl.key.password" in given and f"{PEM}PRIVATE KEY" in key_pem:
@@ -46,7 +48,7 @@ def key_store(given: Mapping[str, str], warn: Warn) -> str:
     return key_pem
 
 
-def _store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], warn: Warn) -> str:
+def _load_store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], warn: Warn) -> str:
     """Load a trust store or key store as PEM. `kind` is "trust" or "key", and `inline` names the
     settings that can contain the PEM text itself."""
     store = f"ssl.{kind}store"
@@ -61,9 +63,9 @@ def _store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], warn: W
         if location.startswith("~"):
             warn(f"{store}.location begins with ~, which only a shell replaces")
         path = Path(location)
-        content = _read(path, f"{kind} store")
-        if PEM not in text(content):
-            converted = _from_pkcs12(path, content, password or "", kind, warn)
+        content = _read_store_file(path, f"{kind} store")
+        if PEM not in decode_text(content):
+            converted = _pkcs12_to_pem(path, content, password or "", kind, warn)
             if given.get(f"{store}.type", "JKS").upper() not in ("JKS", "PKCS12"):
                 warn(f"{path} needs {store}.type=PKCS12")
             if kind == "key" and password is None:
@@ -71,7 +73,7 @@ def _store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], warn: W
             return converted
         if content.startswith(UTF_16):
             warn(f"{path} is saved as UTF-16")
-        texts = {location: text(content)}
+        texts = {location: decode_text(content)}
     if not any(texts.values()):
         if password is not None:
             warn(f"{store}.password is set without {store}.location")
@@ -88,15 +90,15 @@ def _store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], warn: W
                 f"Java reads only the last of the certificates in one line of {name};"
                 " write \\n after each END line"
             )
-    return pem("\n".join(texts.values()))
+    return normalize_pem("\n".join(texts.values()))
 
 
-def text(content: bytes) -> str:
+def decode_text(content: bytes) -> str:
     """Decode a file that may be PEM, as UTF-8 or UTF-16. Bytes of other encodings become U+FFFD."""
     return content.decode("utf-16" if content.startswith(UTF_16) else "utf-8-sig", "replace")
 
 
-def pem(text: str) -> str:
+def normalize_pem(text: str) -> str:
     """Return the PEM blocks of a text in the form that OpenSSL expects: in ASCII, without the text
     around them, and with line ends. A properties file often has spaces there, or nothing, because
     its lines continue after a backslash. A text without blocks is returned for OpenSSL to
@@ -112,8 +114,8 @@ def pem(text: str) -> str:
 _BLOCK: Final = re.compile(rf"{PEM}([A-Z0-9 ]+)-----((?:[^-]|-(?!----))*+)(-----END \1-----)?")
 
 
-def _from_pkcs12(path: Path, content: bytes, password: str, kind: str, warn: Warn) -> str:
-    store, serialization = _pkcs12(path, content, password)
+def _pkcs12_to_pem(path: Path, content: bytes, password: str, kind: str, warn: Warn) -> str:
+    store, serialization = _load_pkcs12(path, content, password)
     certificates = "".join(
         entry.certificate.public_bytes(serialization.Encoding.PEM).decode()
         for entry in (store.cert, *store.additional_certs)
@@ -137,7 +139,7 @@ def _from_pkcs12(path: Path, content: bytes, password: str, kind: str, warn: War
     return certificates
 
 
-def _read(path: Path, kind: str) -> bytes:
+def _read_store_file(path: Path, kind: str) -> bytes:
     try:
         return path.expanduser().read_bytes()
     except (OSError, ValueError, RuntimeError) as error:  # also a zero byte, or ~ of no user
@@ -145,7 +147,7 @@ def _read(path: Path, kind: str) -> bytes:
         raise InvalidInput(f"cannot read the {kind} {path}", why) from None
 
 
-def _pkcs12(path: Path, content: bytes, password: str) -> tuple[Any, Any]:
+def _load_pkcs12(path: Path, content: bytes, password: str) -> tuple[Any, Any]:
     """Parse a PKCS12 file. Return its content, and the module that can write it as PEM."""
     if content.startswith(JKS):
         raise InvalidInput(

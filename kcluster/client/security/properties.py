@@ -82,14 +82,14 @@ LIBRDKAFKA: Final = {
 """The settings of librdkafka, each with the equivalent setting of the Java client."""
 
 
-def read(path: Path) -> tuple[str | None, ClientSecurity]:
+def read_client_config(path: Path) -> tuple[str | None, ClientSecurity]:
     """Return the bootstrap addresses in a properties file, if any, and its security settings.
     Raises UsageError for an unsupported setting."""
-    properties = settings(path)
-    return properties.get(BOOTSTRAP), security(properties, str(path))
+    properties = read_properties(path)
+    return properties.get(BOOTSTRAP), parse_security(properties, str(path))
 
 
-def settings(path: Path) -> dict[str, str]:
+def read_properties(path: Path) -> dict[str, str]:
     """Return all settings of a file. Raises UsageError when it cannot be read."""
     try:
         with path.expanduser().open("rb") as file:
@@ -98,7 +98,7 @@ def settings(path: Path) -> dict[str, str]:
         raise InvalidInput(f"cannot read {path}", str(error.strerror)) from None
     if len(content) > FILE_BYTES_MAX:
         raise InvalidInput(f"{path} is too large for a properties file")
-    properties = parse(content, str(path))
+    properties = parse_properties(content, str(path))
     if not properties:
         why = "it is empty, or has comments only"
         raise InvalidInput(f"{path} has no settings", why)
@@ -118,13 +118,13 @@ _ESCAPE: Final = re.compile(r"\\(?:u([0-9a-fA-F]{4})|(.))")
 _LETTERS: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
-def parse(content: bytes, place: str) -> dict[str, str]:
+def parse_properties(content: bytes, place: str) -> dict[str, str]:
     """Parse the content of a Java properties file. For a repeated name, the last value counts.
     Raises UsageError, which names the line, for characters of an uncertain encoding."""
-    text, properties, position = _decoded(content, place), {}, 0
+    text, properties, position = _decode_content(content, place), {}, 0
     is_utf8 = not content.startswith(key_stores.UTF_16) and len(text) < len(content)
 
-    def here() -> str:
+    def current_location() -> str:
         return f"{place}, line {text.count(chr(10), 0, start) + 1}"
 
     while position < len(text):
@@ -138,25 +138,33 @@ def parse(content: bytes, place: str) -> dict[str, str]:
             continue
         pair = _PAIR.fullmatch(joined)
         assert pair is not None
-        name, value = _unescaped(pair[1]), _unescaped(pair[2])
+        name, value = _unescape(pair[1]), _unescape(pair[2])
         if re.search("[\x80-\x9f]", joined) or re.search("[\ud800-\udfff]", name + value):
             label = name if name and name.isprintable() else "a setting"
             raise InvalidInput(
-                f"{here()}: the value of {label} has a character of an unknown encoding",
+                f"{current_location()}: the value of {label} has a character"
+                " of an unknown encoding",
                 "Kafka reads these files as ISO 8859-1, and escapes as UTF-16",
                 r"write the character as an escape, such as \u20ac for the euro sign",
             )
         if any(letter == "u" for _, letter in _ESCAPE.findall(joined)):
-            _warn(here(), r"\u begins no Unicode escape; write a backslash as \\")
+            _warn_java_incompatible(
+                current_location(), r"\u begins no Unicode escape; write a backslash as \\"
+            )
         if not start and content.startswith(codecs.BOM_UTF8):
-            _warn(here(), "a byte order mark counts as a part of the first name")
+            _warn_java_incompatible(
+                current_location(), "a byte order mark counts as a part of the first name"
+            )
         if is_utf8 and name in FOLLOWED and not joined.isascii() and PEM not in value:
-            _warn(here(), r"Kafka's tools do not read UTF-8; write an escape, such as \u00fc for ü")
+            _warn_java_incompatible(
+                current_location(),
+                r"Kafka's tools do not read UTF-8; write an escape, such as \u00fc for ü",
+            )
         properties[name] = value
     return properties
 
 
-def _unescaped(text: str) -> str:
+def _unescape(text: str) -> str:
     """Replace backslash escapes. Java writes a character beyond U+FFFF, such as an emoji, as
     two."""
     units = _ESCAPE.sub(
@@ -165,7 +173,7 @@ def _unescaped(text: str) -> str:
     return units.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "surrogatepass")
 
 
-def _decoded(content: bytes, place: str) -> str:
+def _decode_content(content: bytes, place: str) -> str:
     """Decode the file as UTF-16, UTF-8 or else ISO 8859-1.
 
     Editors save these files in UTF-8, and Java in ISO 8859-1. With letters beyond ASCII, a file is
@@ -173,7 +181,7 @@ def _decoded(content: bytes, place: str) -> str:
     """
     try:
         if content.startswith(key_stores.UTF_16):
-            _warn(place, "it is saved as UTF-16")
+            _warn_java_incompatible(place, "it is saved as UTF-16")
             return content.decode("utf-16")
         return content.decode("utf-8-sig")
     except UnicodeDecodeError:
@@ -182,32 +190,32 @@ def _decoded(content: bytes, place: str) -> str:
         return content.decode("latin-1")
 
 
-def _warn(place: str, why: str) -> None:
+def _warn_java_incompatible(place: str, why: str) -> None:
     logging.getLogger(LOGGER).warning("%s: Java would refuse or misread this file: %s", place, why)
 
 
 # --- Kafka's settings -----------------------------------------------------------------------------
 
 
-def security(given: Mapping[str, str], place: str) -> ClientSecurity:
+def parse_security(given: Mapping[str, str], place: str) -> ClientSecurity:
     """Convert the settings of a Java client to a ClientSecurity. `place` is the file's name in
     error messages."""
 
-    def refuse(name: str, why: str, hint: str = "") -> NoReturn:
+    def refuse_setting(name: str, why: str, hint: str = "") -> NoReturn:
         raise InvalidInput(f"{place}: {name} cannot be followed", why, hint)
 
-    warn = cache(partial(_warn, place))  # It gives each reason once.
+    warn = cache(partial(_warn_java_incompatible, place))  # It gives each reason once.
     # Kafka removes blanks around each value, also around a password.
     given = {name: value.strip(BLANKS) for name, value in given.items()}
     protocol = given.get("security.protocol", PROTOCOLS[0]).upper()
     if protocol not in PROTOCOLS:
-        refuse("security.protocol", f"{protocol!r} is not one of {', '.join(PROTOCOLS)}")
-    _check(given, protocol, refuse)
+        refuse_setting("security.protocol", f"{protocol!r} is not one of {', '.join(PROTOCOLS)}")
+    _check_supported(given, protocol, refuse_setting)
     result = ClientSecurity()
     if protocol.endswith("SSL"):
-        result = _tls(given, refuse, warn)
+        result = _parse_tls_settings(given, refuse_setting, warn)
     if protocol.startswith("SASL"):
-        result = _with_sasl(result, given, refuse, warn)
+        result = _with_sasl(result, given, refuse_setting, warn)
     return result
 
 
@@ -215,7 +223,7 @@ Refuse = Callable[..., NoReturn]
 """Called with the name of a setting, why it cannot be followed, and what to do."""
 
 
-def _check(given: Mapping[str, str], protocol: str, refuse: Refuse) -> None:
+def _check_supported(given: Mapping[str, str], protocol: str, refuse: Refuse) -> None:
     """Refuse unsupported security settings, and log which other settings have no effect."""
     unused = tuple(f"{layer.lower()}." for layer in ("SSL", "SASL") if layer not in protocol)
     others = []
@@ -244,16 +252,18 @@ def _check(given: Mapping[str, str], protocol: str, refuse: Refuse) -> None:
         )
 
 
-def _tls(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn) -> ClientSecurity:
+def _parse_tls_settings(
+    given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
+) -> ClientSecurity:
     algorithm = given.get("ssl.endpoint.identification.algorithm", "https").lower()
     if algorithm not in ("https", ""):
         refuse("ssl.endpoint.identification.algorithm", "it has to be https, or empty")
     return ClientSecurity(
         has_tls=True,
         tls_version=_tls_version(given, refuse, warn),
-        ca=key_stores.trust_store(given, warn),
+        ca=key_stores.load_trust_store(given, warn),
         checks_host=bool(algorithm),
-        certificate=key_stores.key_store(given, warn),
+        certificate=key_stores.load_key_store(given, warn),
         key_password=given.get("ssl.key.password", ""),
     )
 

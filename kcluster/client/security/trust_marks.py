@@ -31,29 +31,33 @@ def has_trust_mark(
     `cryptography` has read from `content`. In a file with other encryption than today's default of
     `keytool` and OpenSSL, a name counts as the attribute, because `keytool` always writes both."""
     try:
-        return TRUSTED in content or any(TRUSTED in part for part in _decrypted(content, password))
+        return TRUSTED in content or any(
+            TRUSTED in part for part in _decrypt_parts(content, password)
+        )
     except (ValueError, IndexError):
         return any(certificate.friendly_name for certificate in certificates)
 
 
-def _decrypted(content: bytes, password: str) -> Iterator[bytes]:
+def _decrypt_parts(content: bytes, password: str) -> Iterator[bytes]:
     """Decrypt and yield the encrypted parts of a PKCS12 file. Raises ValueError or IndexError for
     unsupported encryption."""
-    for part in _values(content, 0, 1, 1, 0, 0):  # PFX, authSafe, content, its octets, their list
-        kind, data = _values(part)
+    for part in _parse_der_values(
+        content, 0, 1, 1, 0, 0
+    ):  # PFX, authSafe, content, its octets, their list
+        kind, data = _parse_der_values(part)
         if kind != ENCRYPTED_DATA:
             continue
-        _, algorithm, encrypted = _values(data, 0, 1)
-        scheme, parameters = _values(algorithm)
-        salt, iterations, *_, function = _values(parameters, 0, 1)
-        cipher, vector = _values(parameters, 1)
-        if (scheme, _values(function)[0], cipher) != (PBES2, HMAC_SHA_256, AES_256_CBC):
+        _, algorithm, encrypted = _parse_der_values(data, 0, 1)
+        scheme, parameters = _parse_der_values(algorithm)
+        salt, iterations, *_, function = _parse_der_values(parameters, 0, 1)
+        cipher, vector = _parse_der_values(parameters, 1)
+        if (scheme, _parse_der_values(function)[0], cipher) != (PBES2, HMAC_SHA_256, AES_256_CBC):
             raise ValueError("the file has other encryption")
         key = hashlib.pbkdf2_hmac("sha256", password.encode(), salt, int.from_bytes(iterations))
         yield Cipher(algorithms.AES(key), modes.CBC(vector)).decryptor().update(encrypted)
 
 
-def _values(der: bytes, *path: int) -> list[bytes]:
+def _parse_der_values(der: bytes, *path: int) -> list[bytes]:
     """Return the contents of consecutive DER values. Each index of `path` first descends into one
     value."""
     values, at = [], 0
@@ -65,4 +69,4 @@ def _values(der: bytes, *path: int) -> list[bytes]:
             length, at = int.from_bytes(der[at : at + length - 0x80]), at + length - 0x80
         values.append(der[at : at + length])
         at += length
-    return _values(values[path[0]], *path[1:]) if path else values
+    return _parse_der_values(values[path[0]], *path[1:]) if path else values

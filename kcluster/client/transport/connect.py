@@ -40,20 +40,22 @@ class Target:
     is_read_only: bool = False
     """Whether its clients raise UsageError instead of sending a request that changes something."""
 
-    def reach(self) -> Transport:
+    def connect(self) -> Transport:
         """Connect. Raises UsageError when no broker accepts a connection, or unless there are
         either addresses or a name."""
-        return self._open(over_tcp)
+        return self._open_transport(connect_over_tcp)
 
-    def begin(self) -> Transport:
+    def start_connecting(self) -> Transport:
         """Connect for an event loop: this returns before a TCP connection is open."""
-        return self._open(_begin_tcp)
+        return self._open_transport(_begin_tcp)
 
-    def _open(self, open_tcp: Callable[[str, ClientSecurity | None], TcpTransport]) -> Transport:
-        where, security = self._addresses()
+    def _open_transport(
+        self, open_tcp: Callable[[str, ClientSecurity | None], TcpTransport]
+    ) -> Transport:
+        where, security = self._resolve_settings()
         if where is None:
             assert self.cluster is not None
-            transport = by_name(self.cluster)
+            transport = connect_by_name(self.cluster)
         elif isinstance(where, Transport):
             transport = where
         else:
@@ -63,16 +65,16 @@ class Target:
             transport.is_read_only = True
         return transport
 
-    def _addresses(self) -> tuple[Where | None, ClientSecurity | None]:
+    def _resolve_settings(self) -> tuple[Where | None, ClientSecurity | None]:
         """Return the TCP addresses and their security settings, or (None, None) for ZeroMQ."""
         where, security = self.where, self.security
         if isinstance(security, str):
             from kcluster.client.security import properties  # noqa: PLC0415 - rarely needed
 
-            address, security = properties.read(Path(security))
+            address, security = properties.read_client_config(Path(security))
             if where is None and self.cluster is None:
                 where = address
-        _ensure_one(where, self.cluster)
+        _require_address_or_name(where, self.cluster)
         if self.user is None and security is None:
             return where, None
         if isinstance(where, Transport):
@@ -91,7 +93,7 @@ class Target:
         return local_security(self.cluster, self.user)
 
 
-def _ensure_one(where: Where | None, cluster: str | None) -> None:
+def _require_address_or_name(where: Where | None, cluster: str | None) -> None:
     if (where is None) == (cluster is None):
         raise InvalidInput(
             "a client needs either bootstrap addresses or the name of a cluster",
@@ -100,17 +102,19 @@ def _ensure_one(where: Where | None, cluster: str | None) -> None:
         )
 
 
-def by_name(cluster: str) -> Transport:
+def connect_by_name(cluster: str) -> Transport:
     """Open a transport to the brokers of a local cluster that this user started."""
     control = connect(cluster)
     try:
-        return over_bus(control, control.close)
+        return connect_over_bus(control, control.close)
     except BaseException:
         control.close()
         raise
 
 
-def over_bus(control: ControlClient, on_close: Callable[[], None] = lambda: None) -> Transport:
+def connect_over_bus(
+    control: ControlClient, on_close: Callable[[], None] = lambda: None
+) -> Transport:
     """Open a ZeroMQ transport to the brokers of this supervisor. Raises UsageError when none is
     running."""
     transport = BusTransport(control.states, on_close, is_ours=not control.describe().like_kafka)
@@ -124,14 +128,14 @@ def over_bus(control: ControlClient, on_close: Callable[[], None] = lambda: None
     return transport
 
 
-def over_tcp(bootstrap: str, security: ClientSecurity | None = None) -> TcpTransport:
+def connect_over_tcp(bootstrap: str, security: ClientSecurity | None = None) -> TcpTransport:
     """Open a transport to any Kafka cluster. `bootstrap` is `host:port,host:port`.
 
     Raises UsageError when none of the addresses accepts a connection."""
     transport = tcp_transport(bootstrap, security)
-    if not transport.reach():
+    if not transport.wait_until_connected():
         transport.close()
-        raise refused(transport)
+        raise connection_error(transport)
     return transport
 
 
@@ -151,7 +155,7 @@ def tcp_transport(bootstrap: str, security: ClientSecurity | None) -> TcpTranspo
     return SecureTcpTransport(addresses, security)
 
 
-def refused(transport: TcpTransport) -> UsageError:
+def connection_error(transport: TcpTransport) -> UsageError:
     """Build the error for a transport that could not connect to any of its bootstrap addresses."""
     if transport.failure is not None:
         return transport.failure

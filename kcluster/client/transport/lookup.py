@@ -19,7 +19,7 @@ SocketAddress = tuple[int, tuple[object, ...]]
 """(address family, address), for `socket.socket` and `connect`."""
 
 
-class Lookups:
+class HostResolver:
     def __init__(self, wakeup: Wakeup) -> None:
         """`wakeup` is signalled when `take_results` has something to return."""
         self._wakeup = wakeup
@@ -28,7 +28,7 @@ class Lookups:
         """Names whose lookup failed, with the monotonic time from which they may be looked up
         again."""
 
-    def at_once(self, host: str, port: int) -> list[SocketAddress] | None:
+    def resolve_locally(self, host: str, port: int) -> list[SocketAddress] | None:
         """Return the socket addresses for an IP address or localhost, which need no name server.
 
         Returns [] for a name whose lookup has just failed, and None for a name that `start` has to
@@ -37,7 +37,7 @@ class Lookups:
             return []
         flags = 0 if host == "localhost" else socket.AI_NUMERICHOST
         try:
-            return _addresses(host, port, flags)
+            return _resolve_host(host, port, flags)
         except OSError:
             return None
 
@@ -46,7 +46,7 @@ class Lookups:
 
         def resolve() -> None:
             try:
-                addresses = _addresses(host, port)
+                addresses = _resolve_host(host, port)
             except (OSError, UnicodeError):  # UnicodeError: a part of the name is empty or too long
                 addresses = []
                 self._unknown[host] = clock.monotonic() + FORGET_S
@@ -55,11 +55,11 @@ class Lookups:
 
         threading.Thread(target=resolve, name=f"look up {host}", daemon=True).start()
 
-    def take(self) -> list[tuple[int, list[SocketAddress]]]:
+    def take_results(self) -> list[tuple[int, list[SocketAddress]]]:
         """Return (key, addresses) for each finished lookup. A failed one has no addresses."""
         return [self._found.popleft() for _ in range(len(self._found))]
 
 
-def _addresses(host: str, port: int, flags: int = 0) -> list[SocketAddress]:
+def _resolve_host(host: str, port: int, flags: int = 0) -> list[SocketAddress]:
     infos = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
     return [(info[0], info[4]) for info in infos]

@@ -22,13 +22,17 @@ from typing import Any, Final, cast
 
 from kcluster.basics import clock
 from kcluster.client.runners.driver import Arrived, Lost
-from kcluster.client.security.access import Access, not_accepted
+from kcluster.client.security.access import ConnectionSecurity, authentication_error
 from kcluster.client.security.settings import ClientSecurity
-from kcluster.client.transport.tcp import CONNECT_S, Address, Connection, TcpTransport
+from kcluster.client.transport.tcp import CONNECT_S, Address, TcpConnection, TcpTransport
 from kcluster.client.transport.tls_probe import speaks_tls
-from kcluster.client_core.authentication import CORRELATION_BYTES, OtherMechanism, SaslExchange
+from kcluster.client_core.authentication import (
+    CORRELATION_BYTES,
+    SaslExchange,
+    UnsupportedMechanism,
+)
 from kcluster.client_core.exchange import broker_of_connection
-from kcluster.client_core.mechanisms import Refused
+from kcluster.client_core.mechanisms import SaslRefused
 from kcluster.errors import RemoteProtocolError, UsageError
 
 SECURE_S: Final = 10.0
@@ -40,7 +44,7 @@ as Java's does, so that not all clients do it at the same time."""
 
 
 @dataclass(slots=True)
-class _SecureConnection(Connection):
+class _SecureConnection(TcpConnection):
     is_shaking_hands: bool = False
     """The TLS handshake has begun, and is not complete."""
     wants_to_write: bool = False
@@ -53,7 +57,7 @@ class _SecureConnection(Connection):
     again_s: float | None = None
     """The monotonic time from which the client authenticates again before the next request."""
 
-    def requests(self) -> deque[memoryview]:
+    def unsent_requests(self) -> deque[memoryview]:
         """Return the requests that were not sent yet, of a connection that is not ready for
         them."""
         is_connecting = not self.is_shaking_hands and self.sasl is None
@@ -65,7 +69,7 @@ class SecureTcpTransport(TcpTransport):
 
     def __init__(self, bootstrap: Iterable[Address], security: ClientSecurity) -> None:
         super().__init__(bootstrap)
-        self._access = Access(security)
+        self._access = ConnectionSecurity(security)
         self._silent: Address | None = None
         """A broker that has closed a connection without TLS before its first response."""
 
@@ -81,36 +85,36 @@ class SecureTcpTransport(TcpTransport):
             return True
         return super().send(broker_id, frame)
 
-    def reach(self, timeout_s: float = CONNECT_S + SECURE_S) -> bool:
-        is_reached = super().reach(timeout_s)
+    def wait_until_connected(self, timeout_s: float = CONNECT_S + SECURE_S) -> bool:
+        is_reached = super().wait_until_connected(timeout_s)
         if not is_reached and self._silent is not None and speaks_tls(self._silent):
-            self._speaks_tls(self._silent)
+            self._on_tls_detected(self._silent)
         return is_reached
 
     # --- the steps of a new connection
 
-    def _accepted(self, connection: Connection) -> None:
+    def _on_connected(self, connection: TcpConnection) -> None:
         assert isinstance(connection, _SecureConnection)
-        connection.held, connection.unsent = connection.requests(), deque()
+        connection.held, connection.unsent = connection.unsent_requests(), deque()
         connection.connecting_until = clock.monotonic() + SECURE_S
         if self._access.is_encrypted:
             host, _ = self._addresses[broker_of_connection(connection.broker_id)]
-            connection.socket = self._access.encrypted(connection.socket, host)
+            connection.socket = self._access.wrap_socket(connection.socket, host)
             connection.is_shaking_hands = connection.wants_to_write = True
         else:
             self._begin_authentication(connection)
 
-    def _shake_hands(self, connection: _SecureConnection) -> None:
+    def _continue_handshake(self, connection: _SecureConnection) -> None:
         try:
             cast("ssl.SSLSocket", connection.socket).do_handshake()
         except (ssl.SSLWantReadError, ssl.SSLWantWriteError) as want:
             connection.wants_to_write = isinstance(want, ssl.SSLWantWriteError)
-            self._watch(connection)
+            self._update_selector(connection)
         except (ssl.SSLEOFError, ConnectionError):
             # The broker may have failed, so the client tries again.
-            self._break(connection)
+            self._on_disconnect(connection)
         except OSError as error:
-            self._fail(connection, error)
+            self._fail_authentication(connection, error)
         else:
             connection.is_shaking_hands = False
             self._begin_authentication(connection)
@@ -122,28 +126,28 @@ class SecureTcpTransport(TcpTransport):
         try:
             sasl = self._access.sasl_exchange()
         except UsageError as error:
-            self._fail(connection, error)
+            self._fail_authentication(connection, error)
             return
         if sasl is None:
             self._release_requests(connection)
             return
         connection.sasl = sasl
-        first = sasl.begin() if is_first else sasl.begin_again()
+        first = sasl.begin() if is_first else sasl.handshake_frame()
         connection.unsent.append(memoryview(first))
         if not is_first:
-            self._watch(connection)
+            self._update_selector(connection)
 
     def _continue_authentication(self, connection: _SecureConnection, frame: Any) -> None:
         assert connection.sasl is not None
         try:
             request = connection.sasl.on_response(frame)
-        except OtherMechanism as other:
-            if self._access.accepts(other):
+        except UnsupportedMechanism as other:
+            if self._access.switch_mechanism(other):
                 self._reconnect(connection)
             else:
-                self._fail(connection, other)
-        except (Refused, RemoteProtocolError) as error:
-            self._fail(connection, error)
+                self._fail_authentication(connection, other)
+        except (SaslRefused, RemoteProtocolError) as error:
+            self._fail_authentication(connection, error)
         else:
             if request is not None:
                 connection.unsent.append(memoryview(request))
@@ -161,38 +165,38 @@ class SecureTcpTransport(TcpTransport):
         connection.unsent.extend(connection.held)
         connection.sasl = connection.held = None
         if connection.connecting_until is not None:
-            super()._accepted(connection)
+            super()._on_connected(connection)
 
     def _reconnect(self, connection: _SecureConnection) -> None:
         """Open another connection to the same broker, because it closes this one."""
-        broker_id, requests = connection.broker_id, connection.requests()
-        self._hang_up(connection)
+        broker_id, requests = connection.broker_id, connection.unsent_requests()
+        self._close_connection(connection)
         is_begun = self._connect(broker_id)
         if not is_begun or not all(self.send(broker_id, frame) for frame in requests):
-            self._report_failed(broker_id)
+            self._report_connect_failure(broker_id)
 
-    def _refused(self, connection: Connection, number: int) -> None:
+    def _on_connect_failed(self, connection: TcpConnection, number: int) -> None:
         assert isinstance(connection, _SecureConnection)
-        connection.unsent = connection.requests()
-        super()._refused(connection, number)
+        connection.unsent = connection.unsent_requests()
+        super()._on_connect_failed(connection, number)
 
-    def _fail(self, connection: Connection, error: Exception) -> None:
+    def _fail_authentication(self, connection: TcpConnection, error: Exception) -> None:
         """Record that TLS or authentication has failed, and close the connection. Other addresses
         of the host are not tried, because they would lead to the same broker."""
         broker_id = broker_of_connection(connection.broker_id)
-        self.failure = not_accepted(self._addresses[broker_id], error, self._access.user)
+        self.failure = authentication_error(self._addresses[broker_id], error, self._access.user)
         self._why[broker_id] = f"{self.failure.what}: {self.failure.why}"
-        self._hang_up(connection)
-        self._report_failed(connection.broker_id)
+        self._close_connection(connection)
+        self._report_connect_failure(connection.broker_id)
 
-    def _break(self, connection: Connection) -> None:
+    def _on_disconnect(self, connection: TcpConnection) -> None:
         problem = getattr(connection.socket, "problem", None)
         if problem is not None:
-            self._fail(connection, problem)
+            self._fail_authentication(connection, problem)
         else:
-            super()._break(connection)
+            super()._on_disconnect(connection)
 
-    def _suspect(self, connection: Connection) -> None:
+    def _diagnose_disconnect(self, connection: TcpConnection) -> None:
         assert isinstance(connection, _SecureConnection)
         broker_id = broker_of_connection(connection.broker_id)
         if connection.is_shaking_hands:
@@ -200,61 +204,61 @@ class SecureTcpTransport(TcpTransport):
         elif self._access.is_encrypted and not connection.has_versions:
             self._why[broker_id] += " after the TLS handshake: it may want a client certificate"
         else:
-            super()._suspect(connection)
+            super()._diagnose_disconnect(connection)
             if not connection.has_versions:
                 self._silent = self._addresses[broker_id]
 
     # --- bytes
 
-    def _watch(self, connection: Connection) -> None:
+    def _update_selector(self, connection: TcpConnection) -> None:
         assert isinstance(connection, _SecureConnection)
         if connection.is_shaking_hands:
             is_writing = connection.wants_to_write
             wanted = selectors.EVENT_WRITE if is_writing else selectors.EVENT_READ
             self._selector.modify(connection.socket, wanted, connection)
         else:
-            super()._watch(connection)
+            super()._update_selector(connection)
 
-    def _write(self, connection: Connection) -> None:
+    def _on_writable(self, connection: TcpConnection) -> None:
         assert isinstance(connection, _SecureConnection)
         if connection.is_shaking_hands:
-            self._shake_hands(connection)
+            self._continue_handshake(connection)
         elif connection.sasl is not None:
             self._flush(connection)
         else:
-            super()._write(connection)
+            super()._on_writable(connection)
 
-    def _flush(self, connection: Connection) -> None:
+    def _flush(self, connection: TcpConnection) -> None:
         if self._is_open(connection):
             super()._flush(connection)
 
-    def _read(self, connection: Connection, events: list[Arrived | Lost]) -> None:
+    def _on_readable(self, connection: TcpConnection, events: list[Arrived | Lost]) -> None:
         assert isinstance(connection, _SecureConnection)
         if connection.is_shaking_hands:
-            self._shake_hands(connection)
+            self._continue_handshake(connection)
             return
         # What is decrypted already does not make the socket readable.
         while self._is_open(connection):
-            super()._read(connection, events)
-            if not self._access.is_encrypted or not self._has_more(connection):
+            super()._on_readable(connection, events)
+            if not self._access.is_encrypted or not self._has_decrypted_bytes(connection):
                 break
 
-    def _has_more(self, connection: Connection) -> bool:
+    def _has_decrypted_bytes(self, connection: TcpConnection) -> bool:
         opened = cast("ssl.SSLSocket", connection.socket)
         return self._is_open(connection) and opened.pending() > 0
 
-    def _cut(self, connection: Connection, events: list[Arrived | Lost]) -> None:
+    def _extract_frames(self, connection: TcpConnection, events: list[Arrived | Lost]) -> None:
         assert isinstance(connection, _SecureConnection)
         if connection.sasl is None:
-            super()._cut(connection, events)
+            super()._extract_frames(connection, events)
             return
         arrived: list[Arrived | Lost] = []
-        super()._cut(connection, arrived)
+        super()._extract_frames(connection, arrived)
         for event in arrived:
             if isinstance(event, Lost) or event.frame[:4] != CORRELATION_BYTES:
                 events.append(event)
             elif self._is_open(connection):
                 self._continue_authentication(connection, event.frame)
 
-    def _is_open(self, connection: Connection) -> bool:
+    def _is_open(self, connection: TcpConnection) -> bool:
         return self._open.get(connection.broker_id) is connection

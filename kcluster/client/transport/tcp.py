@@ -24,9 +24,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from kcluster.basics import clock
-from kcluster.basics.model import address_text
+from kcluster.basics.model import format_address
 from kcluster.client.runners.driver import LOGGER, Arrived, Lost
-from kcluster.client.transport.lookup import Lookups, SocketAddress
+from kcluster.client.transport.lookup import HostResolver, SocketAddress
 from kcluster.client.transport.wakeup import Wakeup
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.client_core.negotiation import CORRELATION
@@ -51,7 +51,7 @@ BEGUN = frozenset({0, errno.EINPROGRESS, errno.EWOULDBLOCK})
 
 
 @dataclass(slots=True)
-class Connection:
+class TcpConnection:
     broker_id: int
     socket: socket.socket
     others: list[SocketAddress]
@@ -78,12 +78,12 @@ class TcpTransport:
     is_read_only = False
     """Whether a `Driver` refuses to send a request that changes something."""
 
-    _connection = Connection
+    _connection = TcpConnection
     """The class of connections."""
 
     def __init__(self, bootstrap: Iterable[Address]) -> None:
         self._addresses = {-1 - i: address for i, address in enumerate(bootstrap)}
-        self.bootstrap = ",".join(address_text(*address) for address in self._addresses.values())
+        self.bootstrap = ",".join(format_address(*address) for address in self._addresses.values())
         self._is_served = False
         """Whether a broker has ever responded to anything but ApiVersions."""
         self._refusals = 0
@@ -95,12 +95,12 @@ class TcpTransport:
         self.failure: AuthenticationFailed | None = None
         """Why TLS or authentication has failed. `wait` raises it once, but not before a connection
         can be used: until then, another bootstrap address may work."""
-        self._open: dict[int, Connection] = {}
+        self._open: dict[int, TcpConnection] = {}
         self._selector = selectors.DefaultSelector()
         self._connecting = 0
         self._wakeup = Wakeup()
         self._selector.register(self._wakeup, selectors.EVENT_READ)
-        self._lookups = Lookups(self._wakeup)
+        self._lookups = HostResolver(self._wakeup)
         self._resolving: dict[int, deque[memoryview]] = {}
         """Unsent requests to brokers whose names are being looked up, by broker id."""
         self._why: dict[int, str] = {}
@@ -141,7 +141,7 @@ class TcpTransport:
         reached."""
         return not self.is_connected and not self._untried
 
-    def reach(self, timeout_s: float = CONNECT_S) -> bool:
+    def wait_until_connected(self, timeout_s: float = CONNECT_S) -> bool:
         """Wait until one of the bootstrap addresses accepts a connection. False when none does."""
         deadline = clock.monotonic() + timeout_s
         names_until = clock.monotonic() + LOOK_UP_S
@@ -190,19 +190,19 @@ class TcpTransport:
         except BlockingIOError:
             sent = 0
         except OSError as error:
-            self._note_loss(broker_id, error.errno or 0)
-            self._hang_up(connection)
+            self._record_loss_reason(broker_id, error.errno or 0)
+            self._close_connection(connection)
             return False
         if sent < len(frame):
             connection.unsent.append(memoryview(frame)[sent:])
-            self._watch(connection)
+            self._update_selector(connection)
         return True
 
     def hang_up(self, broker_id: int) -> None:
         self._resolving.pop(broker_id, None)
         connection = self._open.get(broker_id)
         if connection is not None:
-            self._hang_up(connection)
+            self._close_connection(connection)
 
     def wait(self, timeout_ms: int) -> list[Arrived | Lost]:
         events, self._lost = self._lost, []
@@ -211,20 +211,20 @@ class TcpTransport:
         if due is not None:
             timeout_s = max(0.0, min(timeout_s, due - clock.monotonic()))
         for key, mask in self._selector.select(timeout_s):
-            connection: Connection | None = key.data
+            connection: TcpConnection | None = key.data
             if connection is None:
                 self._wakeup.clear()
                 self._connect_resolved()
                 continue
             if mask & selectors.EVENT_WRITE:
-                self._write(connection)
+                self._on_writable(connection)
             if mask & selectors.EVENT_READ:
-                self._read(connection, events)
+                self._on_readable(connection, events)
         if due is not None:
             now = clock.monotonic()
             for connection in list(self._open.values()):
                 if connection.connecting_until is not None and now >= connection.connecting_until:
-                    self._refused(connection, errno.ETIMEDOUT)
+                    self._on_connect_failed(connection, errno.ETIMEDOUT)
         if self._lost:
             events += self._lost
             self._lost = []
@@ -239,11 +239,11 @@ class TcpTransport:
 
     def close(self) -> None:
         for connection in list(self._open.values()):
-            self._hang_up(connection)
+            self._close_connection(connection)
         self._selector.close()
         self._wakeup.close()
 
-    def abandon(self) -> None:
+    def close_after_fork(self) -> None:
         # Parent and child share one epoll, so `unregister` would end the parent's watch, too.
         self._selector.close()
         for connection in list(self._open.values()):
@@ -259,7 +259,7 @@ class TcpTransport:
         address = self._addresses.get(broker_of_connection(broker_id))
         if address is None:
             return False
-        found = self._lookups.at_once(*address)
+        found = self._lookups.resolve_locally(*address)
         if found is None:
             self._resolving[broker_id] = deque()
             self._lookups.start(broker_id, *address)
@@ -268,16 +268,16 @@ class TcpTransport:
 
     def _connect_resolved(self) -> None:
         """Connect to the brokers whose names have been looked up."""
-        for broker_id, found in self._lookups.take():
+        for broker_id, found in self._lookups.take_results():
             unsent = self._resolving.pop(broker_id, None)
             if unsent is not None and not self._try_addresses(broker_id, found, unsent):
-                self._report_failed(broker_id)
+                self._report_connect_failure(broker_id)
 
-    def _note_loss(self, broker_id: int, number: int) -> None:
+    def _record_loss_reason(self, broker_id: int, number: int) -> None:
         """Remember why a broker was lost. `number` is an errno, or 0 when it closed the
         connection."""
         host, port = self._addresses[broker_of_connection(broker_id)]
-        at = address_text(host, port)
+        at = format_address(host, port)
         match number:
             case errno.ECONNREFUSED:
                 why = f"{at} refused the connection"
@@ -310,27 +310,27 @@ class TcpTransport:
                 self._connecting += 1
                 self._selector.register(opened, selectors.EVENT_WRITE, connection)
                 return True
-            self._note_loss(broker_id, refusal)
+            self._record_loss_reason(broker_id, refusal)
             opened.close()
         return False
 
-    def _refused(self, connection: Connection, number: int) -> None:
+    def _on_connect_failed(self, connection: TcpConnection, number: int) -> None:
         """A connection could not be opened: try the host's next address, or report the broker as
         lost."""
         unsent = connection.unsent
-        self._hang_up(connection)
-        self._note_loss(connection.broker_id, number)
+        self._close_connection(connection)
+        self._record_loss_reason(connection.broker_id, number)
         if not connection.others or not self._try_addresses(
             connection.broker_id, connection.others, unsent
         ):
-            self._report_failed(connection.broker_id)
+            self._report_connect_failure(connection.broker_id)
 
-    def _report_failed(self, broker_id: int) -> None:
+    def _report_connect_failure(self, broker_id: int) -> None:
         """Report that no connection to this broker could be opened."""
         self._untried.discard(broker_id)
         self._lost.append(Lost(broker_id))
 
-    def _hang_up(self, connection: Connection) -> None:
+    def _close_connection(self, connection: TcpConnection) -> None:
         if self._open.get(connection.broker_id) is not connection:
             return
         del self._open[connection.broker_id]
@@ -341,16 +341,16 @@ class TcpTransport:
         with contextlib.suppress(OSError):
             connection.socket.close()
 
-    def _break(self, connection: Connection) -> None:
-        self._note_loss(connection.broker_id, 0)
+    def _on_disconnect(self, connection: TcpConnection) -> None:
+        self._record_loss_reason(connection.broker_id, 0)
         if not self._is_served:
-            self._suspect(connection)
+            self._diagnose_disconnect(connection)
         if connection.connecting_until is not None:
             self._untried.discard(connection.broker_id)
-        self._hang_up(connection)
+        self._close_connection(connection)
         self._lost.append(Lost(connection.broker_id))
 
-    def _suspect(self, connection: Connection) -> None:
+    def _diagnose_disconnect(self, connection: TcpConnection) -> None:
         """Find out whether a broker expects TLS or authentication. This is called when a connection
         closes before any broker has served a request."""
         broker_id = broker_of_connection(connection.broker_id)
@@ -359,15 +359,15 @@ class TcpTransport:
         if not connection.has_versions:
             self._why[broker_id] += " without a response: it may expect TLS"
             if self._refusals == REFUSALS_MAX:
-                from kcluster.client.transport.tls_probe import probe  # noqa: PLC0415 - it imports ssl
+                from kcluster.client.transport.tls_probe import probe_in_background  # noqa: PLC0415 - it imports ssl
 
-                probe(address, lambda: self._speaks_tls(address))
+                probe_in_background(address, lambda: self._on_tls_detected(address))
             return
         # Apache Kafka responds to ApiVersions before authentication, and then expects that.
         self._why[broker_id] += " after ApiVersions: clients may have to authenticate"
         if self._refusals >= REFUSALS_MAX:
             self.failure = AuthenticationFailed(
-                f"{address_text(*address)} serves only clients that authenticate",
+                f"{format_address(*address)} serves only clients that authenticate",
                 "it closes the connection after ApiVersions",
                 ConnectionOptions(
                     "--user NAME --password-file FILE; a properties file needs"
@@ -375,11 +375,11 @@ class TcpTransport:
                 ),
             )
 
-    def _speaks_tls(self, address: Address) -> None:
+    def _on_tls_detected(self, address: Address) -> None:
         """Record the error that this address expects TLS. The thread of the TLS probe calls
         this."""
         self.failure = AuthenticationFailed(
-            f"{address_text(*address)} speaks TLS",
+            f"{format_address(*address)} speaks TLS",
             "this client does not",
             ConnectionOptions(
                 "--tls --ca FILE; a properties file needs security.protocol=SSL or SASL_SSL"
@@ -387,7 +387,7 @@ class TcpTransport:
         )
         self._wakeup.wake()
 
-    def _watch(self, connection: Connection) -> None:
+    def _update_selector(self, connection: TcpConnection) -> None:
         wanted = selectors.EVENT_READ
         if connection.unsent:
             wanted |= selectors.EVENT_WRITE
@@ -395,23 +395,23 @@ class TcpTransport:
 
     # --- bytes
 
-    def _write(self, connection: Connection) -> None:
+    def _on_writable(self, connection: TcpConnection) -> None:
         """Handle a writable socket: a new connection is open or was refused, or an open one can
         take more bytes."""
         if connection.connecting_until is not None:
             refusal = connection.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
             if refusal:
-                self._refused(connection, refusal)
+                self._on_connect_failed(connection, refusal)
                 return
-            self._accepted(connection)
+            self._on_connected(connection)
         self._flush(connection)
 
-    def _accepted(self, connection: Connection) -> None:
+    def _on_connected(self, connection: TcpConnection) -> None:
         connection.connecting_until = None
         self._connecting -= 1
         self.is_connected = True
 
-    def _flush(self, connection: Connection) -> None:
+    def _flush(self, connection: TcpConnection) -> None:
         unsent = connection.unsent
         while unsent:
             try:
@@ -419,15 +419,15 @@ class TcpTransport:
             except BlockingIOError:
                 break
             except OSError:
-                self._break(connection)
+                self._on_disconnect(connection)
                 return
             if sent < len(unsent[0]):
                 unsent[0] = unsent[0][sent:]
                 break
             unsent.popleft()
-        self._watch(connection)
+        self._update_selector(connection)
 
-    def _read(self, connection: Connection, events: list[Arrived | Lost]) -> None:
+    def _on_readable(self, connection: TcpConnection, events: list[Arrived | Lost]) -> None:
         frame = connection.frame
         try:
             if frame is not None:
@@ -439,17 +439,17 @@ class TcpTransport:
         except OSError:
             count = 0
         if not count:
-            self._break(connection)
+            self._on_disconnect(connection)
         elif frame is None:
             connection.received += memoryview(self._chunk)[:count]
-            self._cut(connection, events)
+            self._extract_frames(connection, events)
         else:
             connection.filled += count
             if connection.filled == len(frame):
                 events.append(Arrived(connection.broker_id, frame))
                 connection.frame = None
 
-    def _cut(self, connection: Connection, events: list[Arrived | Lost]) -> None:
+    def _extract_frames(self, connection: TcpConnection, events: list[Arrived | Lost]) -> None:
         """Report the complete frames in `received`. An incomplete large frame is moved to a buffer
         of its own size, so that its remaining bytes are received without copying."""
         received, position = connection.received, 0
@@ -457,7 +457,7 @@ class TcpTransport:
             begin = position + HEAD_BYTES
             size = int.from_bytes(received[position:begin], "big", signed=True)
             if not 0 < size <= FRAME_BYTES_MAX:
-                self._break(connection)
+                self._on_disconnect(connection)
                 return
             have = len(received) - begin
             if have < size:
@@ -471,9 +471,11 @@ class TcpTransport:
             events.append(Arrived(connection.broker_id, bytes(received[begin:position])))
         connection.received = received[position:]
         if not self._is_served and position:
-            self._learn_service(connection, events)
+            self._record_response_kinds(connection, events)
 
-    def _learn_service(self, connection: Connection, events: list[Arrived | Lost]) -> None:
+    def _record_response_kinds(
+        self, connection: TcpConnection, events: list[Arrived | Lost]
+    ) -> None:
         """Remember whether the broker has responded to ApiVersions or anything else."""
         self._is_served = connection.frame is not None
         for event in events:

@@ -27,14 +27,14 @@ def speaks_tls(address: tuple[str, int]) -> bool:
     return False
 
 
-def probe(address: tuple[str, int], found: Callable[[], None]) -> None:
+def probe_in_background(address: tuple[str, int], found: Callable[[], None]) -> None:
     """Call `speaks_tls` in a thread, and call `found` there if the port speaks TLS."""
 
-    def ask() -> None:
+    def run_probe() -> None:
         if speaks_tls(address):
             found()
 
-    threading.Thread(target=ask, name="probe for TLS", daemon=True).start()
+    threading.Thread(target=run_probe, name="probe for TLS", daemon=True).start()
 
 
 def _client_hello() -> bytes:

@@ -32,7 +32,7 @@ HEAD_BYTES = 4
 
 
 @dataclass(slots=True)
-class _Connection:
+class _BusConnection:
     id: int
     """The broker id, or the result of `second_connection`."""
     process: bus.ProcessState
@@ -59,8 +59,8 @@ class BusTransport:
         self._endpoints: dict[int, bus.ProcessState] = {}
         self._states: dict[int, str] = {}
         """The last known state of each broker: running, paused, killed and so on."""
-        self._open: dict[int, _Connection] = {}
-        self._by_socket: dict[zmq.Socket[bytes], _Connection] = {}
+        self._open: dict[int, _BusConnection] = {}
+        self._by_socket: dict[zmq.Socket[bytes], _BusConnection] = {}
         self._lost: list[Arrived | Lost] = []
         self._refreshed_s = 0.0
         self._wakeup = Wakeup()
@@ -71,7 +71,9 @@ class BusTransport:
 
     def brokers(self) -> list[int]:
         # A paused broker does not respond, so it is asked last.
-        return sorted(self._endpoints, key=lambda id: (self._states[id] != "running", id))
+        return sorted(
+            self._endpoints, key=lambda broker: (self._states[broker] != "running", broker)
+        )
 
     def learn(self, broker_id: int, host: str, port: int) -> None:
         """Does nothing, because the supervisor provides the addresses."""
@@ -112,14 +114,14 @@ class BusTransport:
                 continue
             if socket is connection.monitor:
                 recv_monitor_message(socket)
-                self._hang_up(connection)
+                self._close_connection(connection)
                 events.append(Lost(connection.id))
                 continue
             while socket.get(zmq.EVENTS) & zmq.POLLIN:
                 _, *payload = socket.recv_multipart()
                 if not payload:
                     # The broker has closed the connection.
-                    self._hang_up(connection)
+                    self._close_connection(connection)
                     events.append(Lost(connection.id))
                     break
                 events.append(Arrived(connection.id, b"".join(payload)))
@@ -132,7 +134,7 @@ class BusTransport:
         if self._descriptors is None:
             self._descriptors = selectors.DefaultSelector()
             for socket in self._by_socket:
-                self._descriptors.register(_descriptor(socket), selectors.EVENT_READ)
+                self._descriptors.register(_file_descriptor(socket), selectors.EVENT_READ)
         number: int = self._descriptors.fileno()  # type: ignore[attr-defined]
         return number
 
@@ -144,14 +146,14 @@ class BusTransport:
 
     def close(self) -> None:
         for connection in list(self._open.values()):
-            self._hang_up(connection)
+            self._close_connection(connection)
         if self._descriptors is not None:
             self._descriptors.close()
         self._context.destroy(linger=0)
         self._wakeup.close()
         self._on_close()
 
-    def abandon(self) -> None:
+    def close_after_fork(self) -> None:
         # A child process can neither use nor close ZeroMQ sockets of its parent.
         if self._descriptors is not None:
             self._descriptors.close()
@@ -178,7 +180,7 @@ class BusTransport:
         }
         self._refreshed_s = clock.monotonic()
 
-    def _connect(self, broker_id: int) -> _Connection | None:
+    def _connect(self, broker_id: int) -> _BusConnection | None:
         process = self._endpoints.get(broker_of_connection(broker_id))
         if process is None:
             self._refresh_states()
@@ -191,16 +193,16 @@ class BusTransport:
         socket.setsockopt(zmq.SNDHWM, LIMITS.send_queue_max)
         monitor = socket.get_monitor_socket(zmq.EVENT_DISCONNECTED | zmq.EVENT_CONNECT_RETRIED)
         socket.connect(process.endpoint)
-        connection = _Connection(broker_id, process, socket, monitor)
+        connection = _BusConnection(broker_id, process, socket, monitor)
         self._open[broker_id] = connection
         for watched in (socket, monitor):
             self._by_socket[watched] = connection
             self._poller.register(watched, zmq.POLLIN)
             if self._descriptors is not None:
-                self._descriptors.register(_descriptor(watched), selectors.EVENT_READ)
+                self._descriptors.register(_file_descriptor(watched), selectors.EVENT_READ)
         return connection
 
-    def _hang_up(self, connection: _Connection) -> None:
+    def _close_connection(self, connection: _BusConnection) -> None:
         """Close the sockets to this incarnation, and forget its endpoint: the broker's next
         incarnation has another one."""
         self._endpoints.pop(connection.process.id, None)
@@ -210,7 +212,7 @@ class BusTransport:
             self._poller.unregister(watched)
             if self._descriptors is not None:
                 with contextlib.suppress(KeyError, ValueError, OSError):
-                    self._descriptors.unregister(_descriptor(watched))
+                    self._descriptors.unregister(_file_descriptor(watched))
         # After minutes without a poll, the monitor of a broker that has ended is full of attempts
         # to connect. ZeroMQ's thread then waits for room, and `disable_monitor` waits for it.
         with contextlib.suppress(zmq.Again):
@@ -221,7 +223,7 @@ class BusTransport:
         connection.socket.close(linger=0)
 
 
-def _descriptor(socket: zmq.Socket[bytes]) -> int:
+def _file_descriptor(socket: zmq.Socket[bytes]) -> int:
     number = socket.get(zmq.FD)
     assert isinstance(number, int)
     return number

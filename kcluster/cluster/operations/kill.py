@@ -16,13 +16,13 @@ import msgspec
 from msgspec.structs import replace
 
 from kcluster.basics import clock
-from kcluster.basics.model import output_id, time_text
-from kcluster.cluster.operations.leader_ahead import KilledAhead, kill_leader_ahead
+from kcluster.basics.model import format_duration, process_output_id
+from kcluster.cluster.operations.leader_ahead import LeaderAheadResult, kill_leader_ahead
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.roles import PartitionName, leader_of
 from kcluster.errors import InvalidInput, TimedOut, UsageError, check_choice
 from kcluster.observe.failover import Failover
-from kcluster.observe.timeline import STAGES, Step, Timeline
+from kcluster.observe.timeline import STAGES, FailoverStep, Timeline
 from kcluster.supervisor_client.find import ClusterFile
 from kcluster.wire.bus import control as c
 
@@ -92,7 +92,7 @@ class KillPlan(msgspec.Struct, kw_only=True):
         if self.restart_after_ms is None and self.until == "recovered":
             self.restart_after_ms = RESTART_MS
 
-    def unnoticed_ms(self, cluster: ClusterFile) -> int:
+    def detection_delay_ms(self, cluster: ClusterFile) -> int:
         """Return for how long the controller may not know of a kill; 0 unless that is silent."""
         return cluster.session_ms if self.is_silent or cluster.like_kafka else 0
 
@@ -102,14 +102,14 @@ class KillResult(msgspec.Struct):
 
     timelines: list[Timeline] = []
     """The steps of the failover after each kill."""
-    ahead: KilledAhead | None = None
+    ahead: LeaderAheadResult | None = None
     """What has happened with `pauses_followers`, in place of a timeline."""
     error: UsageError | None = None
     """Why the kills ended early: one was refused, or did not reach its stage in time."""
     is_interrupted: bool = False
 
 
-class Spread(msgspec.Struct, frozen=True):
+class StageTimes(msgspec.Struct, frozen=True):
     """The median and the worst time from a kill to one failover stage, over several kills."""
 
     kills: int
@@ -118,18 +118,18 @@ class Spread(msgspec.Struct, frozen=True):
     worst_ms: float
 
 
-def carry_out(
+def execute_plan(
     connections: ProcessConnections,
     cluster: ClusterFile,
     plan: KillPlan,
-    on_step: Callable[[Timeline | KilledAhead], None] = lambda _: None,
+    on_step: Callable[[Timeline | LeaderAheadResult], None] = lambda _: None,
     is_over: Callable[[], bool] = lambda: False,
 ) -> KillResult:
     """Carry out the kills of the plan. `on_step` gets the timeline of each kill, or each step with
     `pauses_followers`. `is_over` says whether the caller wants no more kills."""
     result, hint = KillResult(), f"kcluster status -c {cluster.name}"
     timeout_ms = plan.timeout_ms
-    timeout_ms = TIMEOUT_MS + plan.unnoticed_ms(cluster) if timeout_ms is None else timeout_ms
+    timeout_ms = TIMEOUT_MS + plan.detection_delay_ms(cluster) if timeout_ms is None else timeout_ms
     try:
         if plan.pauses_followers and plan.leader_of is not None:
             result.ahead = kill_leader_ahead(
@@ -138,17 +138,20 @@ def carry_out(
             )  # fmt: skip
             if result.ahead.lost < 0:
                 what = f"broker {result.ahead.killed} was not back in sync"
-                raise TimedOut(f"{what} within {time_text(timeout_ms)}", "", hint)
+                raise TimedOut(f"{what} within {format_duration(timeout_ms)}", "", hint)
             return result
         with connections.connect() as follower:
             failover = Failover(connections.control, follower, connections.servers, is_over)
             choose = partial(_choose_victims, plan, connections, random.Random(plan.seed))
-            for timeline in run(plan, timeout_ms, failover, choose, is_over):
+            for timeline in _repeat_kills(plan, timeout_ms, failover, choose, is_over):
                 result.timelines.append(timeline)
                 on_step(timeline)
                 if not is_finished(timeline, plan.until) and not is_over():
-                    what = f"the step {plan.until!r} was not reached within {time_text(timeout_ms)}"
-                    raise TimedOut(what, f"the last step was {timeline.reached()}", hint)
+                    what = (
+                        f"the step {plan.until!r} was not reached within"
+                        f" {format_duration(timeout_ms)}"
+                    )
+                    raise TimedOut(what, f"the last step was {timeline.describe_stage()}", hint)
     except UsageError as error:
         result.error = error
     result.is_interrupted = is_over()
@@ -160,7 +163,7 @@ def _choose_victims(
 ) -> list[int]:
     victims = list(plan.ids)
     if plan.seed is not None:
-        running = sorted(id for id in connections.ids_in("running", "paused") if id >= 0)
+        running = sorted(id for id in connections.ids_in_state("running", "paused") if id >= 0)
         if not running:
             raise UsageError(
                 f"no broker of cluster {connections.control.name} is running",
@@ -173,7 +176,7 @@ def _choose_victims(
     return list(dict.fromkeys(victims))
 
 
-def run(
+def _repeat_kills(
     plan: KillPlan,
     timeout_ms: int,
     failover: Failover,
@@ -194,19 +197,19 @@ def run(
         yield timeline
         if not is_finished(timeline, plan.until) or number + 1 == plan.times:
             return
-        failover.idle(begun + plan.interval_ms / 1000)
+        failover.discard_events_until(begun + plan.interval_ms / 1000)
 
 
 def is_finished(timeline: Timeline, until: str) -> bool:
     return until == "none" or timeline.is_reached(until)
 
 
-def steps_of(timeline: Timeline, first_id: int) -> list[Step]:
+def steps_of(timeline: Timeline, first_id: int) -> list[FailoverStep]:
     """Return the steps with the ids that users know. `first_id` is that of the cluster."""
-    return [replace(step, id=output_id(step.id, first_id)) for step in timeline.steps()]
+    return [replace(step, id=process_output_id(step.id, first_id)) for step in timeline.steps()]
 
 
-def moment_ms(timeline: Timeline, step: str) -> float | None:
+def time_to_stage_ms(timeline: Timeline, step: str) -> float | None:
     """Return the time in ms from the kill until all killed brokers had reached the stage; for
     "first_write", until the first write. None if that did not happen."""
     times = [reached.ms for reached in timeline.steps() if reached.event == step]
@@ -215,11 +218,13 @@ def moment_ms(timeline: Timeline, step: str) -> float | None:
     return max(times) if len(times) == len(timeline.victims) else None
 
 
-def spreads(timelines: Sequence[Timeline]) -> dict[str, Spread]:
+def summarize_stages(timelines: Sequence[Timeline]) -> dict[str, StageTimes]:
     """Return the median and the worst time of each stage that at least one kill has reached."""
     by_step = {}
     for step in STEPS:
-        times = [ms for timeline in timelines if (ms := moment_ms(timeline, step)) is not None]
+        times = [
+            ms for timeline in timelines if (ms := time_to_stage_ms(timeline, step)) is not None
+        ]
         if times:
-            by_step[step] = Spread(len(times), round(statistics.median(times), 1), max(times))
+            by_step[step] = StageTimes(len(times), round(statistics.median(times), 1), max(times))
     return by_step

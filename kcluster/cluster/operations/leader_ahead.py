@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 
 from kcluster.basics import clock
-from kcluster.basics.model import TopicPartition, counted, with_and
+from kcluster.basics.model import TopicPartition, join_with_and, pluralize
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.roles import PartitionName, find_partition, leader_of
 from kcluster.core.traces import BecameLeader, IsrExpanded, LogRecovered, Truncated
@@ -35,7 +35,7 @@ RESTART_MS: Final = 3_000
 PATIENCE_MS: Final = 200
 
 
-class KilledAhead(msgspec.Struct):
+class LeaderAheadResult(msgspec.Struct):
     """What happened after a leader was killed while it was ahead of its followers. A field is -1 if
     its step was not observed in time."""
 
@@ -55,15 +55,15 @@ class KilledAhead(msgspec.Struct):
     """Where the log of the old leader ended when it started again."""
 
     @property
-    def texts(self) -> list[str]:
+    def sentences(self) -> list[str]:
         """What has happened, with a sentence for each step that was seen."""
         tp, killed = TopicPartition(self.topic, self.partition), f"broker {self.killed}"
-        others = f"{'broker' if len(self.paused) == 1 else 'brokers'} {with_and(self.paused)}"
+        others = f"{'broker' if len(self.paused) == 1 else 'brokers'} {join_with_and(self.paused)}"
         texts = [f"{killed}, which led {tp}, was killed while {others} did not copy from it"]
         if self.leader >= 0:
             texts.append(f"broker {self.leader} leads now; its log ended at {self.log_end_offset}")
         if self.lost > 0:
-            records = counted(self.lost, "record")
+            records = pluralize(self.lost, "record")
             texts.append(f"{killed} is back, and has cut {records} that only it had")
             texts.append("with acks=1 they were confirmed before the kill, and are lost; with"
                          " acks=all they were not confirmed")  # fmt: skip
@@ -81,9 +81,9 @@ def kill_leader_ahead(
     partition: PartitionName,
     restart_after_ms: int | None = None,
     timeout_ms: int = 30_000,
-    on_step: Callable[[KilledAhead], None] = lambda happened: None,
+    on_step: Callable[[LeaderAheadResult], None] = lambda happened: None,
     is_silent: bool = False,
-) -> KilledAhead:
+) -> LeaderAheadResult:
     """Pause the followers of a partition for a second, kill its leader, and let the followers
     resume. The old leader starts again after `restart_after_ms`, by default 3 s. Returns when it
     has compared its log with that of the new leader.
@@ -91,10 +91,10 @@ def kill_leader_ahead(
     `on_step` is called after the kill, and with each further step. Raises Unhealthy when the
     partition has no leader or no in-sync follower."""
     deadline = clock.monotonic() + timeout_ms / 1000
-    with ProcessConnections.to(cluster) as connections, connect(cluster) as follower:
+    with ProcessConnections.for_cluster(cluster) as connections, connect(cluster) as follower:
         control, image = connections.control, connections.image()
         tp, state = find_partition(partition, image)
-        leader, running = leader_of(tp, image), connections.ids_in("running")
+        leader, running = leader_of(tp, image), connections.ids_in_state("running")
         followers = sorted(id for id in state.replicas if id != leader and id in running)
         if not set(followers) & set(state.isr):
             raise Unhealthy(
@@ -105,22 +105,22 @@ def kill_leader_ahead(
         # A paused broker is fenced when its last heartbeat is older than the session timeout. It
         # then leaves the ISR, and cannot lead. Brokers send three heartbeats in that time.
         ahead_ms = min(AHEAD_MS, recorded_cluster(cluster)[1].session_ms // 3)
-        events = follower.follow(-1, PATIENCE_MS)
+        events = follower.follow_events(-1, PATIENCE_MS)
         next(events)
         restart_ms = RESTART_MS if restart_after_ms is None else restart_after_ms
         kill = c.Kill([leader], SIGKILL, restart_ms, paused=followers, paused_ms=ahead_ms)
-        control.command(msgspec.structs.replace(kill, is_silent=is_silent))
-        happened = KilledAhead(*tp, leader, followers)
+        control.run_command(msgspec.structs.replace(kill, is_silent=is_silent))
+        happened = LeaderAheadResult(*tp, leader, followers)
         on_step(happened)
-        for event in _events_of(events, tp, deadline):
-            if _is_step(happened, event, state.leader_epoch):
+        for event in _partition_events(events, tp, deadline):
+            if _apply_event(happened, event, state.leader_epoch):
                 on_step(happened)
             if happened.lost >= 0:
                 break
         return happened
 
 
-def _events_of(
+def _partition_events(
     events: Iterator[list[ClusterEvent]], tp: TopicPartition, deadline: float
 ) -> Iterator[ClusterEvent]:
     for batch in events:
@@ -129,7 +129,7 @@ def _events_of(
             return
 
 
-def _is_step(happened: KilledAhead, event: ClusterEvent, epoch_before: int) -> bool:
+def _apply_event(happened: LeaderAheadResult, event: ClusterEvent, epoch_before: int) -> bool:
     """Update the result from this event, and return whether the event is a step to report."""
     match trace := trace_of(event):
         case BecameLeader() if happened.leader < 0 and trace.leader_epoch > epoch_before:

@@ -35,24 +35,24 @@ def choose_moves(
     if assignment is not None:
         partitions_named(list(assignment), image, cluster)
         targets = {tp: assignment[tp] for tp in partitions if tp in assignment}
-        return reassignment_plan.moves(current, targets, sizes)
+        return reassignment_plan.diff_assignments(current, targets, sizes)
     if not (to or from_brokers or replicas):
         chosen = {tp: current[tp] for tp in partitions}
-        return reassignment_plan.moves(
+        return reassignment_plan.diff_assignments(
             current, reassignment_plan.balance(chosen, usable_brokers(image), sizes), sizes
         )
     check_brokers([*to, *from_brokers], image.brokers, cluster)
     if from_brokers:
         partitions = [tp for tp in partitions if set(from_brokers) & set(current[tp])]
     brokers = {id for id in to or usable_brokers(image) if id not in from_brokers}
-    return reassignment_plan.moves(
+    return reassignment_plan.diff_assignments(
         current, reassignment_plan.to_brokers(current, partitions, brokers, replicas), sizes
     )
 
 
 def usable_brokers(image: ClusterImage) -> list[int]:
     """Return the ids of the brokers that can take new replicas."""
-    return [broker.id for broker in image.alive() if not broker.is_shutting_down]
+    return [broker.id for broker in image.alive_brokers() if not broker.is_shutting_down]
 
 
 def partitions_named(

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import msgspec
 
 from kcluster.basics import clock
-from kcluster.basics.model import TopicPartition, counted, time_text
-from kcluster.cluster.operations.reassignment_plan import Move, throttled
+from kcluster.basics.model import TopicPartition, format_duration, pluralize
+from kcluster.cluster.operations.reassignment_plan import Move, throttled_replicas
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
@@ -41,7 +41,7 @@ POLL_S: Final = 0.1
 T = TypeVar("T")
 
 
-class Refusal(msgspec.Struct, frozen=True):
+class ReassignmentError(msgspec.Struct, frozen=True):
     """The error for one partition whose reassignment was refused."""
 
     topic: str
@@ -74,7 +74,7 @@ class ReassignmentProgress(msgspec.Struct, frozen=True):
         return Move(*self.tp, before, [id for id in self.replicas if id not in self.removing])
 
 
-class Planned(msgspec.Struct, frozen=True):
+class MovesPlanned(msgspec.Struct, frozen=True):
     """These moves are about to start, unless this is a dry run."""
 
     moves: Sequence[Move]
@@ -82,27 +82,27 @@ class Planned(msgspec.Struct, frozen=True):
     is_dry_run: bool
 
 
-class Copying(msgspec.Struct, frozen=True):
+class MovesInProgress(msgspec.Struct, frozen=True):
     """These reassignments are still in progress."""
 
     ongoing: list[ReassignmentProgress]
     elapsed_s: float
 
 
-class Completed(msgspec.Struct, frozen=True):
+class MovesCompleted(msgspec.Struct, frozen=True):
     """The reassignments that were awaited are complete."""
 
     elapsed_s: float
 
 
-class Cancelled(msgspec.Struct, frozen=True):
+class MovesCancelled(msgspec.Struct, frozen=True):
     """The reassignments of these partitions are cancelled, except for the refused ones."""
 
     partitions: list[TopicPartition]
-    refused: list[Refusal]
+    refused: list[ReassignmentError]
 
 
-Step = Planned | Copying | Completed | Cancelled
+Step = MovesPlanned | MovesInProgress | MovesCompleted | MovesCancelled
 
 
 class Reassigner:
@@ -116,15 +116,15 @@ class Reassigner:
         self.control = connections.control
         self.cluster = self.control.name
 
-    def _request(self, call: Callable[[Admin], T], failure: str, *also_retried: ErrorCode) -> T:
+    def _call_admin(self, call: Callable[[Admin], T], failure: str, *also_retried: ErrorCode) -> T:
         """Return the result of `call`, which must do no harm when it is repeated. Raises UsageError
         with the text `failure` when the cluster refuses it."""
         from kcluster.client.admin import Admin  # noqa: PLC0415
-        from kcluster.client.transport.connect import over_bus  # noqa: PLC0415
+        from kcluster.client.transport.connect import connect_over_bus  # noqa: PLC0415
         from kcluster.client_core.exchange import TRANSIENT  # noqa: PLC0415
 
         def attempt() -> T:
-            with Admin(over_bus(self.control), timeout_ms=REQUEST_MS) as admin:
+            with Admin(connect_over_bus(self.control), timeout_ms=REQUEST_MS) as admin:
                 return call(admin)
 
         try:
@@ -139,7 +139,7 @@ class Reassigner:
         """Read the current metadata of the cluster."""
         return _retry(self._connections.image)
 
-    def _partitions(self) -> list[PartitionStatus]:
+    def _partition_statuses(self) -> list[PartitionStatus]:
         description, image = self.control.describe(), self.image()
         reports = request_broker_reports(self._connections.servers, self.control.states())
         return build_snapshot(description, image, reports).partitions
@@ -150,46 +150,55 @@ class Reassigner:
             TopicPartition(status.topic, status.partition): max(
                 (replica.size or 0 for replica in status.replicas), default=0
             )
-            for status in self._partitions()
+            for status in self._partition_statuses()
         }
 
     def progress(self) -> list[ReassignmentProgress]:
         """Return the progress of all partitions that are being reassigned."""
-        return [_progress_of(status) for status in self._partitions() if status.is_reassigning]
+        return [
+            _progress_of(status) for status in self._partition_statuses() if status.is_reassigning
+        ]
 
     # --- reassignments --------------------------------------------------------------------
 
     def start(self, moves: Sequence[Move], bytes_per_s: int | None, *, is_dry_run: bool) -> None:
         """Start these moves with this throttle. Raises UsageError when one of them is refused."""
-        self._on_step(Planned(moves, bytes_per_s or None, is_dry_run))
+        self._on_step(MovesPlanned(moves, bytes_per_s or None, is_dry_run))
         if is_dry_run or not moves:
             return
         if bytes_per_s:
             self._throttle(moves, bytes_per_s)
-        _check_refusals(self.alter({move.tp: move.target for move in moves}), len(moves))
+        _check_refusals(
+            self.alter_reassignments({move.tp: move.target for move in moves}), len(moves)
+        )
 
     def cancel(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
         """Cancel the reassignments of these partitions, and return those that had one. Raises
         UsageError when the cluster refuses that for a partition."""
         ongoing = sorted({progress.tp for progress in self.progress()}.intersection(partitions))
-        refusals = self.alter(dict.fromkeys(ongoing))
+        refusals = self.alter_reassignments(dict.fromkeys(ongoing))
         # A reassignment may have become complete since it was listed, which is no error.
         refused = [r for r in refusals if r.error != ErrorCode.NO_REASSIGNMENT_IN_PROGRESS.name]
         if not self.progress():
             self.unthrottle()
-        self._on_step(Cancelled(ongoing, refused))
+        self._on_step(MovesCancelled(ongoing, refused))
         _check_refusals(refused, len(ongoing))
         return ongoing
 
-    def alter(self, targets: Mapping[TopicPartition, list[int] | None]) -> list[Refusal]:
+    def alter_reassignments(
+        self, targets: Mapping[TopicPartition, list[int] | None]
+    ) -> list[ReassignmentError]:
         """Request these replicas, or cancel a reassignment with None. Returns the refusals."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
         alter = replica_operations.try_alter_partition_reassignments
-        errors = self._request(
+        errors = self._call_admin(
             lambda admin: admin.do(alter(targets)), "no partition was reassigned"
         )
-        return [Refusal(*tp, error.code.name, error.message or "") for tp, error in errors.items()]
+        return [
+            ReassignmentError(*tp, error.code.name, error.message or "")
+            for tp, error in errors.items()
+        ]
 
     def wait(
         self,
@@ -213,21 +222,21 @@ class Reassigner:
             if is_complete(ongoing) if is_complete else not ongoing and self._are_applied(awaited):
                 break
             elapsed_s = clock.monotonic() - begun
-            self._on_step(Copying(ongoing, elapsed_s))
+            self._on_step(MovesInProgress(ongoing, elapsed_s))
             if elapsed_s * 1000 > timeout_ms:
-                raise self._timed_out(ongoing, timeout_ms)
+                raise self._timeout_error(ongoing, timeout_ms)
             clock.sleep(POLL_S)
         self.unthrottle()
         if partitions := [move.tp for move in moves]:
             # Elections that fail are left to the controller, which repeats them regularly.
-            self._request(lambda admin: admin.elect_leaders(partitions), "no leader was elected")
-        self._on_step(Completed(clock.monotonic() - begun))
+            self._call_admin(lambda admin: admin.elect_leaders(partitions), "no leader was elected")
+        self._on_step(MovesCompleted(clock.monotonic() - begun))
 
     def _are_applied(self, moves: Mapping[TopicPartition, Move]) -> bool:
         """Return whether no move is in progress any more. Raises UsageError when a partition has
         other replicas than its move has asked for."""
 
-        def check() -> bool:
+        def check_replicas() -> bool:
             image = self._connections.image()
             states = [(move, state) for tp, move in moves.items() if (state := image.partition(tp))]
             for move, state in states:
@@ -239,21 +248,23 @@ class Reassigner:
                     )
             return not any(state.adding or state.removing for _, state in states)
 
-        return _retry(check, retry_s=LAG_S)
+        return _retry(check_replicas, retry_s=LAG_S)
 
-    def _timed_out(self, ongoing: list[ReassignmentProgress], timeout_ms: int) -> ClusterTimeout:
+    def _timeout_error(
+        self, ongoing: list[ReassignmentProgress], timeout_ms: int
+    ) -> ClusterTimeout:
         why = "the brokers have not applied the last changes yet"
         if ongoing:
             brokers = ", ".join(map(str, ongoing[0].adding or ongoing[0].replicas))
             why = f"{ongoing[0].tp} waits until these are in sync: {brokers}"
-        count = counted(len(ongoing), "partition")
-        what = f"{count} not yet reassigned after {time_text(timeout_ms)}"
+        count = pluralize(len(ongoing), "partition")
+        what = f"{count} not yet reassigned after {format_duration(timeout_ms)}"
         return ClusterTimeout(what, why, f"kcluster reassign --wait -c {self.cluster}, or --cancel")
 
     def unregister(self, broker: int) -> None:
         """Unregister a broker that has been stopped, unless that has been done already."""
 
-        def call(admin: Admin) -> None:
+        def send_unregister(admin: Admin) -> None:
             try:
                 admin.unregister_broker(broker)
             except ApiError as error:
@@ -262,7 +273,7 @@ class Reassigner:
 
         # The controller refuses with INVALID_REQUEST until it knows that the broker has ended.
         failure = f"broker {broker} is stopped, but still registered"
-        self._request(call, failure, ErrorCode.INVALID_REQUEST)
+        self._call_admin(send_unregister, failure, ErrorCode.INVALID_REQUEST)
 
     # --- throttles ------------------------------------------------------------------------
 
@@ -278,7 +289,7 @@ class Reassigner:
         """Limit the traffic of these moves to and from each broker (KIP-73)."""
         configs = {
             topic: dict(zip(REPLICAS, replicas, strict=True))
-            for topic, replicas in throttled(moves).items()
+            for topic, replicas in throttled_replicas(moves).items()
         }
         configs[""] = dict.fromkeys(RATES, str(bytes_per_s))
         self._alter_throttles(configs)
@@ -292,7 +303,7 @@ class Reassigner:
     def _alter_throttles(self, configs: Mapping[str, Mapping[str, str | None]]) -> None:
         from kcluster.client_core.throttle_operations import alter_throttles  # noqa: PLC0415
 
-        self._request(
+        self._call_admin(
             lambda admin: admin.do(alter_throttles(configs)), "the throttle was not changed"
         )
 
@@ -300,8 +311,8 @@ class Reassigner:
         """Return the throttle configs that are set for each topic, and under "" those for all
         brokers. Their values are None, so that `alter_throttles` removes them."""
         image = self.image()
-        configs = {topic: image.overrides(TOPIC_RESOURCE, topic) for topic in image.topics}
-        configs[""] = image.overrides(BROKER_RESOURCE, "")
+        configs = {topic: image.config_overrides(TOPIC_RESOURCE, topic) for topic in image.topics}
+        configs[""] = image.config_overrides(BROKER_RESOURCE, "")
         return {
             topic: dict.fromkeys(names)
             for topic, overrides in configs.items()
@@ -323,10 +334,10 @@ def _retry(call: Callable[[], T], retriable: Collection[int] = (), retry_s: floa
         clock.sleep(POLL_S)
 
 
-def _check_refusals(refusals: Sequence[Refusal], requested: int) -> None:
+def _check_refusals(refusals: Sequence[ReassignmentError], requested: int) -> None:
     if refusals:
         first = refusals[0]
-        what = f"{len(refusals)} of {counted(requested, 'partition')} refused"
+        what = f"{len(refusals)} of {pluralize(requested, 'partition')} refused"
         why = f"{first.topic}-{first.partition}: {first.message or first.error}"
         raise UsageError(what, why, "kcluster reassign --status")
 

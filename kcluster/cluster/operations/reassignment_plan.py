@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
-from kcluster.basics.model import TopicPartition, counted
+from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.cluster.roles import partition_states
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import InvalidInput, UsageError
@@ -59,7 +59,9 @@ def assignments(image: ClusterImage) -> dict[TopicPartition, list[int]]:
     return {tp: state.target for tp, state in partition_states(image).items()}
 
 
-def moves(before: Assignments, after: Assignments, sizes: Sizes | None = None) -> list[Move]:
+def diff_assignments(
+    before: Assignments, after: Assignments, sizes: Sizes | None = None
+) -> list[Move]:
     """Return a move for each partition whose replicas or their order differ in `before` and
     `after`."""
     return [
@@ -91,7 +93,7 @@ def to_brokers(
         count = replicas or len(have)
         if count > len(brokers):
             raise TooFewBrokers(
-                f"{tp} cannot have {counted(count, 'replica')} on {_brokers(brokers)}",
+                f"{tp} cannot have {pluralize(count, 'replica')} on {_format_brokers(brokers)}",
                 "a broker holds at most one replica of a partition",
                 "kcluster add-broker, or fewer replicas: kcluster reassign TOPIC --replicas N",
             )
@@ -141,7 +143,7 @@ def _balance_replicas(
         if load[source] - load[target] < 2:
             return
         if (source, target) not in movable:
-            movable[source, target] = _movable(wanted, source, target, of_topic, sizes)
+            movable[source, target] = _move_candidates(wanted, source, target, of_topic, sizes)
         tp = next(movable[source, target])
         wanted[tp][wanted[tp].index(source)] = target
         for id, change in ((source, -1), (target, 1)):
@@ -149,7 +151,7 @@ def _balance_replicas(
             of_topic[tp.topic, id] += change
 
 
-def _movable(
+def _move_candidates(
     wanted: Mapping[TopicPartition, list[int]],
     source: int,
     target: int,
@@ -163,24 +165,24 @@ def _movable(
     def can_move(tp: TopicPartition) -> bool:
         return source in wanted[tp] and target not in wanted[tp]
 
-    def rank(tp: TopicPartition) -> tuple[int, int, TopicPartition]:
+    def move_priority(tp: TopicPartition) -> tuple[int, int, TopicPartition]:
         return of_topic[tp.topic, target] - of_topic[tp.topic, source], sizes.get(tp, 0), tp
 
     largest_first: dict[str, list[TopicPartition]] = {}
-    for tp in sorted(filter(can_move, wanted), key=rank, reverse=True):
+    for tp in sorted(filter(can_move, wanted), key=move_priority, reverse=True):
         largest_first.setdefault(tp.topic, []).append(tp)
     # The heap has the smallest partition of each topic. Moves can only raise a rank, so it is
     # enough to correct an entry when it comes to the top.
-    heap = sorted(rank(left[-1]) for left in largest_first.values())
+    heap = sorted(move_priority(left[-1]) for left in largest_first.values())
     while heap:
         _, _, tp = noted = heapq.heappop(heap)
         left = largest_first[tp.topic]
         if not can_move(tp):
             left.pop()
-        elif noted == rank(tp):
+        elif noted == move_priority(tp):
             yield left.pop()
         if left:
-            heapq.heappush(heap, rank(left[-1]))
+            heapq.heappush(heap, move_priority(left[-1]))
 
 
 def _balance_leaders(wanted: Mapping[TopicPartition, list[int]], brokers: Collection[int]) -> None:
@@ -190,12 +192,12 @@ def _balance_leaders(wanted: Mapping[TopicPartition, list[int]], brokers: Collec
     # leader are removed when they come to the top.
     shared: defaultdict[tuple[int, int], list[TopicPartition]] = defaultdict(list)
 
-    def note(tp: TopicPartition) -> None:
+    def index_followers(tp: TopicPartition) -> None:
         leader, *followers = wanted[tp]
         for follower in followers:
             heapq.heappush(shared[leader, follower], tp)
 
-    def next_change() -> tuple[TopicPartition, int] | None:
+    def next_leader_change() -> tuple[TopicPartition, int] | None:
         ordered = sorted(brokers, key=lambda broker: (leads[broker], broker))
         for target in ordered:
             for source in reversed(ordered):
@@ -206,14 +208,14 @@ def _balance_leaders(wanted: Mapping[TopicPartition, list[int]], brokers: Collec
         return None
 
     for tp in wanted:
-        note(tp)
-    while change := next_change():
+        index_followers(tp)
+    while change := next_leader_change():
         tp, leader = change
         leads[wanted[tp][0]] -= 1
         leads[leader] += 1
         wanted[tp].remove(leader)
         wanted[tp].insert(0, leader)
-        note(tp)
+        index_followers(tp)
 
 
 # --- the format of kafka-reassign-partitions --------------------------------------------------
@@ -225,7 +227,7 @@ class _FilePartition(msgspec.Struct):
     replicas: list[int]
 
 
-class _File(msgspec.Struct):
+class _ReassignmentFile(msgspec.Struct):
     partitions: list[_FilePartition]
     version: int = 1
 
@@ -233,7 +235,7 @@ class _File(msgspec.Struct):
 def from_json(text: bytes, name: str) -> dict[TopicPartition, list[int]]:
     """Parse a plan. Raises UsageError when it is not valid; `name` is that of the file."""
     try:
-        file = msgspec.json.decode(text, type=_File)
+        file = msgspec.json.decode(text, type=_ReassignmentFile)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         what = f"{name} is not a valid reassignment file"
         raise InvalidInput(what, str(error), _EXAMPLE) from None
@@ -250,7 +252,7 @@ def from_json(text: bytes, name: str) -> dict[TopicPartition, list[int]]:
 _EXAMPLE = '{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2,3]}]}'
 
 
-def throttled(plan: Iterable[Move]) -> dict[str, tuple[str, str]]:
+def throttled_replicas(plan: Iterable[Move]) -> dict[str, tuple[str, str]]:
     """Return for each topic its `leader.` and `follower.replication.throttled.replicas` (KIP-73).
 
     The first has the previous replicas, which may lead and send; the second has the new replicas.
@@ -263,6 +265,6 @@ def throttled(plan: Iterable[Move]) -> dict[str, tuple[str, str]]:
     return {name: (",".join(leaders[name]), ",".join(followers[name])) for name in leaders}
 
 
-def _brokers(ids: Collection[int]) -> str:
+def _format_brokers(ids: Collection[int]) -> str:
     named = f" ({', '.join(map(str, sorted(ids)))})" if ids else ""
-    return f"{counted(len(ids), 'broker')}{named}"
+    return f"{pluralize(len(ids), 'broker')}{named}"

@@ -10,7 +10,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.cluster.operations import reassignment_plan
 from kcluster.cluster.operations.reassign import check_brokers, usable_brokers
 from kcluster.cluster.operations.reassigner import Reassigner, ReassignmentProgress
@@ -37,17 +37,17 @@ def remove_broker(
     and ClusterTimeout when the replicas are not moved within `timeout_ms`."""
     supervised = {process.id for process in reassigner.control.states() if process.id >= 0}
     check_brokers([broker], supervised | reassigner.image().brokers.keys(), reassigner.cluster)
-    moves = _moves_away(reassigner, broker)
+    moves = _plan_moves_off(reassigner, broker)
     reassigner.start(moves, bytes_per_s, is_dry_run=is_dry_run)
     if not is_dry_run:
-        reassigner.wait(moves, timeout_ms, partial(_is_empty, reassigner, broker))
+        reassigner.wait(moves, timeout_ms, partial(_is_broker_drained, reassigner, broker))
         if broker in supervised:
-            reassigner.control.command(c.RemoveBroker([broker]), REMOVE_MS)
+            reassigner.control.run_command(c.RemoveBroker([broker]), REMOVE_MS)
         reassigner.unregister(broker)
     return moves
 
 
-def _moves_away(reassigner: Reassigner, broker: int) -> list[Move]:
+def _plan_moves_off(reassigner: Reassigner, broker: int) -> list[Move]:
     """Return the moves that leave `broker` without replicas, besides those that are in progress."""
     image, cluster = reassigner.image(), reassigner.cluster
     current = reassignment_plan.assignments(image)
@@ -58,24 +58,26 @@ def _moves_away(reassigner: Reassigner, broker: int) -> list[Move]:
     tp = max(held, key=lambda tp: len(current[tp]))
     if len(current[tp]) > len(others):
         raise UsageError(
-            f"broker {broker} cannot be removed: {tp} has {counted(len(current[tp]), 'replica')}",
-            f"{counted(len(others), 'other broker')} of cluster {cluster} can take them, and a"
+            f"broker {broker} cannot be removed: {tp} has {pluralize(len(current[tp]), 'replica')}",
+            f"{pluralize(len(others), 'other broker')} of cluster {cluster} can take them, and a"
             " broker holds at most one replica of a partition",
             f"kcluster add-broker -c {cluster},"
             f" or kcluster reassign {tp.topic} --replicas {len(others)} -c {cluster}"
             if others
             else f"kcluster start-broker --all -c {cluster}",
         )
-    return reassignment_plan.moves(
+    return reassignment_plan.diff_assignments(
         current, reassignment_plan.to_brokers(current, held, others), reassigner.sizes()
     )
 
 
-def _is_empty(reassigner: Reassigner, broker: int, ongoing: list[ReassignmentProgress]) -> bool:
+def _is_broker_drained(
+    reassigner: Reassigner, broker: int, ongoing: list[ReassignmentProgress]
+) -> bool:
     """Return whether the broker has no replicas any more.
 
     The broker may have been given replicas of partitions that were created meanwhile. This function
     starts to move them."""
-    if moves := _moves_away(reassigner, broker):
-        reassigner.alter({move.tp: move.target for move in moves})
+    if moves := _plan_moves_off(reassigner, broker):
+        reassigner.alter_reassignments({move.tp: move.target for move in moves})
     return not moves and not any(broker in progress.replicas for progress in ongoing)

@@ -20,10 +20,10 @@ def repair(connections: ProcessConnections, timeout_ms: int | None = None) -> No
     timeout_ms = c.Start([]).timeout_ms if timeout_ms is None else timeout_ms
     # The end of a disk fault restarts brokers, which need the coordinator. If the coordinator's own
     # disk keeps it from starting, the last step starts it.
-    if COORDINATOR in connections.ids_in(*ENDED):
+    if COORDINATOR in connections.ids_in_state(*ENDED):
         with suppress(UsageError):
-            connections.control.command(c.Start([COORDINATOR], timeout_ms))
-    connections.control.command(c.Heal([], timeout_ms))
+            connections.control.run_command(c.Start([COORDINATOR], timeout_ms))
+    connections.control.run_command(c.Heal([], timeout_ms))
     # A broker that is starting may wait for the end of its last session.
-    if ids := connections.ids_in(*ENDED, "starting"):
-        connections.control.command(c.Start(ids, timeout_ms))
+    if ids := connections.ids_in_state(*ENDED, "starting"):
+        connections.control.run_command(c.Start(ids, timeout_ms))

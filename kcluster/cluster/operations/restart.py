@@ -13,14 +13,14 @@ from typing import Final
 import msgspec
 
 from kcluster.basics import clock
-from kcluster.basics.model import COORDINATOR, process_of_id, time_text
+from kcluster.basics.model import COORDINATOR, bus_address_of_id, format_duration
 from kcluster.cluster.operations.reassign import check_brokers
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.roles import partition_states
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.errors import Unhealthy
 from kcluster.supervisor_client.find import locate
-from kcluster.supervisor_client.process_commands import process_names, words_of
+from kcluster.supervisor_client.process_commands import format_process_command, process_names
 from kcluster.wire.bus import control as c
 
 POLL_S: Final = 0.02
@@ -70,7 +70,7 @@ def _restart_in_turn(
     control = connections.control
     states = {process.id: process.state for process in control.states()}
     brokers = [id for id in states if id != COORDINATOR]
-    chosen = [process_of_id(id, brokers) for id in ids] or brokers
+    chosen = [bus_address_of_id(id, brokers) for id in ids] or brokers
     check_brokers([id for id in chosen if id != COORDINATOR], brokers, control.name)
     # With a second broker down, partitions could have fewer replicas than `min.insync.replicas`.
     # A broker needs the controller to register, unless that is the first process to be restarted.
@@ -81,14 +81,14 @@ def _restart_in_turn(
             raise Unhealthy(
                 f"{process_names([id])} is {states[id]}",
                 f"a rolling restart needs {needed} to be running",
-                f"kcluster {words_of(repair)} -c {control.name}",
+                f"kcluster {format_process_command(repair)} -c {control.name}",
             )
     restarted = []
     for id in ids or brokers:
         # Another broker may have failed since the last step.
         _await_in_sync(connections, None, timeout_ms)
-        stop_ms = _duration_ms(control.command, c.Stop([id], timeout_ms))
-        start_ms = _duration_ms(control.command, c.Start([id], timeout_ms))
+        stop_ms = _duration_ms(control.run_command, c.Stop([id], timeout_ms))
+        start_ms = _duration_ms(control.run_command, c.Start([id], timeout_ms))
         in_sync_ms = _duration_ms(_await_in_sync, connections, id, timeout_ms)
         restarted.append(RestartedBroker(id, stop_ms, start_ms, in_sync_ms))
         on_step(restarted[-1])
@@ -107,7 +107,7 @@ def _await_in_sync(connections: ProcessConnections, id: int | None, timeout_ms: 
     deadline = clock.monotonic() + timeout_ms / 1000
     while why := _why_out_of_sync(connections, id):
         if clock.monotonic() >= deadline:
-            what = f"not all replicas are in sync after {time_text(timeout_ms)}"
+            what = f"not all replicas are in sync after {format_duration(timeout_ms)}"
             raise ClusterTimeout(what, why, f"kcluster status -c {connections.control.name}")
         clock.sleep(POLL_S)
 

@@ -11,13 +11,13 @@ from collections.abc import Mapping
 from kcluster.cluster.project.file import POLICY, Project
 from kcluster.cluster.project.plan import LIMITS, deletes_more
 from kcluster.config.settings import Settings
-from kcluster.config.start import overlaid, read_start
+from kcluster.config.start import merge_settings, parse_settings
 from kcluster.config.topics import TOPIC_SETTINGS
 
 Configs = Mapping[str, str]
 
 
-def combined(
+def merge_configs(
     project: Project, given: Configs | None, stored: Configs | None, of_earlier_file: Configs
 ) -> tuple[dict[str, str], list[str]]:
     """Return the configs for a start, and a sentence about each value of the file that is left out.
@@ -26,11 +26,11 @@ def combined(
     `given` is None, except that those `of_earlier_file` end when the file no longer has them."""
     of_file = project.brokers.config
     if stored is None:
-        return overlaid(of_file, given or {}), []
+        return merge_settings(of_file, given or {}), []
     kept = {name: value for name, value in stored.items() if of_earlier_file.get(name) != value}
-    wanted = overlaid(kept, of_file) if given is None else overlaid(of_file, given)
+    wanted = merge_settings(kept, of_file) if given is None else merge_settings(of_file, given)
     before, without_file, after = (
-        Settings(read_start(configs).options)
+        Settings(parse_settings(configs).options)
         for configs in (stored, stored if given is None else given, wanted)
     )
     differences = []
@@ -38,9 +38,10 @@ def combined(
         old, new = before.topic_text(name, {}), after.topic_text(name, {})
         if deletes_more(name, old, new) and new != without_file.topic_text(name, {}):
             config = TOPIC_SETTINGS[name].synonym
-            wanted = overlaid(wanted, {config: old})
+            wanted = merge_settings(wanted, {config: old})
             differences.append(
-                f"{project.place('brokers', 'config')}: the brokers have {config}={old}, and {new}"
+                f"{project.location_of('brokers', 'config')}: the brokers"
+                f" have {config}={old}, and {new}"
                 f" could delete records; -X {config}={new} sets it anyway"
             )
     return wanted, differences

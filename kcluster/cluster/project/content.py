@@ -17,10 +17,10 @@ from msgspec.structs import replace
 
 from kcluster.cluster.project import brokers
 from kcluster.cluster.project.file import Project
-from kcluster.cluster.project.origin import Origin
+from kcluster.cluster.project.origin import ClusterOrigin
 from kcluster.cluster.project.plan import Note, Plan
 from kcluster.cluster.project.seeds import fingerprint
-from kcluster.config.start import read_start
+from kcluster.config.start import parse_settings
 from kcluster.errors import Unhealthy, UsageError
 from kcluster.observe.files.encodings import read_toml
 from kcluster.supervisor_client.find import ClusterFile
@@ -29,22 +29,22 @@ if TYPE_CHECKING:
     from kcluster.cluster.clients import ClientMethods
 
 
-class Content(msgspec.Struct):
+class InitialContent(msgspec.Struct):
     """The topics, users, schemas and so on that a cluster gets at a start or a reset."""
 
     projects: list[Project]
     """The first project has the options --topic and --schemas, and each other one is a file."""
-    origin: Origin
+    origin: ClusterOrigin
     """The files and options that the cluster stores afterwards, for later resets."""
     conflict: Unhealthy | None = None
     """The error to raise at the end if settings were not applied, because they conflict with an
     earlier project's file or an earlier start."""
 
     @classmethod
-    def of_start(
-        cls, cluster: str, before: Origin, file: Path | None,
+    def for_start(
+        cls, cluster: str, before: ClusterOrigin, file: Path | None,
         topics: Sequence[tuple[str, int, int]], schemas: Path | None, *, is_file_named: bool,
-    ) -> Content:  # fmt: skip
+    ) -> InitialContent:  # fmt: skip
         """Read the file of a start. Unless the user has named it, the tables that another project
         of the cluster describes differently are left out."""
         files = [
@@ -55,13 +55,13 @@ class Content(msgspec.Struct):
         if is_file_named:
             files.sort(key=lambda other: other != file)
         others = [other for other in files if other != file]
-        kept = before if others else Origin()  # The options of the other projects stay.
+        kept = before if others else ClusterOrigin()  # The options of the other projects stay.
         origin = replace(
             before.with_files(files),
             topics=[*{topic[0]: topic for topic in (*kept.topics, *topics)}.values()],
             schemas=str(schemas or kept.schemas),
         )
-        content = cls([Project.of_options(topics, schemas)], origin)
+        content = cls([Project.from_options(topics, schemas)], origin)
         if file is None:
             return content
         content.projects.append(project := Project(file, topics))
@@ -74,9 +74,9 @@ class Content(msgspec.Struct):
             project.warnings.append(f"{shared}; to part them: {cure}")
             with suppress(UsageError):  # A file with a mistake describes nothing.
                 if files.index(other) < files.index(file):
-                    conflicts += project.leave_to(Project(other))
+                    conflicts += project.drop_conflicts_with(Project(other))
                 else:  # The user may have applied the later file with --file.
-                    _leave(project, Project(other), is_earlier=False)
+                    _drop_conflicts_and_warn(project, Project(other), is_earlier=False)
         if conflicts:
             what = f"cluster {cluster} keeps what another project describes"
             hint = f"{cure}, or --file {file} to apply it anyway"
@@ -92,9 +92,11 @@ class Content(msgspec.Struct):
         if not (project.brokers.config or earlier):
             return given
         is_alone = self.origin.files == [project.path]
-        configs, differences = brokers.combined(project, given, stored, earlier if is_alone else {})
-        of_file = {**earlier, **read_start(project.brokers.config).options}
-        typed = read_start(given or {}).options
+        configs, differences = brokers.merge_configs(
+            project, given, stored, earlier if is_alone else {}
+        )
+        of_file = {**earlier, **parse_settings(project.brokers.config).options}
+        typed = parse_settings(given or {}).options
         remembered = {name: value for name, value in of_file.items() if name not in typed}
         self.origin = replace(self.origin, broker_configs=remembered)
         if differences and not self.conflict:
@@ -104,7 +106,9 @@ class Content(msgspec.Struct):
         return configs
 
     @classmethod
-    def of_reset(cls, origin: Origin, added: Path | None, read: Sequence[Project] = ()) -> Content:
+    def for_reset(
+        cls, origin: ClusterOrigin, added: Path | None, read: Sequence[Project] = ()
+    ) -> InitialContent:
         """Read the files of the origin and the `added` one, except those that are `read` already.
         If two files describe the same thing differently, the earlier file wins."""
         known = {project.path: project for project in read}
@@ -113,8 +117,8 @@ class Content(msgspec.Struct):
             known[file] if file in known else Project(file, origin.topics) for file in files
         ]
         for earlier, later in itertools.combinations(projects, 2):
-            _leave(later, earlier)
-        options = Project.of_options(
+            _drop_conflicts_and_warn(later, earlier)
+        options = Project.from_options(
             origin.topics, Path(origin.schemas) if origin.schemas else None
         )
         options.warnings += [
@@ -131,11 +135,11 @@ class Content(msgspec.Struct):
             is_met = (
                 table.count in (None, len(recorded.brokers))
                 and table.like_kafka in (None, recorded.like_kafka)
-                and read_start(table.config).options.items() <= recorded.options.items()
+                and parse_settings(table.config).options.items() <= recorded.options.items()
             )
             started_s = (directory / "cluster.json").stat().st_mtime
             if not is_met and project.path and project.path.stat().st_mtime > started_s:
-                place = project.place("brokers")
+                place = project.location_of("brokers")
                 project.warnings.append(f"{place}: this table takes effect at the next start")
 
     def plan_for_empty(self, recorded: ClusterFile, warn: Note = lambda _: None) -> Plan:
@@ -144,9 +148,9 @@ class Content(msgspec.Struct):
         return Plan(self.projects, recorded, {}, warn)
 
     @contextmanager
-    def planned(self, cluster: ClientMethods, warn: Note) -> Iterator[Plan]:
+    def open_plan(self, cluster: ClientMethods, warn: Note) -> Iterator[Plan]:
         """Yield the plan for a running cluster. It can be carried out in the block."""
-        recorded = cluster._file()
+        recorded = cluster._read_cluster_file()
         fingerprints = dict(self.origin.seeds or {})
         self.origin = replace(self.origin, seeds=fingerprints)
         registry = None
@@ -164,18 +168,18 @@ class Content(msgspec.Struct):
         cluster refuses a change, and Unhealthy, after all else is done, if a difference remains."""
         try:
             if any(self.projects):
-                with self.planned(cluster, warn) as plan:
-                    plan.carry_out(on_change)
+                with self.open_plan(cluster, warn) as plan:
+                    plan.apply_changes(on_change)
             else:
-                self.plan_for_empty(cluster._file(), warn)
+                self.plan_for_empty(cluster._read_cluster_file(), warn)
         finally:
             self.origin.save(cluster.directory)
         if self.conflict:
             raise self.conflict
 
 
-def _leave(project: Project, other: Project, *, is_earlier: bool = True) -> None:
-    left = project.leave_to(other, is_earlier=is_earlier)
+def _drop_conflicts_and_warn(project: Project, other: Project, *, is_earlier: bool = True) -> None:
+    left = project.drop_conflicts_with(other, is_earlier=is_earlier)
     project.warnings += [f"{why}, so this table is not applied" for why in left]
 
 

@@ -25,25 +25,25 @@ if TYPE_CHECKING:
     from kcluster.client.admin import Admin
     from kcluster.registry.client import RegistryClient
 
-Entry = tuple[str, t.Table] | str
+Entry = tuple[str, t.ProjectTable] | str
 """A heading with its table, or a sentence about something that the file cannot say."""
 
 
-class Hidden(str):
+class AccessDenied(str):
     """Names something that the cluster has refused to reveal."""
 
 
-def export(
+def export_toml(
     admin: Admin, registry: RegistryClient | None, note: Callable[[str], None]
 ) -> tuple[str, bool]:
     """Return the TOML for a cluster, and whether the cluster has revealed everything. Each thing
     that is left out becomes a comment, and is also passed to `note`."""
     parts: dict[str, Iterable[Entry]] = {
-        "topics": _topics(admin),
-        "users": _users(admin),
-        "ACLs": _acls(admin),
-        "quotas": _quotas(admin),
-        "schemas": _schemas(registry) if registry else (),
+        "topics": _export_topics(admin),
+        "users": _export_users(admin),
+        "ACLs": _export_acls(admin),
+        "quotas": _export_quotas(admin),
+        "schemas": _export_schemas(registry) if registry else (),
     }
     entries: list[Entry] = []
     for name, part in parts.items():
@@ -51,20 +51,20 @@ def export(
             entries += part
         except ApiError as error:
             if error.code not in (ErrorCode.SECURITY_DISABLED, ErrorCode.UNSUPPORTED_VERSION):
-                entries.append(Hidden(f"{name} ({error.code.name})"))
+                entries.append(AccessDenied(f"{name} ({error.code.name})"))
         except UsageError as error:
-            entries.append(Hidden(f"{name} ({error.what})"))
+            entries.append(AccessDenied(f"{name} ({error.what})"))
     texts = []
     for entry in entries:
         if isinstance(entry, str):
             note(f"left out: {entry}")
-            texts.append(f"# left out: {_quoted(entry)[1:-1]}")
+            texts.append(f"# left out: {_toml_value(entry)[1:-1]}")
         else:
-            texts.append("\n".join(_lines(*entry)))
-    return "\n\n".join(texts), not any(isinstance(item, Hidden) for item in entries)
+            texts.append("\n".join(_table_lines(*entry)))
+    return "\n\n".join(texts), not any(isinstance(item, AccessDenied) for item in entries)
 
 
-def _topics(admin: Admin) -> Iterator[Entry]:
+def _export_topics(admin: Admin) -> Iterator[Entry]:
     for topic in sorted(admin.topics(), key=lambda topic: topic.name):
         if topic.name == "_schemas":
             continue
@@ -72,7 +72,7 @@ def _topics(admin: Admin) -> Iterator[Entry]:
         try:
             described = admin.configs(topic.name)
         except ApiError as error:
-            yield Hidden(f"the settings of topic {topic.name} ({error.code.name})")
+            yield AccessDenied(f"the settings of topic {topic.name} ({error.code.name})")
         for cfg in described:
             # The throttles of a reassignment name brokers of this cluster.
             if cfg.source == "topic" and cfg.value is not None and "throttled" not in cfg.name:
@@ -81,15 +81,15 @@ def _topics(admin: Admin) -> Iterator[Entry]:
                 except ApiError:
                     yield f"the setting {cfg.name} of topic {topic.name}, which kcluster refuses"
         table = t.TopicTable(len(topic.partitions), topic.replication_factor, config=config)
-        yield f"[topics.{_key(topic.name)}]", table
+        yield f"[topics.{_toml_key(topic.name)}]", table
 
 
-def _users(admin: Admin) -> Iterator[Entry]:
+def _export_users(admin: Admin) -> Iterator[Entry]:
     for name in sorted(admin.describe_user_scram_credentials().keys() - {ADMIN}):
-        yield f"[users.{_key(name)}]", t.UserTable()
+        yield f"[users.{_toml_key(name)}]", t.UserTable()
 
 
-def _acls(admin: Admin) -> Iterator[Entry]:
+def _export_acls(admin: Admin) -> Iterator[Entry]:
     keys = {resource: key for key, resource in RESOURCES.items()}
     operations: dict[Acl, list[str]] = {}
     for acl in admin.describe_acls():
@@ -106,7 +106,7 @@ def _acls(admin: Admin) -> Iterator[Entry]:
         yield "[[acls]]", t.AclTable(user, names, **resource, host=rule.host, deny=denies)
 
 
-def _quotas(admin: Admin) -> Iterator[Entry]:
+def _export_quotas(admin: Admin) -> Iterator[Entry]:
     for quota in admin.describe_client_quotas():
         names = {kind: name or t.DEFAULT_ENTITY for kind, name in quota.entity.items()}
         known = {name: value for name, value in quota.quotas.items() if name in t.QUOTAS}
@@ -115,10 +115,10 @@ def _quotas(admin: Admin) -> Iterator[Entry]:
             yield "[[quotas]]", t.QuotaTable(names.get(USER, ""), names.get(CLIENT_ID, ""), **known)
 
 
-def _schemas(registry: RegistryClient) -> Iterator[Entry]:
+def _export_schemas(registry: RegistryClient) -> Iterator[Entry]:
     """Yield the latest version of each subject, after the versions to which it refers."""
     order: TopologicalSorter[tuple[str, int]] = TopologicalSorter()
-    entries = {(item.subject or "", item.version or 0): item for item in registry.latest()}
+    entries = {(item.subject or "", item.version or 0): item for item in registry.latest_versions()}
     waiting = [*entries]
     for key in waiting:
         references = [(ref.subject, ref.version) for ref in entries[key].references or ()]
@@ -136,21 +136,23 @@ def _schemas(registry: RegistryClient) -> Iterator[Entry]:
 # --- TOML -----------------------------------------------------------------------------------
 
 
-def _lines(heading: str, table: t.Table) -> Iterator[str]:
+def _table_lines(heading: str, table: t.ProjectTable) -> Iterator[str]:
     yield heading
     for key, value in msgspec.to_builtins(table).items():
         if isinstance(value, dict):
-            yield from (f"{key}.{_quoted(name)} = {_quoted(item)}" for name, item in value.items())
+            yield from (
+                f"{key}.{_toml_value(name)} = {_toml_value(item)}" for name, item in value.items()
+            )
         else:
             is_whole = isinstance(value, float) and value.is_integer()
-            yield f"{key} = {_quoted(int(value) if is_whole else value)}"
+            yield f"{key} = {_toml_value(int(value) if is_whole else value)}"
 
 
-def _key(name: str) -> str:
-    return name if re.fullmatch(r"[A-Za-z0-9_-]+", name) else _quoted(name)
+def _toml_key(name: str) -> str:
+    return name if re.fullmatch(r"[A-Za-z0-9_-]+", name) else _toml_value(name)
 
 
-def _quoted(value: object) -> str:
+def _toml_value(value: object) -> str:
     """Return a value as TOML. Its JSON is valid TOML, as long as that has no escaped surrogates."""
     text = json.dumps(value, ensure_ascii=False)
     return "".join(char if char.isprintable() else f"\\U{ord(char):08x}" for char in text)

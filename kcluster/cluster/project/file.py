@@ -12,25 +12,25 @@ import msgspec
 from msgspec.structs import replace
 
 from kcluster.basics.command_hints import COMMANDS, PROJECT_TABLES
-from kcluster.basics.model import counted, similar_names
+from kcluster.basics.model import pluralize, similar_names
 from kcluster.cluster.project import tables as t
 from kcluster.cluster.security import RESOURCES, acl_for
 from kcluster.config.topics import check_topic_config
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, InvalidInput, UsageError
 from kcluster.observe.files.encodings import read_toml
-from kcluster.observe.files.jsonl import Input
-from kcluster.observe.files.record_file import misreading, read_records
-from kcluster.observe.files.toml_keys import flat_values, place_of, value_text
+from kcluster.observe.files.jsonl import InputRecord
+from kcluster.observe.files.record_file import file_format_warning, read_records
+from kcluster.observe.files.toml_keys import flatten_table, locate_key, value_text
 from kcluster.supervisor_client.like_kafka import checked_release
 from kcluster.supervisor_client.passwords import ADMIN
-from kcluster.supervisor_client.wording import checked_configs
+from kcluster.supervisor_client.wording import check_start_configs
 from kcluster.wire.acl import CLUSTER_NAME, EVERYTHING, Acl, Permission
 
 if TYPE_CHECKING:
     from kcluster.registry.formats.schema import Schema
 
-T = TypeVar("T", bound=t.Table)
+T = TypeVar("T", bound=t.ProjectTable)
 
 TOPIC_COMMANDS: Final = frozenset(
     {"create", "ls", "describe", "config", "alter", "delete", "offsets", "trim", "cleanup"}
@@ -63,14 +63,16 @@ class Project:
         self._overridden: set[Keys] = set()
         """The keys whose values come from an option --topic."""
         self._check_names()
-        self.brokers = self._brokers()
-        self.topics = self._named("topics", t.TopicTable)
-        self.users = self._named("users", t.UserTable)
-        self.quotas = self._listed("quotas", t.QuotaTable)
-        self.schemas = self._listed("schemas", t.SchemaTable)
-        self.acls = [self._acls(*entry) for entry in self._listed("acls", t.AclTable).items()]
-        self.configs = {name: self._configs(name) for name in self.topics}
-        self.records = {name: self._records(name) for name in self.topics}
+        self.brokers = self._parse_brokers()
+        self.topics = self._named_tables("topics", t.TopicTable)
+        self.users = self._named_tables("users", t.UserTable)
+        self.quotas = self._listed_tables("quotas", t.QuotaTable)
+        self.schemas = self._listed_tables("schemas", t.SchemaTable)
+        self.acls = [
+            self._parse_acls(*entry) for entry in self._listed_tables("acls", t.AclTable).items()
+        ]
+        self.configs = {name: self._parse_topic_configs(name) for name in self.topics}
+        self.records = {name: self._read_seed_records(name) for name in self.topics}
         self._check_entries()
         for name, *counts in topics:
             if name in self.topics or path is None:
@@ -80,7 +82,7 @@ class Project:
                 self._overridden |= {("topics", name, key) for key in changes}
 
     @classmethod
-    def of_options(cls, topics: Sequence[tuple[str, int, int]], schemas: Path | None) -> Project:
+    def from_options(cls, topics: Sequence[tuple[str, int, int]], schemas: Path | None) -> Project:
         """Return the project that the options --topic and --schemas describe."""
         project = cls(None, topics)
         for name in project.topics:
@@ -106,23 +108,25 @@ class Project:
             "quota": len(self.quotas),
             "schema table": len(self.schemas),
         }
-        return ", ".join(counted(count, name) for name, count in counts.items() if count)
+        return ", ".join(pluralize(count, name) for name, count in counts.items() if count)
 
-    def leave_to(self, other: Project, *, is_earlier: bool = True) -> list[str]:
+    def drop_conflicts_with(self, other: Project, *, is_earlier: bool = True) -> list[str]:
         """Drop the tables that another project of the same cluster has with other values. Returns
         a sentence about each. If the other project `is_earlier`, the brokers are its own."""
-        theirs = {what: value for what, _, value in other._described(is_complete=is_earlier)}
+        theirs = {what: value for what, _, value in other._declarations(is_complete=is_earlier)}
         sentences = []
-        for what, keys, value in [*self._described()]:
+        for what, keys, value in [*self._declarations()]:
             if theirs.get(what, value) != value:
-                sentences.append(f"{self.place(*keys)}: {other.path} describes {what} otherwise")
+                sentences.append(
+                    f"{self.location_of(*keys)}: {other.path} describes {what} otherwise"
+                )
                 if keys == BROKERS:
                     self.brokers = t.BrokersTable()
                 else:
                     getattr(self, str(keys[0])).pop(keys[1], None)
         return sentences
 
-    def _described(self, *, is_complete: bool = False) -> Iterator[tuple[str, Keys, object]]:
+    def _declarations(self, *, is_complete: bool = False) -> Iterator[tuple[str, Keys, object]]:
         """Yield each thing that the file describes, the place of its table, and its values. A file
         that `is_complete` also describes the brokers if it has no such table: they have the
         defaults."""
@@ -140,28 +144,28 @@ class Project:
             if table.path:
                 from kcluster.registry.schema_files import ENDINGS  # noqa: PLC0415 - rarely needed
 
-                path = self.beside(table.path)
+                path = self.resolve_path(table.path)
                 inside = [child for child in path.rglob("*.*") if child.suffix.lower() in ENDINGS]
                 files = filter(Path.is_file, [path, *inside])
                 texts = {table.subject or file.stem: file.read_bytes() for file in files}
             for subject, text in texts.items():
                 yield f"subject {subject}", ("schemas", index), text
 
-    def beside(self, path: str) -> Path:
+    def resolve_path(self, path: str) -> Path:
         """Return a path from the file, taken as relative to the directory of the file."""
         return (self.path.parent if self.path else Path()) / Path(path).expanduser()
 
-    def place(self, *keys: str | int) -> str:
+    def location_of(self, *keys: str | int) -> str:
         assert self.path is not None
-        return "--topic" if keys in self._overridden else place_of(self.path, keys)
+        return "--topic" if keys in self._overridden else locate_key(self.path, keys)
 
     @contextmanager
-    def at(self, *keys: str | int) -> Iterator[None]:
+    def locate_errors(self, *keys: str | int) -> Iterator[None]:
         """Prefix an error in the `with` block with the file and the line of these keys."""
         try:
             yield
         except (ApiError, UsageError) as error:
-            place = f"{self.place(*keys)}: " if self.path else ""
+            place = f"{self.location_of(*keys)}: " if self.path else ""
             if isinstance(error, UsageError):
                 raise error.reworded(place + error.what) from None
             what = place + (error.message or error.code.name)
@@ -169,44 +173,47 @@ class Project:
 
     def _require(self, is_true: object, keys: Sequence[str | int], what: str, why: str) -> None:
         if not is_true:
-            raise InvalidInput(f"{self.place(*keys)}: {what}", why)
+            raise InvalidInput(f"{self.location_of(*keys)}: {what}", why)
 
     # --- the form -------------------------------------------------------------------------
 
     def _check_names(self) -> None:
         known = [*PROJECT_TABLES, "cluster", *COMMANDS]
         for key, value in self._content.items():
-            self._require(key in known, [key], f"unknown key {key}", _choices(key, known, 6))
+            self._require(key in known, [key], f"unknown key {key}", _suggest_key(key, known, 6))
             if f"{key}s" in t.LISTED or f"{key}s" in t.NAMED:
                 why = (
-                    f"[{key}] has options of the command {key}; the table is {_heading(f'{key}s')}"
+                    f"[{key}] has options of the command {key}; the table is"
+                    f" {_toml_heading(f'{key}s')}"
                 )
                 self._require(isinstance(value, dict), [key], f"{key} has the wrong name", why)
                 for name in value if key == "topic" else ():
                     self._require(name in TOPIC_COMMANDS, [key, name], f"unknown key {name}", why)
 
-    def _named(self, key: str, kind: type[T]) -> dict[str, T]:
-        entries = self._entries(key, dict)
-        return {name: self._table((key, name), values, kind) for name, values in entries.items()}
+    def _named_tables(self, key: str, kind: type[T]) -> dict[str, T]:
+        entries = self._raw_tables(key, dict)
+        return {
+            name: self._parse_table((key, name), values, kind) for name, values in entries.items()
+        }
 
-    def _listed(self, key: str, kind: type[T]) -> dict[int, T]:
+    def _listed_tables(self, key: str, kind: type[T]) -> dict[int, T]:
         """Return the tables by their positions in the file."""
-        entries = enumerate(self._entries(key, list))
-        return {index: self._table((key, index), values, kind) for index, values in entries}
+        entries = enumerate(self._raw_tables(key, list))
+        return {index: self._parse_table((key, index), values, kind) for index, values in entries}
 
-    def _entries(self, key: str, kind: type) -> Any:
+    def _raw_tables(self, key: str, kind: type) -> Any:
         entries = self._content.get(key, kind())
-        why = f"each is written as {_heading(key)}"
+        why = f"each is written as {_toml_heading(key)}"
         self._require(isinstance(entries, kind), [key], f"{key} has the wrong form", why)
         return entries
 
-    def _table(self, keys: Keys, values: Any, kind: type[T]) -> T:
-        why = f"it is written as {_heading(str(keys[0]))}"
+    def _parse_table(self, keys: Keys, values: Any, kind: type[T]) -> T:
+        why = f"it is written as {_toml_heading(str(keys[0]))}"
         self._require(isinstance(values, dict), keys, f"{keys[0]} has the wrong form", why)
         fields = {field.name: field for field in msgspec.structs.fields(kind)}
         parsed = {}
         for key, value in values.items():
-            field, why = fields.get(key.lower().replace("-", "_")), _choices(key, fields)
+            field, why = fields.get(key.lower().replace("-", "_")), _suggest_key(key, fields)
             if "config" in fields and ("." in key or isinstance(value, dict)):
                 quotes = ", and a topic with a dot needs quotes" * (kind is t.TopicTable)
                 why = f"a setting stands below config{quotes}"
@@ -215,7 +222,7 @@ class Project:
             try:
                 parsed[field.name] = msgspec.convert(value, field.type)
             except msgspec.ValidationError as error:
-                what = f"{self.place(*keys, key)}: {key} has a wrong value"
+                what = f"{self.location_of(*keys, key)}: {key} has a wrong value"
                 raise InvalidInput(what, str(error).replace(" | null", "")) from None
         missing = [name for name, field in fields.items() if field.required and name not in parsed]
         self._require(not missing, keys, "a key is missing", f"it needs {' and '.join(missing)}")
@@ -223,32 +230,32 @@ class Project:
 
     # --- the values -----------------------------------------------------------------------
 
-    def _brokers(self) -> t.BrokersTable:
-        table = self._table(BROKERS, self._content.get("brokers", {}), t.BrokersTable)
-        config = {".".join(keys): value_text(value) for keys, value in flat_values(table.config)}
-        with self.at("brokers", "config"):
+    def _parse_brokers(self) -> t.BrokersTable:
+        table = self._parse_table(BROKERS, self._content.get("brokers", {}), t.BrokersTable)
+        config = {".".join(keys): value_text(value) for keys, value in flatten_table(table.config)}
+        with self.locate_errors("brokers", "config"):
             if config:
-                checked_configs(config)
-        with self.at("brokers"):
+                check_start_configs(config)
+        with self.locate_errors("brokers"):
             return replace(table, config=config, like_kafka=checked_release(table.like_kafka))
 
-    def _configs(self, topic: str) -> dict[str, str]:
+    def _parse_topic_configs(self, topic: str) -> dict[str, str]:
         configs = {}
-        for keys, value in flat_values(self.topics[topic].config):
-            with self.at("topics", topic, "config", *keys):
+        for keys, value in flatten_table(self.topics[topic].config):
+            with self.locate_errors("topics", topic, "config", *keys):
                 name = ".".join(keys)
                 configs[name] = check_topic_config(name, value_text(value))
         return configs
 
-    def _records(self, topic: str) -> list[Input]:
-        with self.at("topics", topic, "records"):
+    def _read_seed_records(self, topic: str) -> list[InputRecord]:
+        with self.locate_errors("topics", topic, "records"):
             file = self.topics[topic].records
-            records = read_records(self.beside(file), 1) if file else []
-        if records and (warning := misreading(self.beside(file), records)):
+            records = read_records(self.resolve_path(file), 1) if file else []
+        if records and (warning := file_format_warning(self.resolve_path(file), records)):
             self.warnings.append(warning)
         return records
 
-    def _acls(self, index: int, table: t.AclTable) -> list[Acl]:
+    def _parse_acls(self, index: int, table: t.AclTable) -> list[Acl]:
         named = {kind: name for kind in RESOURCES if (name := getattr(table, kind))}
         why = f"it needs exactly one of {', '.join(RESOURCES)}"
         self._require(len(named) == 1, ["acls", index], "the ACL has no clear resource", why)
@@ -261,7 +268,7 @@ class Project:
             self._require(is_name, ["acls", index, kind], f"no topic has a name like {name}", why)
         resource = RESOURCES[kind], CLUSTER_NAME if table.cluster else name
         permission = Permission.DENY if table.deny else Permission.ALLOW
-        with self.at("acls", index, "operations"):
+        with self.locate_errors("acls", index, "operations"):
             return [
                 acl_for(table.user, operation, permission, *resource, table.host)
                 for operation in table.operations
@@ -284,7 +291,7 @@ class Project:
             self._require(is_clear and (table.path or table.subject), keys, "no clear schema", why)
             is_type, why = table.type.lower() in SCHEMA_TYPES, "it is avro, json or protobuf"
             self._require(is_type, keys, f"unknown type {table.type}", why)
-            path = self.beside(table.path)
+            path = self.resolve_path(table.path)
             self._require(path.exists(), [*keys, "path"], f"there is no file {path}", "")
             is_of_directory = table.path and table.subject and path.is_dir()
             why = "each file in a directory has its name as its subject"
@@ -295,11 +302,11 @@ def quota_values(quota: t.QuotaTable) -> Mapping[str, float]:
     return {name: value for name in t.QUOTAS if (value := getattr(quota, name))}
 
 
-def _heading(key: str) -> str:
+def _toml_heading(key: str) -> str:
     return f"[{key}.NAME]" if key in t.NAMED else f"[[{key}]]" if key in t.LISTED else f"[{key}]"
 
 
-def _choices(key: str, known: Collection[str], most: int | None = None) -> str:
+def _suggest_key(key: str, known: Collection[str], most: int | None = None) -> str:
     near = similar_names(key, known)
     return f"did you mean {near[0]}?" if near else f"known keys: {', '.join([*known][:most])}"
 

@@ -16,7 +16,7 @@ from kcluster.processes.datadir.small_files import replace_file
 FILE: Final = "logs/origin.json"
 
 
-class Origin(msgspec.Struct, frozen=True):
+class ClusterOrigin(msgspec.Struct, frozen=True):
     """The project files and options that a cluster was started with. A reset applies them again."""
 
     file: str = ""
@@ -39,7 +39,7 @@ class Origin(msgspec.Struct, frozen=True):
     def files(self) -> list[Path]:
         return [Path(file) for file in (self.file, *self.later_files) if file]
 
-    def with_files(self, files: Iterable[Path]) -> Origin:
+    def with_files(self, files: Iterable[Path]) -> ClusterOrigin:
         first, *later = [*map(str, files)] or [""]
         return msgspec.structs.replace(self, file=first, later_files=later)
 
@@ -50,7 +50,7 @@ class Origin(msgspec.Struct, frozen=True):
         return [*{file.resolve(): file for file in files if file.is_file()}.values()] or files
 
     @classmethod
-    def of(cls, directory: Path) -> Self:
+    def load(cls, directory: Path) -> Self:
         """Read the origin from a cluster's directory. It is empty for a cluster that was started
         without files or such options, and never reset."""
         with contextlib.suppress(FileNotFoundError, msgspec.DecodeError):

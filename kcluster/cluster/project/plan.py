@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from kcluster.basics.model import TopicPartition, counted, first_names
+from kcluster.basics.model import TopicPartition, join_first_names, pluralize
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.client_core.operations import EARLIEST
 from kcluster.client_core.results import NewTopic
@@ -46,7 +46,7 @@ NAMED_MAX: Final = 10
 PAST_TENSE: Final = {"create": "created", "register": "registered", "write": "wrote"}
 
 
-class Change(NamedTuple):
+class PlannedChange(NamedTuple):
     verb: str
     what: str
     """The words that follow `verb` in the message. It is empty for a step that is expected to
@@ -70,7 +70,7 @@ class Plan:
         """`recorded` has the brokers and the security of the cluster. Without `cluster`, the plan
         is for an empty one. `fingerprints` is `ClusterOrigin.seeds`, which `apply_changes` updates.
         `warn` gets a sentence about each part that the cluster cannot have, or has lost."""
-        self.changes: list[Change] = []
+        self.changes: list[PlannedChange] = []
         self.differences: list[str] = []
         """A sentence about each difference that remains, because its change could delete data."""
         self._projects, self._recorded, self._fingerprints = projects, recorded, fingerprints
@@ -89,7 +89,7 @@ class Plan:
         for project in sorted(projects, key=lambda project: project.path is None):
             self._plan_topics(project)
 
-    def carry_out(self, on_change: Note) -> None:
+    def apply_changes(self, on_change: Note) -> None:
         """Apply the changes, and describe each to `on_change`. Raises UsageError if the cluster
         refuses one."""
         for verb, what, carry_out in self.changes:
@@ -107,11 +107,13 @@ class Plan:
                 f"cluster {name} differs from {files}", "\n".join(self.differences), hint
             )
 
-    def _add(self, verb: str, what: str, function: Callable[..., object], *arguments: Any) -> None:
-        self.changes.append(Change(verb, what, partial(function, *arguments)))
+    def _add_change(
+        self, verb: str, what: str, function: Callable[..., object], *arguments: Any
+    ) -> None:
+        self.changes.append(PlannedChange(verb, what, partial(function, *arguments)))
 
     @property
-    def _running(self) -> ClientMethods:
+    def _running_cluster(self) -> ClientMethods:
         assert self._cluster is not None, "a plan for an empty cluster is not carried out"
         return self._cluster
 
@@ -122,17 +124,21 @@ class Plan:
         users = project.users
         if users and set(WITH_PASSWORD).isdisjoint(self._recorded.security.mechanisms):
             refused = "; without --no-acls, it refuses clients" * has_acls
-            self._leave_out("users", project, f"has no passwords{refused}")
+            self._warn_of_skipped("users", project, f"has no passwords{refused}")
             users = {}
         for name, user in users.items():
-            is_other = user.password and not security.is_password(image, name, user.password)
+            is_other = user.password and not security.matches_password(image, name, user.password)
             if is_other or name not in image.credentials:
-                self._add("set", f"the password of user {name}", self._set_password, project, name)
+                self._add_change(
+                    "set", f"the password of user {name}", self._set_password, project, name
+                )
         if project.acls and not has_acls:
-            self._leave_out("ACLs", project, "checks no ACLs")
+            self._warn_of_skipped("ACLs", project, "checks no ACLs")
         elif acls := [acl for table in project.acls for acl in table if acl not in image.acls]:
-            what = counted(len(acls), "ACL")
-            self._add("create", what, lambda: self._running.own_admin.create_acls(acls))
+            what = pluralize(len(acls), "ACL")
+            self._add_change(
+                "create", what, lambda: self._running_cluster.own_admin.create_acls(acls)
+            )
         for index, quota in project.quotas.items():
             names = {USER: quota.user, CLIENT_ID: quota.client_id}
             entity = {
@@ -143,35 +149,39 @@ class Plan:
             )
             if not quota_values(quota).items() <= present.items():
                 what = f"the quota of {' and '.join(filter(None, names.values()))}"
-                self._add("set", what, self._set_quota, project, index, entity)
+                self._add_change("set", what, self._set_quota, project, index, entity)
 
     def _set_password(self, project: Project, user: str) -> None:
-        cluster, password = self._running, project.users[user].password
-        with project.at("users", user):
+        cluster, password = self._running_cluster, project.users[user].password
+        with project.locate_errors("users", user):
             security.set_password(cluster.own_admin, cluster.security_dir, user, password)
 
     def _set_quota(self, project: Project, index: int, entity: dict[str, str | None]) -> None:
-        with project.at("quotas", index):
-            self._running.own_admin.alter_client_quotas(entity, quota_values(project.quotas[index]))
+        with project.locate_errors("quotas", index):
+            self._running_cluster.own_admin.alter_client_quotas(
+                entity, quota_values(project.quotas[index])
+            )
 
-    def _leave_out(self, tables: str, project: Project, why: str) -> None:
+    def _warn_of_skipped(self, tables: str, project: Project, why: str) -> None:
         self._warn(f"the {tables} of {project.path} are left out: the cluster {why}")
 
     # --- schemas --------------------------------------------------------------------------
 
     def _plan_schemas(self, project: Project) -> None:
         if project.schemas and not self._recorded.registry_port:
-            self._leave_out("schemas", project, "has no schema registry")
+            self._warn_of_skipped("schemas", project, "has no schema registry")
         elif project.schemas:
             from kcluster.cluster.project import schemas  # noqa: PLC0415 - rarely needed
 
             registry = self._registry
             if registry is not None and registry.subjects():
-                new = schemas.missing(project, registry)
+                new = schemas.unregistered_subjects(project, registry)
             else:
-                new = [*schemas.parsed(project)]
-            what = new and f"{counted(len(new), 'schema')}: {first_names(new, NAMED_MAX)}"
-            self._add("register", what or "", schemas.register, project, registry, self._warn)
+                new = [*schemas.parse_schemas(project)]
+            what = new and f"{pluralize(len(new), 'schema')}: {join_first_names(new, NAMED_MAX)}"
+            self._add_change(
+                "register", what or "", schemas.register, project, registry, self._warn
+            )
 
     @cached_property
     def _schemas(self) -> dict[str, Schema | None]:
@@ -180,7 +190,7 @@ class Plan:
         for project in self._projects if self._recorded.registry_port else ():
             from kcluster.cluster.project import schemas  # noqa: PLC0415 - rarely needed
 
-            by_subject |= schemas.parsed(project)
+            by_subject |= schemas.parse_schemas(project)
         return by_subject
 
     # --- topics ---------------------------------------------------------------------------
@@ -194,11 +204,11 @@ class Plan:
         for name in empty:
             self._check_new_topic(project, name)
         if empty:
-            what = f"{counted(len(empty), 'topic')}: {first_names(empty, NAMED_MAX)}"
-            self._add("create", what, self._create_topics, project, [*empty])
+            what = f"{pluralize(len(empty), 'topic')}: {join_first_names(empty, NAMED_MAX)}"
+            self._add_change("create", what, self._create_topics, project, [*empty])
         # An option --topic does not change a topic that exists.
         if project.path and (old := [name for name in names if name in self._image.topics]):
-            empty += self._plan_old_topics(project, old)
+            empty += self._plan_existing_topics(project, old)
         if seeded := [name for name in empty if project.records[name]]:
             for name in seeded:
                 if name not in project.checked_topics:
@@ -206,30 +216,30 @@ class Plan:
                         **self._image.configs.get((TOPIC_RESOURCE, name), {}),
                         **project.configs[name],
                     }
-                    seeds.check(
+                    seeds.check_records(
                         project,
                         name,
                         self._schemas,
                         partial(self._settings.topic_text, overrides=configs),
                     )
                     project.checked_topics.add(name)
-            count = counted(sum(len(project.records[name]) for name in seeded), "record")
-            what = f"{count} to {first_names(seeded, NAMED_MAX)}"
-            self._add("write", what, self._write_records, project, seeded)
+            count = pluralize(sum(len(project.records[name]) for name in seeded), "record")
+            what = f"{count} to {join_first_names(seeded, NAMED_MAX)}"
+            self._add_change("write", what, self._write_records, project, seeded)
 
     def _check_new_topic(self, project: Project, name: str) -> None:
-        with project.at("topics", name, "replicas"):
+        with project.locate_errors("topics", name, "replicas"):
             default = self._settings.static.get("default.replication.factor", 0)
             replicas = project.topics[name].replicas or int(default)
             if replicas > (brokers := len(self._recorded.brokers)):
                 what = f"topic {name} cannot have {replicas} replicas"
-                raise UsageError(what, f"the cluster has {counted(brokers, 'broker')}")
-        with project.at("topics", name):
+                raise UsageError(what, f"the cluster has {pluralize(brokers, 'broker')}")
+        with project.locate_errors("topics", name):
             if (other := self._by_metric_name.setdefault(metric_name(name), name)) != name:
                 raise UsageError(f"topic {name} collides with {other}", ". and _ count as the same")
 
     def _create_topics(self, project: Project, names: Sequence[str]) -> None:
-        admin = self._running.own_admin
+        admin = self._running_cluster.own_admin
         wanted = [
             NewTopic(name, table.partitions or -1, table.replicas or -1, project.configs[name])
             for name in names
@@ -238,20 +248,20 @@ class Plan:
         try:
             admin.create_topics(wanted)
         except ApiError:  # The rest is tried one by one, so that the error has its line.
-            present = self._running.image().topics
+            present = self._running_cluster.image().topics
             for topic in wanted:
                 if topic.name not in present:
-                    with project.at("topics", topic.name):
+                    with project.locate_errors("topics", topic.name):
                         admin.create_topics([topic])
 
     def _write_records(self, project: Project, topics: list[str]) -> None:
-        seeds.write(project, topics, self._running, self._registry)
+        seeds.write_records(project, topics, self._running_cluster, self._registry)
         self._fingerprints |= {name: seeds.fingerprint(project.records[name]) for name in topics}
 
-    def _plan_old_topics(self, project: Project, names: list[str]) -> list[str]:
+    def _plan_existing_topics(self, project: Project, names: list[str]) -> list[str]:
         """Compare these topics, which exist, with their tables. Returns those that have never had
         a record."""
-        admin, topics = self._running.own_admin, self._image.topics
+        admin, topics = self._running_cluster.own_admin, self._image.topics
         partitions = [TopicPartition(name, n) for name in names for n in topics[name].partitions]
         written, deleted = Counter[str](), Counter[str]()
         for tp, end in admin.offsets(partitions).items():
@@ -260,7 +270,7 @@ class Plan:
         for tp, start in admin.offsets(seeded, EARLIEST).items():
             deleted[tp.topic] += start.offset
         for name in names:
-            with project.at("topics", name):
+            with project.locate_errors("topics", name):
                 self._compare_table(project, name, is_empty=not written[name])
             if written[name] and project.records[name]:
                 self._compare_records(project, name, written[name], deleted[name])
@@ -268,22 +278,22 @@ class Plan:
 
     def _compare_table(self, project: Project, name: str, *, is_empty: bool) -> None:
         table, states = project.topics[name], self._image.topics[name].partitions
-        admin, at_table = self._running.own_admin, project.at("topics", name)
+        admin, at_table = self._running_cluster.own_admin, project.locate_errors("topics", name)
 
-        def remains(text: str, *keys: str) -> None:
-            place = project.place("topics", name, *keys)
+        def add_difference(text: str, *keys: str) -> None:
+            place = project.location_of("topics", name, *keys)
             self.differences.append(f"{place}: topic {name} has {text}")
 
         if (partitions := table.partitions or len(states)) < len(states):
-            remains(f"{len(states)} partitions, and none can be removed", "partitions")
+            add_difference(f"{len(states)} partitions, and none can be removed", "partitions")
         elif partitions > len(states):
             what = f"the partitions of topic {name} from {len(states)} to {partitions}"
-            self._add("set", what, at_table(admin.add_partitions), name, partitions)
+            self._add_change("set", what, at_table(admin.add_partitions), name, partitions)
         if table.replicas not in (None, len(states[0].replicas)):
             [topic] = admin.topics([name])  # A reassignment adds replicas for a while.
             if table.replicas != topic.replication_factor:
-                replicas = counted(topic.replication_factor, "replica")
-                remains(f"{replicas}, which only a reassignment changes", "replicas")
+                replicas = pluralize(topic.replication_factor, "replica")
+                add_difference(f"{replicas}, which only a reassignment changes", "replicas")
         present = self._image.configs.get((TOPIC_RESOURCE, name), {})
         wanted = dict(project.configs[name].items() - present.items())
         changes = {}
@@ -294,17 +304,17 @@ class Plan:
                 changes[config.name] = value
             else:
                 why = f"{config.name}={config.value}, and {value} could delete its records"
-                remains(why, "config", config.name)
+                add_difference(why, "config", config.name)
         if changes:
             what = f"{', '.join(map('='.join, changes.items()))} for topic {name}"
-            self._add("set", what, at_table(admin.alter_configs), name, changes)
+            self._add_change("set", what, at_table(admin.alter_configs), name, changes)
 
     def _compare_records(self, project: Project, name: str, written: int, deleted: int) -> None:
         """Report it if a topic that already has had records does not have those of the file."""
         records = project.records[name]
         if written < len(records):
-            had = f"topic {name} has had {counted(written, 'record')}, fewer than the file has"
-            self.differences.append(f"{project.place('topics', name, 'records')}: {had}")
+            had = f"topic {name} has had {pluralize(written, 'record')}, fewer than the file has"
+            self.differences.append(f"{project.location_of('topics', name, 'records')}: {had}")
         elif (is_other := self._fingerprints.get(name) != seeds.fingerprint(records)) or deleted:
             why = (
                 ", because it had others before the file had these"

@@ -9,28 +9,31 @@ from typing import TypeVar
 from kcluster.cluster.project.file import Project
 from kcluster.cluster.project.tables import SchemaTable
 from kcluster.errors import InvalidInput, NotFound, UsageError
-from kcluster.registry.client import Entry, Reference, RegistryClient
+from kcluster.registry.client import RegistryClient, SchemaEntry, SchemaReference
 from kcluster.registry.formats.schema import InvalidSchema, Schema, SchemaType, parse
 from kcluster.registry.schema_files import SchemaFiles
 
 T = TypeVar("T")
 
 
-def parsed(project: Project) -> dict[str, Schema | None]:
+def parse_schemas(project: Project) -> dict[str, Schema | None]:
     """Return the schema of each subject, without a registry. The schema is None if it refers to one
     that only the registry has. Raises UsageError for a schema that is not valid."""
     if project.parsed_schemas is not None:
         return project.parsed_schemas
     known: dict[str, Schema | None] = {}
     for index, table in project.schemas.items():
-        with project.at("schemas", index):
+        with project.locate_errors("schemas", index):
             try:
                 if table.path:
-                    known |= _files(project, table, None).schemas()
+                    known |= _schema_files(project, table, None).schemas()
                 elif table.references and None in known.values():
                     known[table.subject] = None
                 else:
-                    kind, references = _type(table) or SchemaType.AVRO, _referred(table, known)
+                    kind, references = (
+                        _schema_type(table) or SchemaType.AVRO,
+                        _resolve_references(table, known),
+                    )
                     known[table.subject] = parse(kind, table.text, references)
             except NotFound:
                 known[table.subject or table.path] = None
@@ -40,7 +43,7 @@ def parsed(project: Project) -> dict[str, Schema | None]:
     return known
 
 
-def missing(project: Project, registry: RegistryClient) -> list[str]:
+def unregistered_subjects(project: Project, registry: RegistryClient) -> list[str]:
     """Return the subjects that `register` would give a new version."""
     versions: dict[str, int | None] = {}
     new = []
@@ -48,9 +51,9 @@ def missing(project: Project, registry: RegistryClient) -> list[str]:
         current: dict[str, int | None] = {table.subject or table.path: None}
         with suppress(UsageError):  # The table may refer to an earlier one that is missing too.
             if table.path:
-                files = _files(project, table, registry)
+                files = _schema_files(project, table, registry)
                 current = {checked.subject: checked.version for checked in files.check()}
-            elif stored := registry.look_up(table.subject, _entry(table, versions)):
+            elif stored := registry.look_up(table.subject, _registry_entry(table, versions)):
                 current = {table.subject: stored.version}
         versions |= current
         new += [subject for subject, version in current.items() if version is None]
@@ -62,27 +65,31 @@ def register(project: Project, registry: RegistryClient, warn: Callable[[str], N
     left out."""
     versions: dict[str, int | None] = {}
     for index, table in project.schemas.items():
-        with project.at("schemas", index):
+        with project.locate_errors("schemas", index):
             if table.path:
-                files = _files(project, table, registry)
+                files = _schema_files(project, table, registry)
                 for text in files.notes:
                     warn(text)
                 versions |= {result.subject: result.version for result in files.register()}
             else:
-                subject, entry = table.subject, _entry(table, versions)
+                subject, entry = table.subject, _registry_entry(table, versions)
                 stored = registry.look_up(subject, entry) or registry.register(subject, entry)
                 versions[subject] = stored.version
 
 
-def _files(project: Project, table: SchemaTable, registry: RegistryClient | None) -> SchemaFiles:
-    return SchemaFiles(registry, [project.beside(table.path)], table.subject or None, _type(table))
+def _schema_files(
+    project: Project, table: SchemaTable, registry: RegistryClient | None
+) -> SchemaFiles:
+    return SchemaFiles(
+        registry, [project.resolve_path(table.path)], table.subject or None, _schema_type(table)
+    )
 
 
-def _type(table: SchemaTable) -> SchemaType | None:
+def _schema_type(table: SchemaTable) -> SchemaType | None:
     return SchemaType[table.type.upper()] if table.type else None
 
 
-def _referred(table: SchemaTable, earlier: Mapping[str, T | None]) -> dict[str, T]:
+def _resolve_references(table: SchemaTable, earlier: Mapping[str, T | None]) -> dict[str, T]:
     """Return what `earlier` has for each reference. A reference means the version of its subject
     that is declared last before it in the file."""
     resolved = {}
@@ -93,9 +100,9 @@ def _referred(table: SchemaTable, earlier: Mapping[str, T | None]) -> dict[str, 
     return resolved
 
 
-def _entry(table: SchemaTable, versions: Mapping[str, int | None]) -> Entry:
+def _registry_entry(table: SchemaTable, versions: Mapping[str, int | None]) -> SchemaEntry:
     references = tuple(
-        Reference(name, table.references[name], version)
-        for name, version in _referred(table, versions).items()
+        SchemaReference(name, table.references[name], version)
+        for name, version in _resolve_references(table, versions).items()
     )
-    return Entry(table.text, _type(table) or SchemaType.AVRO, references or None)
+    return SchemaEntry(table.text, _schema_type(table) or SchemaType.AVRO, references or None)

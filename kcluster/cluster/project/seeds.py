@@ -11,7 +11,7 @@ import msgspec
 
 from kcluster.cluster.project.file import POLICY, Project
 from kcluster.errors import ApiError, UsageError
-from kcluster.observe.files.jsonl import Input
+from kcluster.observe.files.jsonl import InputRecord
 
 if TYPE_CHECKING:
     from kcluster.cluster.clients import ClientMethods
@@ -22,29 +22,29 @@ BATCH_BYTES_MIN: Final = 68
 """The size of a record batch whose one record has no key, value or header."""
 
 
-def fingerprint(records: Sequence[Input]) -> str:
+def fingerprint(records: Sequence[InputRecord]) -> str:
     """Return a hash of the records. It is the same for files that differ only in their empty
     lines."""
     return hashlib.sha256(msgspec.msgpack.encode([record[1:] for record in records])).hexdigest()
 
 
-def check(
+def check_records(
     project: Project, topic: str, schemas: Mapping[str, Schema | None], config: Callable[[str], str]
 ) -> None:
     """Raise UsageError for a record that its topic cannot take. `config` returns the value that a
     config of that topic has, which may be the brokers' default."""
     records = project.records[topic]
-    with project.at("topics", topic, "records"):
+    with project.locate_errors("topics", topic, "records"):
         is_compacted = "compact" in config(POLICY)
         if is_compacted and (keyless := [record for record in records if record.key is None]):
             what = f"the record in line {keyless[0].number} has no key"
             raise UsageError(what, "a compacted topic takes only records with a key")
         for part in ("key", "value"):
             if (schema := schemas.get(subject := f"{topic}-{part}")) is not None:
-                from kcluster.registry.schema_records import Encoder  # noqa: PLC0415 - rare
+                from kcluster.registry.schema_records import SchemaEncoder  # noqa: PLC0415 - rare
 
-                encoder = Encoder(schema, 0, part, subject)
-                records = [*map(encoder.record, records)]
+                encoder = SchemaEncoder(schema, 0, part, subject)
+                records = [*map(encoder.encode_record, records)]
         most = int(config("max.message.bytes"))
         for record in records:
             if BATCH_BYTES_MIN + len(record.key or b"") + len(record.value or b"") > most:
@@ -52,7 +52,7 @@ def check(
                 raise UsageError(what, f"the topic has max.message.bytes={most}")
 
 
-def write(
+def write_records(
     project: Project, topics: Sequence[str], cluster: ClientMethods, registry: RegistryClient | None
 ) -> None:
     """Write the seed records of these topics. All are encoded before the first one is written."""
@@ -62,17 +62,18 @@ def write(
 
         subjects = {*registry.subjects()}
         for name in topics:
-            with project.at("topics", name, "records"):
+            with project.locate_errors("topics", name, "records"):
                 records[name] = [*map(topic_encoder(registry, name, subjects), records[name])]
     sent = []
     for topic in cluster.own_admin.topics(topics):
-        with project.at("topics", name := topic.name, "records"):
+        with project.locate_errors("topics", name := topic.name, "records"):
             sent += [
                 (name, record.number, producer.send(
                     name, record.value, record.key, record.headers, partition=record.partition,
                     timestamp_ms=record.timestamp_ms,
                 ))
-                for record in _placed(cluster, name, records[name], len(topic.partitions))
+                for record in _assign_partitions(cluster, name, records[name],
+                    len(topic.partitions))
             ]  # fmt: skip
     with suppress(ApiError):  # The error of a record is raised below, with its line.
         producer.flush()
@@ -80,14 +81,14 @@ def write(
         try:
             producer.wait(delivery)
         except ApiError as error:
-            place = project.place("topics", name, "records")
+            place = project.location_of("topics", name, "records")
             what = f"{place}: the record in line {number} was not written"
             raise UsageError(what, error.with_code) from None
 
 
-def _placed(
-    cluster: ClientMethods, topic: str, records: Sequence[Input], partitions: int
-) -> Iterator[Input]:
+def _assign_partitions(
+    cluster: ClientMethods, topic: str, records: Sequence[InputRecord], partitions: int
+) -> Iterator[InputRecord]:
     """Yield the records with the partition and timestamp to write. Records keep their partitions if
     the topic has all of them. They keep their timestamps if the topic deletes nothing by age,
     because a committed file soon is older than any retention."""

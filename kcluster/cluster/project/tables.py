@@ -16,12 +16,12 @@ DEFAULT_ENTITY: Final = "<default>"
 """Stands for all users or client ids without quotas of their own, as in `kafka-configs`."""
 
 
-class Table(msgspec.Struct, frozen=True, omit_defaults=True):
+class ProjectTable(msgspec.Struct, frozen=True, omit_defaults=True):
     """The base class of the tables in kcluster.toml. A key that is left out keeps the value that
     the cluster has."""
 
 
-class BrokersTable(Table, frozen=True):
+class BrokersTable(ProjectTable, frozen=True):
     """The table [brokers]. Options and arguments override its keys."""
 
     count: Annotated[int, msgspec.Meta(ge=1, le=BROKERS_MAX)] | None = None
@@ -29,7 +29,7 @@ class BrokersTable(Table, frozen=True):
     config: dict[str, Any] = {}
 
 
-class TopicTable(Table, frozen=True):
+class TopicTable(ProjectTable, frozen=True):
     partitions: Count | None = None
     replicas: Annotated[int, msgspec.Meta(ge=1, lt=1 << 15)] | None = None
     records: str = ""
@@ -37,11 +37,11 @@ class TopicTable(Table, frozen=True):
     config: dict[str, Any] = {}
 
 
-class UserTable(Table, frozen=True):
+class UserTable(ProjectTable, frozen=True):
     password: str = ""
 
 
-class AclTable(Table, frozen=True):
+class AclTable(ProjectTable, frozen=True):
     """A table [[acls]]. It names exactly one resource; a name that ends with `*` is a prefix."""
 
     user: str
@@ -54,7 +54,7 @@ class AclTable(Table, frozen=True):
     deny: bool = False
 
 
-class QuotaTable(Table, frozen=True):
+class QuotaTable(ProjectTable, frozen=True):
     user: str = ""
     client_id: str = ""
     producer_byte_rate: Rate | None = None
@@ -66,7 +66,7 @@ QUOTAS: Final = QuotaTable.__struct_fields__[2:]
 """Kafka's names of the quotas."""
 
 
-class SchemaTable(Table, frozen=True):
+class SchemaTable(ProjectTable, frozen=True):
     """A table [[schemas]]. It has either `path`, or `subject` and `text`."""
 
     path: str = ""
@@ -78,10 +78,10 @@ class SchemaTable(Table, frozen=True):
     text: str = ""
 
 
-NAMED: Final[dict[str, type[Table]]] = {"topics": TopicTable, "users": UserTable}
+NAMED: Final[dict[str, type[ProjectTable]]] = {"topics": TopicTable, "users": UserTable}
 """The tables that have a name, and are written like [topics.NAME]."""
 
-LISTED: Final[dict[str, type[Table]]] = {
+LISTED: Final[dict[str, type[ProjectTable]]] = {
     "acls": AclTable,
     "quotas": QuotaTable,
     "schemas": SchemaTable,

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.metadata.image import BrokerImage
-    from kcluster.core.turn import Origin
+    from kcluster.core.turn import RequestOrigin
 
 Endpoint = TypeVar("Endpoint")
 
@@ -27,7 +27,7 @@ IPV4_LOOPBACK: Final = "127.0.0.1"
 IPV6_LOOPBACK: Final = "::1"
 
 
-def address_for(origin: Origin, broker: BrokerImage) -> tuple[str, int]:
+def address_for(origin: RequestOrigin, broker: BrokerImage) -> tuple[str, int]:
     """The host and port at which the client at `origin` can reach `broker`."""
     listener = origin.listener
     if listener.advertise:
@@ -41,8 +41,8 @@ def address_for(origin: Origin, broker: BrokerImage) -> tuple[str, int]:
     return host, broker.port + listener.port_offset
 
 
-def endpoints(
-    origin: Origin, brokers: Iterable[BrokerImage], make: Callable[..., Endpoint]
+def build_endpoints(
+    origin: RequestOrigin, brokers: Iterable[BrokerImage], make: Callable[..., Endpoint]
 ) -> list[Endpoint]:
     """Return the id, host, port and rack of each broker, as elements of a response. `make` is the
     element's class: Metadata, Produce and Fetch have classes of their own with the same fields."""
@@ -61,5 +61,5 @@ def advertised_controller(state: BrokerState) -> int:
     image = state.image
     if image.is_alive(state.broker_id):
         return state.broker_id
-    alive = image.alive()
+    alive = image.alive_brokers()
     return alive[0].id if alive else -1

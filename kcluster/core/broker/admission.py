@@ -46,11 +46,11 @@ PAUSE_FACTOR: Final = 200
 multiplied by this factor."""
 
 
-class LargeDue(Timer, msgspec.Struct):
+class LargeRequestDue(Timer, msgspec.Struct):
     """The timer that fires when the next large request may be served."""
 
 
-class Admission:
+class RequestAdmission:
     def __init__(self, broker: BrokerContext, stopwatch: Stopwatch) -> None:
         self._broker = broker
         self.stopwatch = stopwatch
@@ -68,14 +68,14 @@ class Admission:
         self._numbers: dict[int, int] = {}
         """The highest number of a request from each other broker, by broker id."""
 
-    def received(self, message: bus.KafkaRequest, received: Received, turn: Turn) -> None:
+    def on_bus_request(self, message: bus.KafkaRequest, received: Received, turn: Turn) -> None:
         """Serve a request that has arrived over ZeroMQ, from a client or another broker."""
         broker, source = self._broker, received.source
         if not received.payload or source in (SUPERVISOR, COORDINATOR):
             return
         if source < 0:
-            broker.connections.asked_over_bus(source, turn.now_ms)
-            connection = broker.connections.of(source)
+            broker.connections.record_bus_client(source, turn.now_ms)
+            connection = broker.connections.get_or_create(source)
         elif not broker.state.may_serve or message.number <= self._numbers.get(source, -1):
             return
         else:
@@ -97,17 +97,19 @@ class Admission:
             elif (
                 (connection.gate is not None and not connection.gate.admits(frame, turn))
                 or requests.serve_on_fast_path(broker, connection, frame, turn)
-                or requests.serve(broker, connection, frame, turn, objects=self._ordinary_objects())
+                or requests.serve(
+                    broker, connection, frame, turn, objects=self._large_request_threshold()
+                )
             ):
                 return
             else:
                 self._large[connection] = None
-                self._arm(turn)
+                self._start_timer(turn)
         if self._has_room(len(frame)):
             # Copy the frame, because the received one is valid only during its turn.
             connection.held.append(memoryview(bytearray(frame)))
         else:
-            self.disconnected(connection)
+            self.on_disconnect(connection)
             broker.connections.close(turn, connection)
 
     def serve_waiting(self, turn: Turn) -> None:
@@ -115,7 +117,7 @@ class Admission:
         early, self._early = self._early, {}
         for connection in early:
             self._serve_held(connection, turn)
-        self._arm(turn)
+        self._start_timer(turn)
 
     def postpone(self, call: Call, frame: memoryview) -> Callable[[Turn], None]:
         """Hold back a request that has just arrived, and all later ones of its connection, until
@@ -132,7 +134,7 @@ class Admission:
 
         return resume
 
-    def large_due(self, event: LargeDue, turn: Turn) -> None:
+    def on_large_request_due(self, event: LargeRequestDue, turn: Turn) -> None:
         self._is_armed = False
         if not self._large or not self._broker.state.may_serve:
             return
@@ -145,9 +147,9 @@ class Admission:
         excess_ns = max(took_ns - HARMLESS_NS, 0)
         self._free_at_ms = turn.now_ms + excess_ns * PAUSE_FACTOR // NS_PER_MS
         self._serve_held(connection, turn)
-        self._arm(turn)
+        self._start_timer(turn)
 
-    def disconnected(self, connection: Connection) -> None:
+    def on_disconnect(self, connection: Connection) -> None:
         """Drop the waiting requests of a closed connection."""
         connection.held.clear()
         self._early.pop(connection, None)
@@ -159,17 +161,17 @@ class Admission:
         for frame in held:
             self.serve(connection, frame, turn)
 
-    def _arm(self, turn: Turn) -> None:
+    def _start_timer(self, turn: Turn) -> None:
         if self._large and not self._is_armed:
             self._is_armed = True
-            turn.after(max(self._free_at_ms - turn.now_ms, 0), LargeDue())
+            turn.after(max(self._free_at_ms - turn.now_ms, 0), LargeRequestDue())
 
     def _has_room(self, size: int) -> bool:
         waiting = itertools.chain(self._early, self._large, self._postponed)
         sizes = [len(frame) for connection in waiting for frame in connection.held]
         return len(sizes) < HELD_REQUESTS and sum(sizes) + size <= LIMITS.held_request_bytes
 
-    def _ordinary_objects(self) -> int:
+    def _large_request_threshold(self) -> int:
         """Return how many array elements and tagged fields a request may have without being large:
         enough to name every topic and partition of the cluster, and some more."""
         image = self._broker.state.image

@@ -24,10 +24,17 @@ import msgspec
 from kcluster.basics.limits import LIMITS
 from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.core.metadata.credentials import ScramMechanism
-from kcluster.core.purgatory import Deadlines, Later
-from kcluster.core.refusals import Refusals
-from kcluster.core.sasl.exchange import Accepted, Challenge, Check, Exchange, Rejected, StepResult
-from kcluster.core.sasl.keys import Key
+from kcluster.core.purgatory import Deadlines, DelayedCall
+from kcluster.core.refusals import AccessFailureReporter
+from kcluster.core.sasl.exchange import (
+    Accepted,
+    Challenge,
+    Rejected,
+    SaslServer,
+    SlowCheck,
+    StepResult,
+)
+from kcluster.core.sasl.keys import JsonWebKey
 from kcluster.core.sasl.oauth import OauthExchange
 from kcluster.core.sasl.plain import PlainExchange
 from kcluster.core.sasl.scram import NONCE_BYTES, ScramExchange
@@ -37,13 +44,13 @@ from kcluster.errors import ErrorCode, RemoteProtocolError
 from kcluster.wire.apis import API_VERSIONS, APIS, SASL_AUTHENTICATE, SASL_HANDSHAKE
 from kcluster.wire.codec.frame import SIZE, parse_request_header
 from kcluster.wire.codec.message import decode
-from kcluster.wire.error_responses import refusal
+from kcluster.wire.error_responses import error_response
 from kcluster.wire.messages.sasl_authenticate import SaslAuthenticateResponse
 from kcluster.wire.messages.sasl_handshake import SaslHandshakeResponse
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.connections import Connections
+    from kcluster.core.broker.connections import ClientConnections
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.turn import Part, Turn
 
@@ -67,7 +74,7 @@ Refuse = Callable[["Turn", str], None]
 """Sends the error. The text is for the client; empty for the usual one."""
 
 
-class Stage(Enum):
+class SaslStage(Enum):
     BEGINNING = auto()
     """ApiVersions or SaslHandshake is next."""
     TOKENS = auto()
@@ -87,24 +94,24 @@ class Authenticator(msgspec.Struct, eq=False):
     """The authentications of all connections of a broker share this state."""
 
     state: BrokerState
-    connections: Connections
+    connections: ClientConnections
     deadlines: Deadlines
     random: Random
     """A random number generator whose output must be unpredictable."""
-    work: Callable[[CheckEnded], None]
+    work: Callable[[PasswordCheckJob], None]
     """Runs a password check in a thread, and then posts it as an event."""
     serve: Callable[[Connection, memoryview, Turn], None]
     """Serves a request."""
-    token_keys: Callable[[], Sequence[Key]]
+    token_keys: Callable[[], Sequence[JsonWebKey]]
     """Returns the keys that sign tokens."""
     _salt_secret: str
     """Salts for unknown users are derived from it. All brokers share it, and no client knows it."""
-    refusals: Refusals = msgspec.field(default_factory=Refusals)
+    refusals: AccessFailureReporter = msgspec.field(default_factory=AccessFailureReporter)
 
     def begin(self, connection: Connection) -> Authentication:
         return Authentication(self, connection)
 
-    def exchange(self, mechanism: str, turn: Turn) -> Exchange:
+    def new_exchange(self, mechanism: str, turn: Turn) -> SaslServer:
         """Start a SASL exchange with one of the mechanisms that the cluster has enabled."""
         image = self.state.image
         if mechanism == "OAUTHBEARER":
@@ -144,15 +151,15 @@ class BareToken:
 
     def respond(self, turn: Turn, token: bytes) -> None:
         self.parts = [SIZE.pack(len(token)) + token]
-        self._connections.responded(turn, self)
+        self._connections.send_ready_responses(turn, self)
 
 
-class CheckEnded(msgspec.Struct, Timer, eq=False):
+class PasswordCheckJob(msgspec.Struct, Timer, eq=False):
     """A password check that runs in a thread. When it is done, the same object is posted to the
     broker as an event."""
 
     _authentication: Authentication
-    _check: Check
+    _check: SlowCheck
     reply: Reply
     refuse: Refuse
     result: Accepted | Rejected | None = None
@@ -160,8 +167,8 @@ class CheckEnded(msgspec.Struct, Timer, eq=False):
     def run(self) -> None:
         self.result = self._check.run()
 
-    def ended(self, turn: Turn) -> None:
-        self._authentication.checked(self, turn)
+    def on_done(self, turn: Turn) -> None:
+        self._authentication.on_password_checked(self, turn)
 
 
 class Authentication(msgspec.Struct, eq=False):
@@ -169,10 +176,10 @@ class Authentication(msgspec.Struct, eq=False):
 
     shared: Authenticator
     connection: Connection
-    _stage: Stage = Stage.BEGINNING
+    _stage: SaslStage = SaslStage.BEGINNING
     _versions: int = 0
     """How many ApiVersions requests have arrived."""
-    _exchange: Exchange | None = None
+    _exchange: SaslServer | None = None
     _held: list[memoryview] = []
     """Requests that have arrived during a check. The TCP server limits their number."""
     _mechanism: str = ""
@@ -187,34 +194,34 @@ class Authentication(msgspec.Struct, eq=False):
     def admits(self, frame: memoryview, turn: Turn) -> bool:
         key = int.from_bytes(frame[:2], "big")
         match self._stage:
-            case Stage.BEGINNING:
+            case SaslStage.BEGINNING:
                 self._versions += key == API_VERSIONS
                 may_pass = key == SASL_HANDSHAKE or (
                     key == API_VERSIONS and self._versions <= VERSIONS_MAX
                 )
-            case Stage.TOKENS:
+            case SaslStage.TOKENS:
                 may_pass = key == SASL_AUTHENTICATE
-                if not may_pass and self._refuse(frame, turn):
+                if not may_pass and self._refuse_request(frame, turn):
                     return False
-            case Stage.BARE_TOKENS:
-                self._bare_token(bytes(frame), turn)
+            case SaslStage.BARE_TOKENS:
+                self._handle_bare_token(bytes(frame), turn)
                 return False
-            case Stage.CHECKING:
+            case SaslStage.CHECKING:
                 may_pass = len(frame) <= LIMITS.early_request_bytes
                 if may_pass:
                     self._held.append(memoryview(bytearray(frame)))
                     return False
-            case Stage.AUTHENTICATED:
+            case SaslStage.AUTHENTICATED:
                 assert self._ends_ms is not None, "only a session that ends has a gate"
                 may_pass = turn.now_ms <= self._ends_ms or key == SASL_HANDSHAKE
-            case Stage.FAILED:
+            case SaslStage.FAILED:
                 return False
         if not may_pass:
-            self._stage = Stage.FAILED
+            self._stage = SaslStage.FAILED
             self.shared.connections.close(turn, self.connection)
         return may_pass
 
-    def _refuse(self, frame: memoryview, turn: Turn) -> bool:
+    def _refuse_request(self, frame: memoryview, turn: Turn) -> bool:
         """Respond to a request that has come in place of a token with ILLEGAL_SASL_STATE. KafkaJS
         and others go on like that when their token for OAUTHBEARER was refused. Returns False,
         without a response, if the request is malformed."""
@@ -222,23 +229,23 @@ class Authentication(msgspec.Struct, eq=False):
         try:
             header, position = parse_request_header(frame)
             api = APIS[header.api_key]
-            if not api.serves(header.api_version):
+            if not api.supports_version(header.api_version):
                 return False
             request = decode(api.request, frame, header.api_version, position, objects=OBJECTS_MAX)
         except RemoteProtocolError:
             return False
         key, version = header.api_key, header.api_version
-        response = refusal(key, request, ErrorCode.ILLEGAL_SASL_STATE, version=version)
+        response = error_response(key, request, ErrorCode.ILLEGAL_SASL_STATE, version=version)
         call = Call(connections, self.connection, header, NO_BODY)
         self.connection.calls.append(call)
-        refused = self._evaluate(b"", turn)  # it knows why the last token was refused
+        refused = self._evaluate_token(b"", turn)  # it knows why the last token was refused
         assert isinstance(refused, Rejected), "an empty token was accepted"
         self._fail(turn, lambda later, _: call.respond(later, response), refused)
         return True
 
     def handshake(self, call: Call, mechanism: str, turn: Turn) -> SaslHandshakeResponse | None:
         offered = list(self.shared.state.security.mechanisms)
-        if self._stage is Stage.AUTHENTICATED:
+        if self._stage is SaslStage.AUTHENTICATED:
             if self._begun_ms is not None and turn.now_ms - self._begun_ms < AGAIN_MS:
                 return SaslHandshakeResponse(error_code=ErrorCode.ILLEGAL_SASL_STATE)
             self._begun_ms = turn.now_ms
@@ -254,12 +261,12 @@ class Authentication(msgspec.Struct, eq=False):
             return None
         self._mechanism = mechanism
         has_headers = call.header.api_version > 0
-        self._stage = Stage.TOKENS if has_headers else Stage.BARE_TOKENS
+        self._stage = SaslStage.TOKENS if has_headers else SaslStage.BARE_TOKENS
         return SaslHandshakeResponse(mechanisms=offered)
 
     @property
     def awaits_token(self) -> bool:
-        return self._stage is Stage.TOKENS
+        return self._stage is SaslStage.TOKENS
 
     def authenticate(self, call: Call, token: bytes, turn: Turn) -> None:
         def reply(later: Turn, token: bytes, lifetime_ms: int) -> None:
@@ -278,12 +285,12 @@ class Authentication(msgspec.Struct, eq=False):
             error = ErrorCode.SASL_AUTHENTICATION_FAILED
             call.respond(later, SaslAuthenticateResponse(error_code=error, error_message=text))
 
-        self._take(self._evaluate(token, turn), turn, reply, refuse)
+        self._handle_step_result(self._evaluate_token(token, turn), turn, reply, refuse)
 
-    def _bare_token(self, token: bytes, turn: Turn) -> None:
+    def _handle_bare_token(self, token: bytes, turn: Turn) -> None:
         asked = BareToken(self)
-        self._take(
-            self._evaluate(token, turn),
+        self._handle_step_result(
+            self._evaluate_token(token, turn),
             turn,
             lambda later, reply, _: asked.respond(later, reply),
             lambda later, text: None,
@@ -291,27 +298,29 @@ class Authentication(msgspec.Struct, eq=False):
 
     # --- outcomes ---------------------------------------------------------------------------
 
-    def _evaluate(self, token: bytes, turn: Turn) -> StepResult:
+    def _evaluate_token(self, token: bytes, turn: Turn) -> StepResult:
         # The TCP server applies this limit only until the first authentication of a connection.
         if 0 <= self.shared.state.settings.int("sasl.server.max.receive.size") < len(token):
             return Rejected(f"its {len(token)} bytes are more than sasl.server.max.receive.size")
         if self._exchange is None:
             # It begins with the first token, which a client may have made after the handshake.
-            self._exchange = self.shared.exchange(self._mechanism, turn)
+            self._exchange = self.shared.new_exchange(self._mechanism, turn)
         return self._exchange.evaluate(token)
 
-    def checked(self, event: CheckEnded, turn: Turn) -> None:
+    def on_password_checked(self, event: PasswordCheckJob, turn: Turn) -> None:
         """Act on the result of a password check, then serve the requests that arrived during it."""
         connection = self.connection
         if self.shared.connections.by_number.get(connection.number) is not connection:
             return  # the client has not waited
         assert event.result is not None, "a check came back before it was run"
-        self._take(event.result, turn, event.reply, event.refuse)
+        self._handle_step_result(event.result, turn, event.reply, event.refuse)
         held, self._held = self._held, []
         for frame in held:
             self.shared.serve(connection, frame, turn)
 
-    def _take(self, result: StepResult, turn: Turn, reply: Reply, refuse: Refuse) -> None:
+    def _handle_step_result(
+        self, result: StepResult, turn: Turn, reply: Reply, refuse: Refuse
+    ) -> None:
         """Act on the result of one SASL step: send a challenge, accept or reject the client, or
         start a password check."""
         connection = self.connection
@@ -334,7 +343,7 @@ class Authentication(msgspec.Struct, eq=False):
                 if lifetime_ms is None:
                     connection.gate = None
                 else:
-                    self._stage = Stage.AUTHENTICATED
+                    self._stage = SaslStage.AUTHENTICATED
                     self._ends_ms = turn.now_ms + lifetime_ms
                 reply(turn, token, lifetime_ms or 0)
                 # All earlier requests have their responses, so this reply is sent now, if the
@@ -342,8 +351,8 @@ class Authentication(msgspec.Struct, eq=False):
                 if turn.replies and turn.replies[-1].connection == connection.number:
                     turn.replies[-1].is_authenticated = True
             case _:
-                self._stage = Stage.CHECKING
-                self.shared.work(CheckEnded(self, result, reply, refuse))
+                self._stage = SaslStage.CHECKING
+                self.shared.work(PasswordCheckJob(self, result, reply, refuse))
 
     def _lifetime_ms(self, accepted: Accepted, turn: Turn) -> int | None:
         """The length of the session; None when it does not end. It ends with the client's token,
@@ -358,11 +367,11 @@ class Authentication(msgspec.Struct, eq=False):
     def _fail(self, turn: Turn, refuse: Refuse, refused: Rejected) -> None:
         """Report the failure. Send the error and close the connection, but only after a delay,
         which slows down whoever guesses passwords (KIP-306)."""
-        self._stage = Stage.FAILED
+        self._stage = SaslStage.FAILED
         self._exchange = None
         shared = self.shared
         address = self.connection.origin.client
-        shared.refusals.authentication_failed(
+        shared.refusals.report_failed_authentication(
             refused.user, address, self._mechanism, refused.why, turn
         )
         delay_ms = shared.state.settings.int("connection.failed.authentication.delay.ms")
@@ -371,4 +380,4 @@ class Authentication(msgspec.Struct, eq=False):
             refuse(later, refused.text)
             shared.connections.close(later, self.connection)
 
-        shared.deadlines.add(turn, delay_ms, Later(refuse_and_close))
+        shared.deadlines.add(turn, delay_ms, DelayedCall(refuse_and_close))

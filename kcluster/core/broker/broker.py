@@ -22,19 +22,19 @@ from typing import Any
 from kcluster.basics.model import COORDINATOR, SHARE_STATE_TOPIC, SUPERVISOR, TopicPartition
 from kcluster.config import RACK_AWARE_SELECTOR, Settings
 from kcluster.core import traces
-from kcluster.core.broker.admission import Admission, LargeDue
+from kcluster.core.broker.admission import LargeRequestDue, RequestAdmission
 from kcluster.core.broker.bus_requests import BusRequests
 from kcluster.core.broker.checkpoints import CLEAN_SHUTDOWN, Checkpoints
 from kcluster.core.broker.compactions import Compactions
-from kcluster.core.broker.connections import Connections
+from kcluster.core.broker.connections import ClientConnections
 from kcluster.core.broker.context import BrokerContext
 from kcluster.core.broker.controller_channel import ControllerChannel, HeartbeatDue, RegisterDue
 from kcluster.core.broker.coordinator_topic import LoadShard, load_shard
 from kcluster.core.broker.delayed_responses import DelayedResponses
 from kcluster.core.broker.fetch_events import FetchEvents
 from kcluster.core.broker.fetch_sessions import FetchSessions
-from kcluster.core.broker.forwards import Forwards
-from kcluster.core.broker.groups import Groups
+from kcluster.core.broker.forwards import RequestForwarder
+from kcluster.core.broker.groups import GroupCoordinator
 from kcluster.core.broker.metadata_updates import MetadataUpdates
 from kcluster.core.broker.other_brokers import OtherBrokers
 from kcluster.core.broker.peers import Peers
@@ -42,20 +42,20 @@ from kcluster.core.broker.pending_work import PendingWork
 from kcluster.core.broker.producer_ids import ProducerIds
 from kcluster.core.broker.quotas.quotas import ClientQuotas, Stopwatch
 from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
-from kcluster.core.broker.replicas import Replicas
-from kcluster.core.broker.roles import ApplyDue, Roles
+from kcluster.core.broker.replicas import LocalReplicas
+from kcluster.core.broker.roles import ApplyDue, ReplicaRoles
 from kcluster.core.broker.shutdown import Shutdown, ShutdownOverdue
 from kcluster.core.broker.state import BrokerState
-from kcluster.core.broker.status import Status
+from kcluster.core.broker.status import StatusReporter
 from kcluster.core.broker.traffic import TrafficCounts
-from kcluster.core.broker.transactional_requests import TransactionalRequests, TryAgain
-from kcluster.core.broker.transactions import Transactions
-from kcluster.core.broker.upkeep import Upkeep
+from kcluster.core.broker.transactional_requests import TransactionalRequests, TransactionalRetryDue
+from kcluster.core.broker.transactions import TransactionCoordinator
+from kcluster.core.broker.upkeep import PeriodicTasks
 from kcluster.core.coordinators.groups.sessions import SessionsExpired
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.purgatory import Deadlines, Expired
-from kcluster.core.refusals import Refusals
+from kcluster.core.refusals import AccessFailureReporter
 from kcluster.core.replication.follower import IncomingStreams, OpenRetryDue
 from kcluster.core.replication.replica import Replica
 from kcluster.core.replication.streams import OutgoingStreams, PushWatermarks, ThrottleDue
@@ -66,10 +66,10 @@ from kcluster.core.turn import (
     DiskOperation,
     Event,
     Files,
+    ProcessStalled,
     Received,
     Rename,
     Request,
-    StoodStill,
     Synced,
     Turn,
 )
@@ -116,16 +116,16 @@ class BrokerCore:
         self.pending_work = pending_work = PendingWork(traffic)
         self.deadlines = deadlines = Deadlines()
         self.checkpoints = Checkpoints(files)
-        self.replica_set = Replicas(state, random, self.checkpoints)
+        self.replica_set = LocalReplicas(state, random, self.checkpoints)
         self.outgoing = OutgoingStreams(
             settings.int("replica.fetch.max.bytes"),
-            pending_work.damaged,
+            pending_work.fail_corrupt_log,
             are_followers_read=settings.text("replica.selector.class") == RACK_AWARE_SELECTOR,
         )
         self.incoming = IncomingStreams(
             settings.int("replica.fetch.backoff.ms"),
             pending_work.mark_dirty,
-            _refused_bytes,
+            _warn_refused_records,
             state.first_number,
         )
         session_ms = settings.int("broker.session.timeout.ms")
@@ -139,18 +139,20 @@ class BrokerCore:
             self.replica_set.log_ends,
         )
         # A new controller waits for the heartbeats of all brokers.
-        self.peers = Peers(state, self.channel.heartbeat)
-        self.roles = Roles(
+        self.peers = Peers(state, self.channel.send_heartbeat)
+        self.roles = ReplicaRoles(
             state, pending_work, self.peers, self.replica_set, self.outgoing, self.incoming,
-            self.channel, self._role_changed,
+            self.channel, self._on_role_change,
         )  # fmt: skip
 
-        forwards = Forwards(state, deadlines)
+        forwards = RequestForwarder(state, deadlines)
         bus_requests = BusRequests(state, self.peers, deadlines)
         producer_ids = ProducerIds(state, deadlines)
-        self.connections = Connections(files)
-        self.groups = Groups(state, pending_work, forwards, random, lambda: self.context.shares)
-        self.transactions = Transactions(
+        self.connections = ClientConnections(files)
+        self.groups = GroupCoordinator(
+            state, pending_work, forwards, random, lambda: self.context.shares
+        )
+        self.transactions = TransactionCoordinator(
             state, pending_work, forwards, deadlines, producer_ids, bus_requests
         )
         self.context = BrokerContext(
@@ -173,9 +175,11 @@ class BrokerCore:
             transactions=self.transactions,
             transactional_requests=TransactionalRequests(self.transactions, deadlines),
         )
-        self.admission = Admission(self.context, stopwatch)
-        self.status = Status(state, self.replica_set, self.connections, traffic, self.transactions)
-        self.upkeep = Upkeep(
+        self.admission = RequestAdmission(self.context, stopwatch)
+        self.status = StatusReporter(
+            state, self.replica_set, self.connections, traffic, self.transactions
+        )
+        self.upkeep = PeriodicTasks(
             state, self.context, self.replica_set, self.checkpoints, self.roles, self.outgoing,
             self.incoming, self.channel, Compactions(state, pending_work, self.checkpoints),
         )  # fmt: skip
@@ -185,65 +189,71 @@ class BrokerCore:
             self.upkeep.compactions,
         )  # fmt: skip
 
-        refusals = Refusals()
+        refusals = AccessFailureReporter()
         self._events: dict[type[Any], Callable[[Any, Turn], None]] = {
             Request: lambda event, turn: self.admission.serve(
-                self.connections.of(event.connection, event.origin), event.frame, turn
+                self.connections.get_or_create(event.connection, event.origin), event.frame, turn
             ),
-            LargeDue: self.admission.large_due,
-            Received: self._received,
-            Disconnected: self._disconnected,
-            ConnectionFailed: lambda event, turn: refusals.authentication_failed(
+            LargeRequestDue: self.admission.on_large_request_due,
+            Received: self._dispatch_bus_message,
+            Disconnected: self._on_disconnect,
+            ConnectionFailed: lambda event, turn: refusals.report_failed_authentication(
                 "", event.address, "", event.cause, turn
             ),
-            Synced: self._synced,
-            StoodStill: self._stood_still,
-            Expired: self.deadlines.expired,
+            Synced: self._on_log_synced,
+            ProcessStalled: self._on_process_stall,
+            Expired: self.deadlines.expire_due,
             SessionsExpired: self.groups.check_sessions,
             LoadShard: lambda event, turn: load_shard(pending_work, event, turn),
-            TryAgain: lambda event, turn: event.request.serve(turn),
-            PushWatermarks: lambda _, turn: self.outgoing.urgent_watermarks_due(),
-            ThrottleDue: lambda _, turn: self.outgoing.throttle_due(),
+            TransactionalRetryDue: lambda event, turn: event.request.serve(turn),
+            PushWatermarks: lambda _, turn: self.outgoing.on_watermarks_due(),
+            ThrottleDue: lambda _, turn: self.outgoing.on_throttle_due(),
             OpenRetryDue: lambda _, turn: self.incoming.retry_opens(turn),
-            HeartbeatDue: lambda _, turn: self.channel.heartbeat_due(turn),
-            RegisterDue: lambda _, turn: self.channel.register_due(turn),
-            ShutdownOverdue: self.shutdown.overdue,
-            ApplyDue: self.roles.apply_more,
+            HeartbeatDue: lambda _, turn: self.channel.on_heartbeat_due(turn),
+            RegisterDue: lambda _, turn: self.channel.on_register_due(turn),
+            ShutdownOverdue: self.shutdown.on_overdue,
+            ApplyDue: self.roles.on_apply_due,
             WatchersDue: self.status.update_watchers,
             **self.upkeep.events,
         }
         self._messages: dict[type[Any], Callable[[Any, Received, Turn], None]] = {
-            bus.Open: self.roles.opened,
-            bus.Ack: self._acknowledged,
-            bus.Push: lambda m, r, turn: self.incoming.pushed(r.source, m.entries, r.payload, turn),
-            bus.Diverge: lambda m, r, turn: self.incoming.diverged(r.source, m.entries, turn),
-            bus.Refuse: lambda m, r, turn: self.incoming.refused(r.source, m.entries, turn),
-            bus.Registered: self._registered,
-            bus.RegisterRefused: self._refused,
-            bus.MetadataDelta: self._metadata_changed,
-            bus.HeartbeatReply: self._heartbeat_replied,
-            bus.PartitionAltered: lambda m, r, turn: self._mark_all(self.channel.altered(m, turn)),
-            bus.ProducerIdBlock: lambda m, r, turn: self.context.producer_ids.responded(m, turn),
-            bus.Forwarded: lambda m, r, turn: self.context.forwards.responded(
+            bus.Open: self.roles.on_follower_open,
+            bus.Ack: self._on_follower_ack,
+            bus.Push: lambda m, r, turn: self.incoming.on_push(
+                r.source, m.entries, r.payload, turn
+            ),
+            bus.Diverge: lambda m, r, turn: self.incoming.on_diverge(r.source, m.entries, turn),
+            bus.Refuse: lambda m, r, turn: self.incoming.on_refuse(r.source, m.entries, turn),
+            bus.Registered: self._on_registered,
+            bus.RegisterRefused: self._on_register_refused,
+            bus.MetadataDelta: self._on_metadata_delta,
+            bus.HeartbeatReply: self._on_heartbeat_reply,
+            bus.PartitionAltered: lambda m, r, turn: self._mark_all_dirty(
+                self.channel.on_partition_altered(m, turn)
+            ),
+            bus.ProducerIdBlock: lambda m, r, turn: self.context.producer_ids.on_block_response(
+                m, turn
+            ),
+            bus.Forwarded: lambda m, r, turn: self.context.forwards.on_response(
                 m, memoryview(r.payload[0]) if r.payload else None, turn
             ),
             bus.AreYouThere: lambda m, r, turn: turn.send(r.source, bus.HereIAm(m.number)),
-            bus.HereIAm: self._is_here,
-            bus.KafkaRequest: self.admission.received,
-            bus.KafkaResponse: self.context.bus_requests.responded,
-            bus.ShareRequest: self._share_commands,
-            bus.ShareResponse: self.context.bus_requests.responded,
+            bus.HereIAm: self._on_probe_response,
+            bus.KafkaRequest: self.admission.on_bus_request,
+            bus.KafkaResponse: self.context.bus_requests.on_response,
+            bus.ShareRequest: self._on_share_request,
+            bus.ShareResponse: self.context.bus_requests.on_response,
             monitoring.DescribeShares: self._describe_shares,
             monitoring.DescribeReplicas: self.status.describe_replicas,
             monitoring.DescribeConnections: self.status.describe_connections,
             monitoring.DescribeImage: self.status.describe_image,
             monitoring.Watch: self.status.watch,
-            bus.CompactionEnded: self.upkeep.compactions.ended,
-            sealing.Seal: self.upkeep.seal,
-            clock_moves.MoveClock: self.upkeep.clock_moved,
+            bus.CompactionEnded: self.upkeep.compactions.on_compactor_exit,
+            sealing.Seal: self.upkeep.roll_for_snapshot,
+            clock_moves.MoveClock: self.upkeep.on_clock_moved,
             cleanup.CleanUp: self.upkeep.clean_up,
-            bus.Announce: self._announced,
-            bus.Died: self._died,
+            bus.Announce: self._on_announce,
+            bus.Died: self._on_process_died,
             bus.Freeze: self._freeze,
             SetFaults: self._set_faults,
             bus.Stop: lambda m, r, turn: self.shutdown.begin(turn, controlled=m.controlled),
@@ -305,13 +315,13 @@ class BrokerCore:
         salt_secret: str,
     ) -> None:
         """Serve only TCP clients that have authenticated. For the arguments see `Authenticator`."""
-        from kcluster.core.broker.authentication import Authenticator, CheckEnded  # noqa: PLC0415 - few clusters need it
+        from kcluster.core.broker.authentication import Authenticator, PasswordCheckJob  # noqa: PLC0415 - few clusters need it
 
         self.connections.gate_of = Authenticator(
             self.state, self.connections, self.deadlines, random, work, self.admission.serve,
             token_keys, salt_secret,
         ).begin  # fmt: skip
-        self._events[CheckEnded] = CheckEnded.ended
+        self._events[PasswordCheckJob] = PasswordCheckJob.on_done
 
     def settle(self, turn: Turn) -> None:
         if not self.has_started:
@@ -320,9 +330,9 @@ class BrokerCore:
         # Most turns have nothing for most parts. A look at an attribute costs less than a call.
         compactions, roles, incoming = self.upkeep.compactions, self.roles, self.incoming
         if compactions.swap is not None:
-            compactions.disk_is_done(turn)
+            compactions.on_writes_done(turn)
         if self.replica_set.moved or self.checkpoints.depending:
-            self.replica_set.settled()
+            self.replica_set.on_writes_done()
         if roles.has_applied:
             roles.create_deferred(turn)
         pending_work = self.pending_work
@@ -332,7 +342,7 @@ class BrokerCore:
                 replica.is_dirty = False
                 # The replica may have been deleted, and created anew, in this very turn.
                 if self.state.replicas.get(replica.tp) is replica:
-                    self._settle(replica, turn)
+                    self._settle_replica(replica, turn)
         for peer in self.outgoing.peers.values():
             if peer.queue:
                 self.outgoing.push(peer, turn)
@@ -346,24 +356,24 @@ class BrokerCore:
                     pending_work.mark_dirty(replica)
             pending_work.with_tail.clear()
         if incoming.to_ack or incoming.to_open:
-            incoming.send(turn)
+            incoming.send_pending(turn)
         if self.checkpoints.moved_starts:
             self.checkpoints.write_moved_starts(turn)
         if roles.proposing:
-            roles.propose(turn)
+            roles.send_proposals(turn)
         while pending_work.woken:
             woken, pending_work.woken = pending_work.woken, {}
             for waiter in woken:
                 waiter.retry(turn)
         if self.context.request_faults is not None:
-            self.context.request_faults.report(turn)
+            self.context.request_faults.report_hits(turn)
         if self.state.is_closing:
             self.shutdown.settle(turn)
             self.has_stopped = self.shutdown.is_complete
         if compactions.swap is not None:
             compactions.settle(turn)
 
-    def _settle(self, replica: Replica, turn: Turn) -> None:
+    def _settle_replica(self, replica: Replica, turn: Turn) -> None:
         """Process what this turn has written to one replica: move its position and high watermark,
         and respond to the requests that waited for them."""
         log = replica.log
@@ -375,25 +385,25 @@ class BrokerCore:
         leader = replica.leader
         if leader is None:
             if replica not in self.incoming.to_ack:
-                self.incoming.written(replica)
+                self.incoming.queue_ack(replica)
             return
         position = log.acknowledgeable_end
         if position != leader.position:
-            leader.moved(position, turn.now_ms)
-            leader.waiting_for_write.reach(turn, position)
+            leader.update_position(position, turn.now_ms)
+            leader.waiting_for_write.complete_up_to(turn, position)
         before = log.high_watermark
-        if leader.advance(turn.now_ms, self.state.lag_max_ms, self.peers):
+        if leader.advance_high_watermark(turn.now_ms, self.state.lag_max_ms, self.peers):
             high_watermark = log.high_watermark
             if before <= leader.epoch_start_offset < high_watermark:
                 turn.trace(traces.FirstCommitted(*replica.tp, leader.leader_epoch, high_watermark))
-            leader.waiting_for_commit.reach(turn, high_watermark)
+            leader.waiting_for_commit.complete_up_to(turn, high_watermark)
             if leader.fetches:
                 for waiter in leader.fetches:
                     waiter.wake()
         if leader.deletions.entries:
             low_watermark = leader.low_watermark(log.log_start_offset, self.state.image.is_alive)
-            leader.deletions.reach(turn, low_watermark)
-        self.outgoing.offer(leader, turn)
+            leader.deletions.complete_up_to(turn, low_watermark)
+        self.outgoing.queue_pushes(leader, turn)
         if len(leader.maximal_isr) < len(leader.replicas):
             self.roles.expand_isr(replica, turn)
 
@@ -401,29 +411,29 @@ class BrokerCore:
         """A disk operation other than an append failed. Take the log that it belongs to offline."""
         path = operation.source if isinstance(operation, Rename) else operation.path
         cause = f"{errno_name(errno)} on {path}"
-        replica = self.replica_set.of_path(path)
+        replica = self.replica_set.replica_of_path(path)
         if replica is not None:
             self.roles.take_offline(replica, turn, cause)
         else:
             turn.trace(traces.Warned(cause))
-        for tp in self.checkpoints.failed(path):
+        for tp in self.checkpoints.on_write_failed(path):
             if tp in self.state.replicas:
                 self.roles.take_offline(self.state.replicas[tp], turn, cause)
 
     # --- clients --------------------------------------------------------------------------
 
-    def _disconnected(self, event: Disconnected, turn: Turn) -> None:
-        connection = self.connections.disconnected(event.connection, turn.now_ms)
+    def _on_disconnect(self, event: Disconnected, turn: Turn) -> None:
+        connection = self.connections.on_disconnect(event.connection, turn.now_ms)
         if connection is not None:
-            self.admission.disconnected(connection)
+            self.admission.on_disconnect(connection)
         if self.context.used_shares is not None:
-            self.context.used_shares.disconnected(event.connection, turn)
+            self.context.used_shares.on_disconnect(event.connection, turn)
 
     # --- share groups ---------------------------------------------------------------------
 
-    def _share_commands(self, message: bus.ShareRequest, received: Received, turn: Turn) -> None:
+    def _on_share_request(self, message: bus.ShareRequest, received: Received, turn: Turn) -> None:
         if received.payload and received.source in self.state.image.brokers:
-            self.context.shares.states.received(message, received, turn)
+            self.context.shares.states.on_share_request(message, received, turn)
 
     def _describe_shares(
         self, message: monitoring.DescribeShares, received: Received, turn: Turn
@@ -434,66 +444,70 @@ class BrokerCore:
 
     # --- membership -----------------------------------------------------------------------
 
-    def _received(self, event: Received, turn: Turn) -> None:
+    def _dispatch_bus_message(self, event: Received, turn: Turn) -> None:
         route = self._messages.get(type(event.message))
         if route is None or not self.peers.is_from_running_process(event, turn):
             return
         route(event.message, event, turn)
 
-    def _announced(self, message: bus.Announce, received: Received, turn: Turn) -> None:
+    def _on_announce(self, message: bus.Announce, received: Received, turn: Turn) -> None:
         for process in message.processes:
-            is_new = self.peers.started(process.id, process.incarnation)
+            is_new = self.peers.record_start(process.id, process.incarnation)
             if is_new and process.id == COORDINATOR:
                 if self.state.broker_epoch >= 0:
-                    self.channel.heartbeat(turn)
+                    self.channel.send_heartbeat(turn)
                 else:
                     self.channel.register(turn)
 
-    def _died(self, message: bus.Died, received: Received, turn: Turn) -> None:
+    def _on_process_died(self, message: bus.Died, received: Received, turn: Turn) -> None:
         """Handle the exit of one incarnation of a process. A later one may already be running
         (REP-6)."""
         id, incarnation = message.id, message.incarnation
-        if id == self.state.broker_id or not self.peers.ended(id, incarnation):
+        if id == self.state.broker_id or not self.peers.record_exit(id, incarnation):
             return
         if id == COORDINATOR:
             return
-        self.context.bus_requests.broker_died(id, turn)
+        self.context.bus_requests.on_broker_died(id, turn)
         peer = self.outgoing.peers.get(id)
         if peer is not None and peer.incarnation <= incarnation:
             self.outgoing.drop_peer(id)
         if not self.peers.has_successor(id, incarnation):
-            self.incoming.leader_died(id, turn)
+            self.incoming.on_leader_died(id, turn)
 
-    def _is_here(self, message: bus.HereIAm, received: Received, turn: Turn) -> None:
-        self.context.other_brokers.replied(received.source, message.number)
-        self.context.delayed_responses.check(turn)
+    def _on_probe_response(self, message: bus.HereIAm, received: Received, turn: Turn) -> None:
+        self.context.other_brokers.on_probe_response(received.source, message.number)
+        self.context.delayed_responses.send_ready(turn)
 
-    def _registered(self, message: bus.Registered, received: Received, turn: Turn) -> None:
-        if self.metadata.registered(message, received, turn):
+    def _on_registered(self, message: bus.Registered, received: Received, turn: Turn) -> None:
+        if self.metadata.on_registered(message, received, turn):
             self.on_registered()
             self._check_readiness(turn)
 
-    def _metadata_changed(self, message: bus.MetadataDelta, received: Received, turn: Turn) -> None:
-        if self.metadata.changed(message, received, turn):
+    def _on_metadata_delta(
+        self, message: bus.MetadataDelta, received: Received, turn: Turn
+    ) -> None:
+        if self.metadata.on_delta(message, received, turn):
             self._check_readiness(turn)
 
-    def _refused(self, message: bus.RegisterRefused, received: Received, turn: Turn) -> None:
+    def _on_register_refused(
+        self, message: bus.RegisterRefused, received: Received, turn: Turn
+    ) -> None:
         if message.incarnation == self.state.incarnation and self.state.broker_epoch < 0:
-            self.channel.refused(message.reason, turn)
+            self.channel.on_register_refused(message.reason, turn)
 
-    def _heartbeat_replied(
+    def _on_heartbeat_reply(
         self, message: bus.HeartbeatReply, received: Received, turn: Turn
     ) -> None:
-        self.channel.heartbeat_replied(message, turn)
-        self.context.forwards.controller_is_heard(turn, received.source_epoch)
+        self.channel.on_heartbeat_reply(message, turn)
+        self.context.forwards.resend_pending(turn, received.source_epoch)
         self._check_readiness(turn)
-        self.shutdown.look(turn)
+        self.shutdown.close_if_allowed(turn)
 
-    def _stood_still(self, event: StoodStill, turn: Turn) -> None:
+    def _on_process_stall(self, event: ProcessStalled, turn: Turn) -> None:
         text = f"the process stood still for {event.gap_ms} ms"
         turn.trace(traces.Warned(text, traces.WarningKind.PROCESS_STOOD_STILL))
-        self.channel.stood_still(turn)
-        self.groups.sessions.stood_still(turn)
+        self.channel.on_process_stall(turn)
+        self.groups.sessions.on_stall(turn)
 
     def _check_readiness(self, turn: Turn) -> None:
         """Begin to serve clients when this broker is unfenced and has all metadata, and continue
@@ -533,35 +547,35 @@ class BrokerCore:
             )  # fmt: skip
         self.context.request_faults = present if faults else None
         if present is not None:
-            present.set(faults, turn)
+            present.set_faults(faults, turn)
 
     # --- replication ----------------------------------------------------------------------
 
-    def _role_changed(self, replica: Replica, turn: Turn) -> None:
+    def _on_role_change(self, replica: Replica, turn: Turn) -> None:
         """Start or stop the coordinator for this partition, if it belongs to a coordinator's
         internal topic."""
-        self.groups.role_changed(replica, turn)
-        self.transactions.role_changed(replica, turn)
+        self.groups.on_role_change(replica, turn)
+        self.transactions.on_role_change(replica, turn)
         if self.context.used_shares is not None or replica.tp.topic == SHARE_STATE_TOPIC:
-            self.context.shares.role_changed(replica, turn)
+            self.context.shares.on_role_change(replica, turn)
 
-    def _acknowledged(self, message: bus.Ack, received: Received, turn: Turn) -> None:
-        for replica in self.outgoing.acknowledged(
+    def _on_follower_ack(self, message: bus.Ack, received: Received, turn: Turn) -> None:
+        for replica in self.outgoing.on_ack(
             received.source, received.source_epoch, message.entries, turn
         ):
             self.pending_work.mark_dirty(replica)
 
-    def _mark_all(self, replicas: Iterable[Replica]) -> None:
+    def _mark_all_dirty(self, replicas: Iterable[Replica]) -> None:
         for replica in replicas:
             self.pending_work.mark_dirty(replica)
 
-    def _synced(self, event: Synced, turn: Turn) -> None:
-        replica = self.replica_set.synced(event, turn)
+    def _on_log_synced(self, event: Synced, turn: Turn) -> None:
+        replica = self.replica_set.on_synced(event, turn)
         if replica is not None:
             self.pending_work.mark_dirty(replica)
-        self.shutdown.synced(event)
+        self.shutdown.on_synced(event)
 
 
-def _refused_bytes(replica: Replica, turn: Turn, cause: str) -> None:
+def _warn_refused_records(replica: Replica, turn: Turn, cause: str) -> None:
     text = f"{replica.tp}: refused records from its leader: {cause}"
     turn.trace(traces.Warned(text, traces.WarningKind.RECORDS_REFUSED))

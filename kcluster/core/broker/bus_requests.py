@@ -46,7 +46,7 @@ class OpenBusRequest(Waiter):
     done: OnPayload
 
     def expire(self, turn: Turn) -> None:
-        self.requests.ended(turn, self, None)
+        self.requests.finish_request(turn, self, None)
 
 
 class BusRequests:
@@ -71,23 +71,25 @@ class BusRequests:
         api = api_of(request)
         version = api.versions.high
 
-        def decoded(later: Turn, frame: memoryview | None) -> None:
+        def decode_response(later: Turn, frame: memoryview | None) -> None:
             if frame is None:
                 done(later, None)
             else:
                 _, position = parse_response_header(frame, api.key, version)
                 done(later, decode(api.response, frame, version, position))
 
-        number, correlation = self._wait(turn, broker_id, decoded, wait_ms)
+        number, correlation = self._track_request(turn, broker_id, decode_response, wait_ms)
         parts = request_frame(request, version, correlation, None)
         turn.send(broker_id, bus.KafkaRequest(number), [b"".join(parts)[SIZE.size :]])
 
     def send_commands(self, turn: Turn, broker_id: int, commands: bytes, done: OnPayload) -> None:
         """Like `send`, for the encoded commands of `wire/bus/share_commands.py`."""
-        _, correlation = self._wait(turn, broker_id, done, RESPONSE_MS)
+        _, correlation = self._track_request(turn, broker_id, done, RESPONSE_MS)
         turn.send(broker_id, bus.ShareRequest(correlation), [commands])
 
-    def _wait(self, turn: Turn, broker_id: int, done: OnPayload, wait_ms: int) -> tuple[int, int]:
+    def _track_request(
+        self, turn: Turn, broker_id: int, done: OnPayload, wait_ms: int
+    ) -> tuple[int, int]:
         """Register the next request as open, with a deadline for its response. Return its number
         and correlation id."""
         number = self._next_number
@@ -99,7 +101,7 @@ class BusRequests:
         self._deadlines.add(turn, 1 if self._peers.is_dead(broker_id) else wait_ms, waiting)
         return number, correlation
 
-    def responded(
+    def on_response(
         self, message: bus.KafkaResponse | bus.ShareResponse, received: Received, turn: Turn
     ) -> None:
         if not received.payload:
@@ -111,13 +113,15 @@ class BusRequests:
             correlation = int.from_bytes(payload[: SIZE.size], "big")
         waiting = self._open.get(correlation)
         if waiting is not None and waiting.broker_id == received.source:
-            self.ended(turn, waiting, payload)
+            self.finish_request(turn, waiting, payload)
 
-    def broker_died(self, broker_id: int, turn: Turn) -> None:
+    def on_broker_died(self, broker_id: int, turn: Turn) -> None:
         for waiting in [sent for sent in self._open.values() if sent.broker_id == broker_id]:
-            self.ended(turn, waiting, None)
+            self.finish_request(turn, waiting, None)
 
-    def ended(self, turn: Turn, waiting: OpenBusRequest, response: memoryview | None) -> None:
+    def finish_request(
+        self, turn: Turn, waiting: OpenBusRequest, response: memoryview | None
+    ) -> None:
         self._deadlines.remove(waiting)
         del self._open[waiting.correlation]
         waiting.done(turn, response)

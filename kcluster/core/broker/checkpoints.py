@@ -61,12 +61,12 @@ class Checkpoints:
     def load(self) -> None:
         self.problems = []
         for path in ALL:
-            self._written[path] = self._read(path)
+            self._written[path] = self._read_offsets(path)
 
-    def _checkpointed(self, path: str, tp: TopicPartition) -> int:
+    def _checkpointed_offset(self, path: str, tp: TopicPartition) -> int:
         return self._written.get(path, {}).get(tp, 0)
 
-    def _read(self, path: str) -> dict[TopicPartition, int]:
+    def _read_offsets(self, path: str) -> dict[TopicPartition, int]:
         try:
             data = self._disk.read(path, 0, _FILE_BYTES)
             if not data and self._disk.size(path) == 0:
@@ -77,19 +77,19 @@ class Checkpoints:
             self.problems.append(f"{path} is not used: {error}")
             return {}
 
-    def restore(
+    def open_log(
         self, turn: Turn, log: PartitionLog, restart: Restart, *, repair: bool = False
     ) -> None:
         """Open a log with its checkpointed offsets. Raises CorruptLogError when it is damaged. With
         `repair`, the whole log is checked instead, and its valid part is kept."""
         tp = log.tp
-        high_watermark = self._checkpointed(files.HIGH_WATERMARKS, tp)
+        high_watermark = self._checkpointed_offset(files.HIGH_WATERMARKS, tp)
         if repair and restart is Restart.CLEAN:
             restart = Restart.CRASH
         log.open(
             turn,
             restart,
-            recovery_point=0 if repair else self._checkpointed(files.RECOVERY_POINTS, tp),
+            recovery_point=0 if repair else self._checkpointed_offset(files.RECOVERY_POINTS, tp),
             log_start_offset=self._written[files.LOG_STARTS].get(tp, -1),
             high_watermark=high_watermark,
             repair=repair,
@@ -100,30 +100,36 @@ class Checkpoints:
         # there. After a power failure, even the unsynced end of the log may be wrong: records that
         # were truncated may be back.
         sure_end = log.flushed_end if restart is Restart.LOSSY else log.log_end_offset
-        self._lower(turn, files.HIGH_WATERMARKS, tp, sure_end)
+        self._lower_checkpoint(turn, files.HIGH_WATERMARKS, tp, sure_end)
         high_watermark = 0 if repair else min(high_watermark, sure_end)
         log.set_high_watermark(max(high_watermark, log.log_start_offset))
-        first_dirty = self._checkpointed(files.FIRST_DIRTY, tp)
+        first_dirty = self._checkpointed_offset(files.FIRST_DIRTY, tp)
         # An offset beyond the end belongs to an earlier log of this name.
         log.first_dirty_offset = first_dirty if first_dirty <= log.log_end_offset else 0
 
     def write_high_watermarks(self, turn: Turn, replicas: Iterable[Replica]) -> None:
         marks = {r.tp: r.log.high_watermark for r in replicas if not r.offline}
-        self._write(
-            turn, files.HIGH_WATERMARKS, self._kept(files.HIGH_WATERMARKS, replicas) | marks
+        self._write_offsets(
+            turn,
+            files.HIGH_WATERMARKS,
+            self._previous_offsets(files.HIGH_WATERMARKS, replicas) | marks,
         )
 
     def write_recovery_points(self, turn: Turn, replicas: Iterable[Replica]) -> None:
         healthy = [replica for replica in replicas if not replica.offline]
         points = {r.tp: r.log.flushed_end for r in healthy}
         starts = {r.tp: r.log.log_start_offset for r in healthy if not r.log.has_lost_start}
-        self._write(
-            turn, files.RECOVERY_POINTS, self._kept(files.RECOVERY_POINTS, replicas) | points
+        self._write_offsets(
+            turn,
+            files.RECOVERY_POINTS,
+            self._previous_offsets(files.RECOVERY_POINTS, replicas) | points,
         )
-        starts = self._kept(files.LOG_STARTS, replicas) | starts
-        self._write(turn, files.LOG_STARTS, starts, durable=True)
+        starts = self._previous_offsets(files.LOG_STARTS, replicas) | starts
+        self._write_offsets(turn, files.LOG_STARTS, starts, durable=True)
 
-    def _kept(self, path: str, replicas: Iterable[Replica]) -> dict[TopicPartition, int]:
+    def _previous_offsets(
+        self, path: str, replicas: Iterable[Replica]
+    ) -> dict[TopicPartition, int]:
         """The checkpointed offsets of these logs. They are written again for logs that are offline
         or have lost their start, because the next start of the broker needs them."""
         offsets = self._written.get(path, {})
@@ -133,14 +139,14 @@ class Checkpoints:
         """Write how far each log is compacted. Call this only when the compacted segments are on
         disk."""
         dirty = {r.tp: r.log.first_dirty_offset for r in replicas if r.log.first_dirty_offset > 0}
-        self._write(turn, files.FIRST_DIRTY, dirty)
+        self._write_offsets(turn, files.FIRST_DIRTY, dirty)
 
     def lower_recovery_point(self, turn: Turn, log: LogState, offset: int) -> None:
         """Lower the checkpoints of a log before its records from `offset` on are truncated.
         Otherwise, after a crash in between, synced records would seem to be lost."""
-        self._lower_all(turn, log.tp, offset)
+        self._lower_checkpoints(turn, log.tp, offset)
 
-    def note_log_start(self, log: LogState) -> None:
+    def mark_start_moved(self, log: LogState) -> None:
         """Have `write_moved_starts` write the log start in this turn, because it has moved, or the
         log has begun another segment. The next start of the broker then knows which segments were
         deleted and which are missing."""
@@ -156,38 +162,38 @@ class Checkpoints:
         logs, self.moved_starts = self.moved_starts, {}
         moved = {tp: log.log_start_offset for tp, log in logs.items() if not log.has_lost_start}
         starts = {**self._written.get(files.LOG_STARTS, {}), **moved}
-        self._write(turn, files.LOG_STARTS, starts, durable=True)
+        self._write_offsets(turn, files.LOG_STARTS, starts, durable=True)
         for log in logs.values():
             delete_files(log, turn)
 
     def forget(self, turn: Turn, tp: TopicPartition) -> None:
         """Remove the offsets of an earlier log of this name, because a new one is created."""
         self.moved_starts.pop(tp, None)
-        self._lower_all(turn, tp, 0)
+        self._lower_checkpoints(turn, tp, 0)
 
-    def failed(self, path: str) -> list[TopicPartition]:
+    def on_write_failed(self, path: str) -> list[TopicPartition]:
         """A write to `path` failed. Returns the logs that must go offline, sorted."""
         if path in ALL:
             self._unsure.add(path)
         return sorted(self.depending.get(path, ()))
 
-    def settled(self) -> None:
+    def on_writes_done(self) -> None:
         """Forget which logs depend on this turn's checkpoint writes, because the disk has completed
         them."""
         self.depending.clear()
 
-    def _lower_all(self, turn: Turn, tp: TopicPartition, offset: int) -> None:
+    def _lower_checkpoints(self, turn: Turn, tp: TopicPartition, offset: int) -> None:
         for path in ALL:
-            self._lower(turn, path, tp, offset)
+            self._lower_checkpoint(turn, path, tp, offset)
 
-    def _lower(self, turn: Turn, path: str, tp: TopicPartition, offset: int) -> None:
-        current = self._checkpointed(path, tp)
+    def _lower_checkpoint(self, turn: Turn, path: str, tp: TopicPartition, offset: int) -> None:
+        current = self._checkpointed_offset(path, tp)
         if current > offset or path in self._unsure:
             self.depending.setdefault(path, set()).add(tp)
             offsets = {**self._written.get(path, {}), tp: min(current, offset)}
-            self._write(turn, path, offsets, durable=True)
+            self._write_offsets(turn, path, offsets, durable=True)
 
-    def _write(
+    def _write_offsets(
         self, turn: Turn, path: str, offsets: dict[TopicPartition, int], *, durable: bool = False
     ) -> None:
         current = self._written.get(path, {})

@@ -15,7 +15,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.core.log import ages
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.turn import Turn
-from kcluster.wire.bus.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
+from kcluster.wire.bus.cleanup import CleanedLog, CleanedUp, CleanUp, KeepReason
 
 if TYPE_CHECKING:
     from kcluster.core.broker.compactions import Compactions
@@ -41,25 +41,25 @@ def clean_up(
     }
     rest = set(retain([replica.tp for replica in replicas], turn))
     healthy = [replica for replica in replicas if not replica.offline]
-    rest |= compactions.hurry(healthy, turn)
+    rest |= compactions.compact_soon(healthy, turn)
     return CleanedUp(
         message.request,
         [
-            _described(replica, before[replica.tp], turn, is_done=replica.tp not in rest)
+            _describe_cleaned_log(replica, before[replica.tp], turn, is_done=replica.tp not in rest)
             for replica in healthy
             if not replica.offline
         ],
     )
 
 
-def _described(
+def _describe_cleaned_log(
     replica: Replica, before: Iterable[tuple[int, int]], turn: Turn, *, is_done: bool
 ) -> CleanedLog:
     log, leader = replica.log, replica.leader
     deleted = [size for base, size in before if base < log.chain.bases[0]]
     kept, value, limit = "", 0, 0
     if leader is not None and is_done:
-        kept, value, limit = _why_kept(log, turn)
+        kept, value, limit = _retention_reason(log, turn)
     return CleanedLog(
         *log.tp,
         log.log_start_offset,
@@ -75,23 +75,27 @@ def _described(
     )
 
 
-def _why_kept(log: PartitionLog, turn: Turn) -> tuple[str, int, int]:
-    """Return why the oldest records of a log were not deleted or compacted: one of `Kept`, with
-    `value` and `limit` as in `CleanedLog`."""
+def _retention_reason(log: PartitionLog, turn: Turn) -> tuple[str, int, int]:
+    """Return why the oldest records of a log were not deleted or compacted: one of `KeepReason`,
+    with `value` and `limit` as in `CleanedLog`."""
     config, oldest = log.config, log.chain.items[0]
     is_active = oldest is log.chain.active
     if not log.size_bytes:
-        return Kept.NO_RECORDS, 0, 0
+        return KeepReason.NO_RECORDS, 0, 0
     if not config.applies_retention:
         has_sealed = log.chain.active.base_offset > log.first_dirty_offset
-        return (Kept.CLEAN if has_sealed else Kept.NOT_FULL), 0, 0
+        return (KeepReason.CLEAN if has_sealed else KeepReason.NOT_FULL), 0, 0
     if config.retention_ms >= 0:
-        age_ms = turn.wall_ms - ages.latest(log, turn, oldest)
+        age_ms = turn.wall_ms - ages.last_write_ms(log, turn, oldest)
         if age_ms > config.retention_ms:
-            return Kept.NOT_REPLICATED, 0, 0
-        return (Kept.ACTIVE if is_active else Kept.YOUNG), max(age_ms, 0), config.retention_ms
+            return KeepReason.NOT_REPLICATED, 0, 0
+        return (
+            (KeepReason.ACTIVE if is_active else KeepReason.YOUNG),
+            max(age_ms, 0),
+            config.retention_ms,
+        )
     if config.retention_bytes < 0:
-        return Kept.NO_LIMIT, 0, 0
+        return KeepReason.NO_LIMIT, 0, 0
     if log.size_bytes - config.retention_bytes >= oldest.size:
-        return Kept.NOT_REPLICATED, 0, 0
-    return Kept.SMALL, log.size_bytes, config.retention_bytes
+        return KeepReason.NOT_REPLICATED, 0, 0
+    return KeepReason.SMALL, log.size_bytes, config.retention_bytes

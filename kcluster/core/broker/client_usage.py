@@ -30,7 +30,7 @@ SINGLE_USE_MS: Final = 10_000
 """A connection that ends later than this after its only record may have been closed as idle."""
 
 
-def note(
+def record_request(
     connection: Connection, api_key: int, request: Any, image: ClusterImage, now_ms: int
 ) -> None:
     """Record in the connection what a Produce, Fetch or ShareFetch request shows about its client:
@@ -39,7 +39,7 @@ def note(
         connection.has_one_record = False
         if connection.acks is None:
             connection.first_write_ms = now_ms
-            _note_first_batch(connection, request)
+            _record_first_batch(connection, request)
         connection.acks = request.acks
         connection.is_transactional = request.transactional_id is not None
         known, topics, field = connection.writes_to, request.topic_data, "name"
@@ -54,7 +54,7 @@ def note(
             known[name] = None
 
 
-def _note_first_batch(connection: Connection, request: ProduceRequest) -> None:
+def _record_first_batch(connection: Connection, request: ProduceRequest) -> None:
     batches = [data.records for topic in request.topic_data for data in topic.partition_data]
     if batches and batches[0] is not None and len(batches[0]) >= HEADER_BYTES:
         header = HEADER.unpack_from(batches[0])
@@ -63,17 +63,19 @@ def _note_first_batch(connection: Connection, request: ProduceRequest) -> None:
         connection.has_one_record = is_first and len(batches) == header[Field.RECORD_COUNT] == 1
 
 
-def ended(connection: Connection, now_ms: int, *, has_client_fault: bool) -> ClientConnection:
+def describe_closed(
+    connection: Connection, now_ms: int, *, has_client_fault: bool
+) -> ClientConnection:
     """Describe a connection that has just ended. A client that still waits for a response, or that
     meets a fault, closes a connection in order to try again on another one."""
     is_retry = has_client_fault or bool(connection.calls or connection.held)
     is_soon = now_ms - connection.first_write_ms < SINGLE_USE_MS
-    return described(
+    return describe_connection(
         connection, is_single_use=connection.has_one_record and is_soon and not is_retry
     )
 
 
-def described(connection: Connection, *, is_single_use: bool = False) -> ClientConnection:
+def describe_connection(connection: Connection, *, is_single_use: bool = False) -> ClientConnection:
     return ClientConnection(
         connection.number, connection.origin.client, connection.client_id or "",
         connection.software, connection.software_version, connection.user, connection.acks,

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.coordinators.shard import Phase
+from kcluster.core.coordinators.shard import ShardPhase
 from kcluster.core.turn import Turn
 
 if TYPE_CHECKING:
@@ -41,8 +41,10 @@ class ClockJump(msgspec.Struct, eq=False, dict=True):
     def __post_init__(self) -> None:
         self._logs = list(self._context.state.replicas)
         self._steps: list[Callable[[Turn], bool]] = [
-            self._load_shards, self._abort_transactions, self._expire_ids, self._expire_offsets,
-            self._commit_expiry, self._delete_segments, self._tell_followers, self._compact,
+            self._are_shards_loaded, self._abort_transactions, self._expire_ids,
+            self._expire_offsets,
+            self._is_expiry_committed, self._delete_segments, self._followers_know_log_start,
+            self._compact_logs,
         ]  # fmt: skip
         """What is left to do. Each function returns whether it is complete."""
 
@@ -54,12 +56,12 @@ class ClockJump(msgspec.Struct, eq=False, dict=True):
             del self._steps[0]
         return True
 
-    def _load_shards(self, turn: Turn) -> bool:
+    def _are_shards_loaded(self, turn: Turn) -> bool:
         shards = [
             *self._context.transactions.shards.values(),
             *self._context.groups.shards.values(),
         ]
-        return all(shard.phase is not Phase.LOADING for shard in shards)
+        return all(shard.phase is not ShardPhase.LOADING for shard in shards)
 
     def _abort_transactions(self, turn: Turn) -> bool:
         transactions = self._context.transactions
@@ -79,9 +81,9 @@ class ClockJump(msgspec.Struct, eq=False, dict=True):
         self._expired = {shard: shard.log.log_end_offset for shard in groups.shards.values()}
         return True
 
-    def _commit_expiry(self, turn: Turn) -> bool:
+    def _is_expiry_committed(self, turn: Turn) -> bool:
         return all(
-            shard.phase is not Phase.ACTIVE or shard.log.high_watermark >= end
+            shard.phase is not ShardPhase.ACTIVE or shard.log.high_watermark >= end
             for shard, end in self._expired.items()
         )
 
@@ -89,7 +91,7 @@ class ClockJump(msgspec.Struct, eq=False, dict=True):
         self._logs = self._retain(self._logs, turn)
         return not self._logs
 
-    def _tell_followers(self, turn: Turn) -> bool:
+    def _followers_know_log_start(self, turn: Turn) -> bool:
         """Whether the in-sync followers know the log start offsets of all partitions that this
         broker leads."""
         return all(
@@ -101,7 +103,7 @@ class ClockJump(msgspec.Struct, eq=False, dict=True):
             if id in replica.leader.isr
         )
 
-    def _compact(self, turn: Turn) -> bool:
+    def _compact_logs(self, turn: Turn) -> bool:
         compactions = self._compactions
         if self._idle_checks < 0:
             self._idle_checks = compactions.idle_checks

@@ -24,7 +24,7 @@ class CombinedResponse(Generic[T]):
         if not count:
             then(turn, [])
 
-    def part(self, index: int) -> Callable[[Turn, T], None]:
+    def part_callback(self, index: int) -> Callable[[Turn, T], None]:
         """The function that takes the response to part `index`. It must be called exactly once."""
 
         def respond(turn: Turn, value: T) -> None:

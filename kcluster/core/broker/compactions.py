@@ -29,7 +29,7 @@ from kcluster.basics.model import SUPERVISOR, TopicPartition
 from kcluster.core import traces
 from kcluster.core.log.compaction import job as files
 from kcluster.core.log.compaction import plan
-from kcluster.core.log.compaction.swap import Stage, Swap, delete_cleaned
+from kcluster.core.log.compaction.swap import SegmentSwap, SwapStage, delete_cleaned
 from kcluster.core.turn import Delete, Received, Replace, Timer, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.bus import servers as bus
@@ -59,12 +59,12 @@ class CompactionDue(Timer, msgspec.Struct):
     """Only the timer with the newest number has an effect; earlier ones are ignored."""
 
 
-class Running(msgspec.Struct):
+class RunningCompaction(msgspec.Struct):
     """The compaction that a compactor process works on."""
 
     number: int
     replica: Replica
-    plan: plan.Plan
+    plan: plan.CompactionPlan
     losses: int
     """The log's `losses` when the compaction was planned. If it has changed since, the log has lost
     segments, and the result is discarded."""
@@ -81,8 +81,8 @@ class Compactions:
         """`log.cleaner.backoff.ms` when the timer was last started; 0 before the first time."""
         self._clock = 0
         self._number = 0
-        self._running: Running | None = None
-        self.swap: tuple[Replica, Swap] | None = None
+        self._running: RunningCompaction | None = None
+        self.swap: tuple[Replica, SegmentSwap] | None = None
         self._passed_over: dict[TopicPartition, int] = {}
         """Logs whose compaction failed, and the time (`now_ms`) until which each has to wait."""
         self.idle_checks = 0
@@ -112,27 +112,27 @@ class Compactions:
         if self.is_enabled:
             self._check_after(turn, 0)
 
-    def hurry(self, replicas: Iterable[Replica], turn: Turn) -> set[TopicPartition]:
+    def compact_soon(self, replicas: Iterable[Replica], turn: Turn) -> set[TopicPartition]:
         """Compact these logs without waiting for the backoff, if they are due. Returns those whose
         compaction is due or under way."""
         if not self.is_enabled:
             return set()
         is_busy = self._running is not None or self.swap is not None
-        due = {replica.tp for replica in replicas if self._is_wanted(replica, turn)}
+        due = {replica.tp for replica in replicas if self._needs_compaction(replica, turn)}
         if due and not is_busy:
             self.check_now(turn)
         return due
 
-    def _is_wanted(self, replica: Replica, turn: Turn) -> bool:
+    def _needs_compaction(self, replica: Replica, turn: Turn) -> bool:
         log = replica.log
         if not log.config.is_compacted or replica.tp in self._passed_over:
             return False
         if log.swap is not None or (self._running and self._running.replica is replica):
             return True
         try:
-            planned = plan.plan(log, turn)
+            planned = plan.plan_compaction(log, turn)
         except CorruptLogError as error:
-            self._pending_work.damaged(replica, error)
+            self._pending_work.fail_corrupt_log(replica, error)
             return False
         return planned.is_due if planned is not None else plan.waits_for_sync(log)
 
@@ -153,11 +153,11 @@ class Compactions:
             return
         self._check_after_backoff(turn)
         if self._running is not None:
-            self._ask(turn, self._running.number)
+            self._request_compactor(turn, self._running.number)
         elif self.swap is None and self._state.is_ready and not self._state.is_frozen:
-            self._start(turn)
+            self._start_compaction(turn)
 
-    def _start(self, turn: Turn) -> None:
+    def _start_compaction(self, turn: Turn) -> None:
         candidates = []
         waits_for_sync = False
         self._passed_over = {
@@ -171,9 +171,9 @@ class Compactions:
             ):
                 continue
             try:
-                planned = plan.plan(replica.log, turn)
+                planned = plan.plan_compaction(replica.log, turn)
             except CorruptLogError as error:
-                self._pending_work.damaged(replica, error)
+                self._pending_work.fail_corrupt_log(replica, error)
                 continue
             if planned is not None and planned.is_due:
                 candidates.append((planned.is_overdue, planned.dirty_ratio, replica, planned))
@@ -186,16 +186,16 @@ class Compactions:
             return
         _, _, replica, chosen = max(candidates, key=lambda candidate: candidate[:2])
         self._number += 1
-        self._running = Running(self._number, replica, chosen, replica.log.losses)
+        self._running = RunningCompaction(self._number, replica, chosen, replica.log.losses)
         map_bytes = self._state.settings.int("log.cleaner.dedupe.buffer.size")
-        job = chosen.job(self._number, turn.wall_ms, map_bytes)
+        job = chosen.make_job(self._number, turn.wall_ms, map_bytes)
         # The compactor writes the outcome file. Delete the previous one, which this process may
         # still have open.
         turn.disk.append(Delete(files.OUTCOME_FILE))
         turn.disk.append(Replace(files.JOB_FILE, files.encode(job)))
-        self._ask(turn, self._number)
+        self._request_compactor(turn, self._number)
 
-    def _ask(self, turn: Turn, number: int) -> None:
+    def _request_compactor(self, turn: Turn, number: int) -> None:
         state = self._state
         turn.send(
             SUPERVISOR,
@@ -203,7 +203,9 @@ class Compactions:
         )
         self._check_after(turn, REPEAT_MS)
 
-    def ended(self, message: bus.CompactionEnded, received: Received, turn: Turn) -> None:
+    def on_compactor_exit(
+        self, message: bus.CompactionEnded, received: Received, turn: Turn
+    ) -> None:
         running = self._running
         if running is None or message.number != running.number or received.source != SUPERVISOR:
             return
@@ -216,30 +218,30 @@ class Compactions:
         if state.replicas.get(replica.tp) is not replica or replica.offline:
             # The replica was deleted. Its directory may belong to a new replica by now, or have
             # only the compactor's files in it.
-            self._tidy(turn, log.directory)
+            self._delete_cleaned_files(turn, log.directory)
             if all(name.endswith(files.CLEANED) for name in state.files.list(log.directory)):
                 turn.disk.append(Delete(log.directory))
             return
         if log.losses != running.losses:
             # The compactor has worked on segments that the log no longer has.
-            self._tidy(turn, log.directory)
+            self._delete_cleaned_files(turn, log.directory)
             return
         try:
-            outcome = self._outcome(message)
+            outcome = self._read_result(message)
         except CorruptLogError as error:
-            self._failed(turn, replica, str(error))
-            self._tidy(turn, log.directory)
+            self._record_failure(turn, replica, str(error))
+            self._delete_cleaned_files(turn, log.directory)
             return
         if outcome.damage:
             # Take the log offline, as after a read that finds damage (C3).
-            self._pending_work.damaged(replica, CorruptLogError(outcome.damage))
-            self._tidy(turn, log.directory)
+            self._pending_work.fail_corrupt_log(replica, CorruptLogError(outcome.damage))
+            self._delete_cleaned_files(turn, log.directory)
             return
-        swap = Swap(log, outcome, running.plan.segments)
+        swap = SegmentSwap(log, outcome, running.plan.segments)
         swap.prepare(turn)
         self.swap = replica, swap
 
-    def _outcome(self, message: bus.CompactionEnded) -> files.CompactionResult:
+    def _read_result(self, message: bus.CompactionEnded) -> files.CompactionResult:
         if message.status:
             raise CorruptLogError(f"the compactor ended with status {message.status}")
         outcome = files.read_outcome(self._state.files)
@@ -247,23 +249,23 @@ class Compactions:
             raise CorruptLogError(f"the outcome file belongs to job {outcome.number}")
         return outcome
 
-    def _failed(self, turn: Turn, replica: Replica, why: str) -> None:
+    def _record_failure(self, turn: Turn, replica: Replica, why: str) -> None:
         self.failures += 1
         self._check_after_backoff(turn)
         self._passed_over[replica.tp] = turn.now_ms + FAILURE_PAUSE * self._backoff_ms
         turn.trace(traces.Warned(f"{replica.tp} was not compacted: {why}"))
 
-    def _tidy(self, turn: Turn, directory: str) -> None:
+    def _delete_cleaned_files(self, turn: Turn, directory: str) -> None:
         delete_cleaned(self._state.files, directory, turn)
 
     # --- within a turn ----------------------------------------------------------------------
 
-    def disk_is_done(self, turn: Turn) -> None:
+    def on_writes_done(self, turn: Turn) -> None:
         """The disk has carried out the writes of the turn: if they replaced segments, replace them
         in memory, too. `settle` of the broker calls this first."""
         assert self.swap is not None, "no segments are being replaced"
-        if self.swap[1].stage is Stage.REPLACING:
-            self.swap[1].replaced(turn)
+        if self.swap[1].stage is SwapStage.REPLACING:
+            self.swap[1].replace_segments(turn)
 
     def settle(self, turn: Turn) -> None:
         """Begin or finish replacing segments. `settle` of the broker calls this last, so that
@@ -273,19 +275,19 @@ class Compactions:
         if (
             replica.offline
             or replica.log.failure
-            or swap.stage is Stage.CANCELLED
+            or swap.stage is SwapStage.CANCELLED
             # The replica was deleted in this turn, and another may have its name.
             or self._state.replicas.get(replica.tp) is not replica
         ):
             self.swap = None
-        elif swap.stage is Stage.FAILED:
+        elif swap.stage is SwapStage.FAILED:
             self.swap = None
-            self._failed(turn, replica, "its sync failed")
+            self._record_failure(turn, replica, "its sync failed")
             swap.cancel(turn)
-        elif swap.stage is Stage.READY and not self._state.is_closing:
-            swap.replace(turn)
-        elif swap.stage is Stage.DONE:
+        elif swap.stage is SwapStage.READY and not self._state.is_closing:
+            swap.replace_files(turn)
+        elif swap.stage is SwapStage.DONE:
             self.swap = None
-            turn.trace(swap.trace())
+            turn.trace(swap.compaction_trace())
             self._checkpoints.write_first_dirty(turn, self._state.replicas.values())
             self._check_after(turn, 0)

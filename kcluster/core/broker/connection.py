@@ -13,7 +13,7 @@ from kcluster.wire.security import ANONYMOUS
 if TYPE_CHECKING:
     from kcluster.core.broker.fast_path.fetch_template import FetchTemplate
     from kcluster.core.broker.fast_path.produce_template import ProduceTemplate
-    from kcluster.core.turn import Origin, Part, Turn
+    from kcluster.core.turn import Part, RequestOrigin, Turn
 
 OTHER_BROKER: Final = -1
 """The number of all connections of other brokers."""
@@ -41,7 +41,7 @@ class OpenRequest(Protocol):
         """For how long the connection is not read after the response."""
 
 
-class Gate(Protocol):
+class AuthenticationGate(Protocol):
     """Decides which requests of a connection may be served while its client has to authenticate."""
 
     def admits(self, frame: memoryview, turn: Turn) -> bool:
@@ -62,7 +62,7 @@ class Gate(Protocol):
 class Connection(msgspec.Struct, eq=False):
     number: int
     """Positive for a TCP connection, negative for one on the bus."""
-    origin: Origin
+    origin: RequestOrigin
     bus_id: int
     """Where responses are sent on the bus: a control connection, or another broker."""
     calls: deque[OpenRequest] = msgspec.field(default_factory=deque)
@@ -81,7 +81,7 @@ class Connection(msgspec.Struct, eq=False):
     """The client id in the first request. Clients send the same one in all others."""
     user: str = ""
     """The client's user name, which follows `User:` in an ACL."""
-    gate: Gate | None = None
+    gate: AuthenticationGate | None = None
     """None when the client need not authenticate, or has authenticated and its session never
     expires."""
     software: str = ""
@@ -102,7 +102,7 @@ class Connection(msgspec.Struct, eq=False):
     def __post_init__(self) -> None:
         self.user = self.origin.user or ANONYMOUS
 
-    def introduce(self, software: str, version: str) -> None:
+    def set_client_software(self, software: str, version: str) -> None:
         """Store the name and version of the client library, from an ApiVersions request."""
         self.software = software[:NAME_CHARACTERS]
         self.software_version = version[:NAME_CHARACTERS]

@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
-from kcluster.basics.model import java_address
+from kcluster.basics.model import format_ip_like_java
 from kcluster.core.broker import client_usage
-from kcluster.core.broker.connection import Connection, Gate, OpenRequest
-from kcluster.core.turn import ON_THE_BUS, Buffer, Files, Origin, Part, Span, Turn
+from kcluster.core.broker.connection import AuthenticationGate, Connection, OpenRequest
+from kcluster.core.turn import ON_THE_BUS, Buffer, Files, FileSpan, Part, RequestOrigin, Turn
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
@@ -33,7 +33,7 @@ from kcluster.wire.messages.api_versions import ApiVersionsResponse
 
 if TYPE_CHECKING:
     from kcluster.config import Settings
-    from kcluster.core.broker.quotas.quotas import Metered
+    from kcluster.core.broker.quotas.quotas import QuotaMeter
 
 BUS_CLIENT_MS: Final = 10_000
 """How long a client on ZeroMQ counts as connected after its last request."""
@@ -52,7 +52,7 @@ NO_BODY: Final = memoryview(b"")
 class Call(msgspec.Struct, eq=False):
     """One request that has no response yet."""
 
-    _connections: Connections
+    _connections: ClientConnections
     connection: Connection
     header: RequestHeader
     body: memoryview
@@ -70,22 +70,22 @@ class Call(msgspec.Struct, eq=False):
     """For how long the connection is not read after the response."""
     faulty_response: FaultyResponse | None = None
     """The injected fault that will change its response."""
-    restriction: ChangedResponse | None = None
+    restriction: ResponseModifier | None = None
     """The filter that applies the ACLs to its response."""
-    metered: Metered | None = None
+    metered: QuotaMeter | None = None
     """The client's quotas, if it has any. Only then are the following fields used."""
     size: int = 0
     begun_ns: int = 0
     spent_ns: int = 0
 
-    def meter(self, metered: Metered, size: int) -> None:
+    def apply_quotas(self, metered: QuotaMeter, size: int) -> None:
         """Apply the client's quotas to this request. Call this before it is handled. `size` is that
         of the frame in bytes."""
         self.metered = metered
         self.size = size
-        metered.begun(self)
+        metered.start_timing(self)
 
-    def fetch_bytes(self, max_bytes: int, settings: Settings) -> int:
+    def limit_fetch_bytes(self, max_bytes: int, settings: Settings) -> int:
         """Limit the `max_bytes` of a fetch by the broker's setting and the client's quota."""
         size = min(max_bytes, settings.int("fetch.max.bytes"))
         if self.metered is not None and self.metered.fetch is not None:
@@ -93,7 +93,7 @@ class Call(msgspec.Struct, eq=False):
         return size
 
     @property
-    def needs_response(self) -> bool:
+    def needs_decoded_response(self) -> bool:
         """Whether `respond` has to be called with a decoded response, because a quota, a fault or
         an ACL may change it."""
         return (
@@ -112,23 +112,24 @@ class Call(msgspec.Struct, eq=False):
     @property
     def client_host(self) -> str:
         """The client's address in Java's notation. Clients on the bus run on this machine."""
-        return f"/{java_address(self.connection.origin.client or '127.0.0.1')}"
+        return f"/{format_ip_like_java(self.connection.origin.client or '127.0.0.1')}"
 
     def respond(self, turn: Turn, response: Message) -> None:
         """Respond with this message, in the version of the request. If the client has exceeded its
         quota, `mute_ms` is set, and the records of a Fetch may be left out."""
         faulty, self.faulty_response = self.faulty_response, None
         if faulty is not None:
-            changed = faulty.of(self, response, turn)
+            changed = faulty.apply(self, response, turn)
             if changed is None:
                 return
             response = changed
         if self.restriction is not None:
-            response = self.restriction.of(response)
+            response = self.restriction.apply(response)
         header = self.header
         version = header.api_version
         if isinstance(response, ApiVersionsResponse) and (
-            response.error_code == ErrorCode.UNSUPPORTED_VERSION or not header.api.serves(version)
+            response.error_code == ErrorCode.UNSUPPORTED_VERSION
+            or not header.api.supports_version(version)
         ):
             # Only ApiVersions gets a response in a version that is not supported (KIP-511).
             version = 0
@@ -140,53 +141,53 @@ class Call(msgspec.Struct, eq=False):
         """Respond with an encoded body."""
         header = self.header
         self.parts = response_frame(header.api_key, header.api_version, header.correlation_id, body)
-        self._connections.responded(turn, self)
+        self._connections.send_ready_responses(turn, self)
 
-    def forget(self, turn: Turn) -> None:
+    def end_without_response(self, turn: Turn) -> None:
         """End this request without a response (Produce with acks=0)."""
         if self.restriction is not None:
             # ACLs have refused a part of the request. Only the end of the connection can say so.
             self.close(turn)
             return
         if self.metered is not None:
-            self.metered.ended_without_response(self, turn.now_ms)
+            self.metered.throttle_without_response(self, turn.now_ms)
         self.parts = []
-        self._connections.responded(turn, self)
+        self._connections.send_ready_responses(turn, self)
 
     def close(self, turn: Turn) -> None:
         """Close the connection instead of responding."""
         self._connections.close(turn, self.connection)
 
 
-class ChangedResponse(Protocol):
-    def of(self, response: Message) -> Message:
+class ResponseModifier(Protocol):
+    def apply(self, response: Message) -> Message:
         """The response to send in place of this one."""
 
 
 class FaultyResponse(Protocol):
-    def of(self, call: Call, response: Message, turn: Turn) -> Message | None:
+    def apply(self, call: Call, response: Message, turn: Turn) -> Message | None:
         """Return the response with the fault's error, or None when nothing is sent now."""
 
     def error_for(self, topic: str, partition: int) -> int:
         """The error that this partition gets; 0 for none."""
 
 
-class Connections:
+class ClientConnections:
     """The connections of all clients that have sent a request."""
 
     def __init__(self, files: Files) -> None:
         self._files = files
         self.by_number: dict[int, Connection] = {}
-        self.gate_of: Callable[[Connection], Gate] | None = None
+        self.gate_of: Callable[[Connection], AuthenticationGate] | None = None
         """Makes the gate of a new TCP connection. None when clients need not authenticate."""
-        self.throttled = monitoring.Throttled()
+        self.throttled = monitoring.ThrottleCounters()
         self.closed: deque[monitoring.ClientConnection] = deque(maxlen=CLOSED_MAX)
         self.has_client_fault = False
         """Whether a fault breaks the connections of this broker."""
         self._bus_clients: dict[int, int] = {}
         """The time of the last request of each client on ZeroMQ, the oldest first."""
 
-    def of(self, number: int, origin: Origin = ON_THE_BUS) -> Connection:
+    def get_or_create(self, number: int, origin: RequestOrigin = ON_THE_BUS) -> Connection:
         """The connection with this number. It is new when this is its first request."""
         connection = self.by_number.get(number)
         if connection is None:
@@ -195,11 +196,11 @@ class Connections:
                 connection.gate = self.gate_of(connection)
         return connection
 
-    def call(self, connection: Connection, header: RequestHeader) -> Call:
+    def create_call(self, connection: Connection, header: RequestHeader) -> Call:
         """A `Call` for a request that was served without one."""
         return Call(self, connection, header, NO_BODY)
 
-    def responded(self, turn: Turn, call: OpenRequest) -> None:
+    def send_ready_responses(self, turn: Turn, call: OpenRequest) -> None:
         """Send the response of `call`, and those that waited for it, unless an earlier request has
         no response yet."""
         connection = call.connection
@@ -215,7 +216,7 @@ class Connections:
             calls.popleft()
             if first.mute_ms:
                 before = self.throttled
-                self.throttled = monitoring.Throttled(
+                self.throttled = monitoring.ThrottleCounters(
                     before.requests + 1, before.total_ms + first.mute_ms
                 )
             if number >= 0:
@@ -223,7 +224,7 @@ class Connections:
                 # of a connection that have no response yet.
                 turn.reply(number, parts, first.mute_ms)
             elif parts:
-                turn.send(connection.bus_id, bus.KafkaResponse(), [self._joined(parts)])
+                turn.send(connection.bus_id, bus.KafkaResponse(), [self._join_frame(parts)])
         if number < 0 and not connection.held:
             self.by_number.pop(number, None)
 
@@ -244,7 +245,7 @@ class Connections:
             connection.produce_templates.clear()
             connection.fetch_templates.clear()
 
-    def asked_over_bus(self, source: int, now_ms: int) -> None:
+    def record_bus_client(self, source: int, now_ms: int) -> None:
         """Note that a client on ZeroMQ has sent a Kafka request."""
         clients = self._bus_clients
         clients.pop(source, None)
@@ -259,22 +260,22 @@ class Connections:
             del clients[first]
         return len(clients)
 
-    def disconnected(self, number: int, now_ms: int) -> Connection | None:
+    def on_disconnect(self, number: int, now_ms: int) -> Connection | None:
         """Forget a connection that has ended. Returns None if it has never sent a request."""
         connection = self.by_number.pop(number, None)
         if connection is not None:
             if connection.writes_to:
                 is_broken = self.has_client_fault
                 self.closed.append(
-                    client_usage.ended(connection, now_ms, has_client_fault=is_broken)
+                    client_usage.describe_closed(connection, now_ms, has_client_fault=is_broken)
                 )
             connection.calls.clear()
         return connection
 
-    def _joined(self, parts: list[Part]) -> bytes:
+    def _join_frame(self, parts: list[Part]) -> bytes:
         buffers: list[Buffer] = []
         for part in parts:
-            if isinstance(part, Span):
+            if isinstance(part, FileSpan):
                 buffers.append(self._files.read(part.path, part.position, part.size))
             else:
                 buffers.append(part)

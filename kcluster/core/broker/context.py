@@ -12,12 +12,12 @@ if TYPE_CHECKING:
     from kcluster.core.broker.authorization.authorizer import Authorization
     from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.connections import Call, Connections
+    from kcluster.core.broker.connections import Call, ClientConnections
     from kcluster.core.broker.delayed_responses import DelayedResponses
     from kcluster.core.broker.fetch_events import FetchEvents
     from kcluster.core.broker.fetch_sessions import FetchSessions
-    from kcluster.core.broker.forwards import Forwards
-    from kcluster.core.broker.groups import Groups
+    from kcluster.core.broker.forwards import RequestForwarder
+    from kcluster.core.broker.groups import GroupCoordinator
     from kcluster.core.broker.other_brokers import OtherBrokers
     from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.pending_work import PendingWork
@@ -25,13 +25,13 @@ if TYPE_CHECKING:
     from kcluster.core.broker.quotas.quotas import ClientQuotas
     from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
     from kcluster.core.broker.request_faults import RequestFaults
-    from kcluster.core.broker.shares.shares import Shares
+    from kcluster.core.broker.shares.shares import SharePartitions
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.traffic import TrafficCounts
     from kcluster.core.broker.transactional_produce import TransactionalProduce
     from kcluster.core.broker.transactional_requests import TransactionalRequests
-    from kcluster.core.broker.transactions import Transactions
-    from kcluster.core.broker.verification import Verification
+    from kcluster.core.broker.transactions import TransactionCoordinator
+    from kcluster.core.broker.verification import TransactionVerifier
     from kcluster.core.coordinators.groups.consumer.patterns import Sees
     from kcluster.core.purgatory import Deadlines
     from kcluster.core.turn import Turn
@@ -42,58 +42,62 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
     pending_work: PendingWork
     traffic: TrafficCounts
     deadlines: Deadlines
-    connections: Connections
+    connections: ClientConnections
     quotas: ClientQuotas
     peers: Peers
     other_brokers: OtherBrokers
     delayed_responses: DelayedResponses
-    forwards: Forwards
+    forwards: RequestForwarder
     bus_requests: BusRequests
     producer_ids: ProducerIds
     refused_first_batches: RefusedFirstBatches
     fetch_events: FetchEvents
     fetch_sessions: FetchSessions
-    groups: Groups
-    transactions: Transactions
+    groups: GroupCoordinator
+    transactions: TransactionCoordinator
     transactional_requests: TransactionalRequests
     authorization: Authorization | None = None
     """None when the cluster has no ACLs."""
     request_faults: RequestFaults | None = None
     """None while no request has to fail."""
-    used_shares: Shares | None = None
+    used_shares: SharePartitions | None = None
     """None until this broker has something to do for a share group: see `shares`."""
 
-    def sees(self, connection: Connection) -> Sees:
+    def describe_filter(self, connection: Connection) -> Sees:
         """Return a function that tells whether ACLs let the client describe a topic, or None if it
         may describe all topics."""
-        return None if self.authorization is None else self.authorization.sees(connection)
+        return (
+            None if self.authorization is None else self.authorization.describe_filter(connection)
+        )
 
-    def may_read(self, call: Call, turn: Turn) -> Callable[[str], bool]:
+    def read_filter(self, call: Call, turn: Turn) -> Callable[[str], bool]:
         """Return a function that tells whether ACLs let the client read a topic. It reports each
         denial."""
         return (
-            (lambda _: True) if self.authorization is None else self.authorization.may(call, turn)
+            (lambda _: True)
+            if self.authorization is None
+            else self.authorization.topic_filter(call, turn)
         )
 
     # The code of the following parts is imported for the first share group or transaction, because
     # many brokers never see one.
 
     @property
-    def shares(self) -> Shares:
+    def shares(self) -> SharePartitions:
         if self.used_shares is None:
-            from kcluster.core.broker.shares.shares import Shares  # noqa: PLC0415 - see above
+            from kcluster.core.broker.shares.shares import SharePartitions  # noqa: PLC0415 - see above
 
-            self.used_shares = Shares(
+            self.used_shares = SharePartitions(
                 self.state, self.pending_work, self.deadlines, self.groups.sessions,
                 self.forwards, self.peers, self.bus_requests,
             )  # fmt: skip
         return self.used_shares
 
     @functools.cached_property
-    def verification(self) -> Verification:
-        from kcluster.core.broker.verification import Verification  # noqa: PLC0415 - see above
+    def verification(self) -> TransactionVerifier:
+        from kcluster.core.broker.verification import TransactionVerifier  # noqa: PLC0415 - see above
 
-        return Verification(self.state, self.transactions, self.bus_requests)
+        return TransactionVerifier(self.state, self.transactions, self.bus_requests)
 
     @functools.cached_property
     def transactional_produce(self) -> TransactionalProduce:

@@ -36,7 +36,7 @@ from kcluster.wire.bus.servers import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.replication.leader import LeaderState, Proposal
+    from kcluster.core.replication.leader import IsrProposal, LeaderState
     from kcluster.core.replication.replica import Replica
 
 REGISTER_RETRY_MS: Final = 200
@@ -70,7 +70,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
     """The number of the last heartbeat."""
     _asked_nonce: int = 0
     """The first heartbeat whose response ends `BrokerState.awaits_confirmation`."""
-    _proposals: dict[int, list[tuple[Replica, LeaderState, Proposal]]] = {}
+    _proposals: dict[int, list[tuple[Replica, LeaderState, IsrProposal]]] = {}
     _is_registering: bool = False
     _refusal: str = ""
     """Why the controller last refused the registration."""
@@ -85,7 +85,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
 
     def begin(self, turn: Turn) -> None:
         self.register(turn)
-        turn.at_next(self._heartbeat_ms, HeartbeatDue())
+        turn.at_next_interval(self._heartbeat_ms, HeartbeatDue())
 
     def register(self, turn: Turn) -> None:
         """Register this broker with the controller. This is repeated until it gets a response."""
@@ -98,27 +98,27 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
             self._is_registering = True
             turn.after(REGISTER_RETRY_MS, RegisterDue())
 
-    def register_due(self, turn: Turn) -> None:
+    def on_register_due(self, turn: Turn) -> None:
         self._is_registering = False
         if self._state.broker_epoch < 0:
             self.register(turn)
 
-    def refused(self, reason: str, turn: Turn) -> None:
+    def on_register_refused(self, reason: str, turn: Turn) -> None:
         """Warn of a refused registration, once for each reason: the broker keeps trying."""
         if reason != self._refusal:
             self._refusal = reason
             turn.trace(traces.Warned(f"the controller refused the registration: {reason}"))
 
-    def registered(self, broker_epoch: int) -> None:
+    def on_registered(self, broker_epoch: int) -> None:
         self._state.broker_epoch = broker_epoch
 
     # --- heartbeats -----------------------------------------------------------------------
 
-    def heartbeat_due(self, turn: Turn) -> None:
-        turn.at_next(self._heartbeat_ms, HeartbeatDue())
-        self.heartbeat(turn)
+    def on_heartbeat_due(self, turn: Turn) -> None:
+        turn.at_next_interval(self._heartbeat_ms, HeartbeatDue())
+        self.send_heartbeat(turn)
 
-    def heartbeat(self, turn: Turn) -> None:
+    def send_heartbeat(self, turn: Turn) -> None:
         if self._state.broker_epoch < 0:
             return
         self._nonce += 1
@@ -132,14 +132,14 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
             ),
         )
 
-    def stood_still(self, turn: Turn) -> None:
+    def on_process_stall(self, turn: Turn) -> None:
         """The process stood still for longer than its session: stop serving clients until the
         controller has responded to a new heartbeat (INV-19)."""
         self._state.awaits_confirmation = True
         self._asked_nonce = self._nonce + 1
-        self.heartbeat(turn)
+        self.send_heartbeat(turn)
 
-    def heartbeat_replied(self, reply: HeartbeatReply, turn: Turn) -> None:
+    def on_heartbeat_reply(self, reply: HeartbeatReply, turn: Turn) -> None:
         if reply.broker_epoch != self._state.broker_epoch:
             # This responds to a heartbeat of an earlier registration.
             return
@@ -158,18 +158,18 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
 
     # --- ISR changes ----------------------------------------------------------------------
 
-    def propose(self, turn: Turn, replicas: list[Replica]) -> None:
+    def send_isr_changes(self, turn: Turn, replicas: list[Replica]) -> None:
         """Send the ISR changes that these leaders propose, if they are new or if their response is
         overdue."""
         if self._state.broker_epoch < 0:
             return
         changes: list[IsrChange] = []
-        asked: list[tuple[Replica, LeaderState, Proposal]] = []
+        asked: list[tuple[Replica, LeaderState, IsrProposal]] = []
         for replica in replicas:
             leader = replica.leader
             if leader is None or leader.proposal is None:
                 continue
-            change = leader.change_to_send(turn.now_ms)
+            change = leader.isr_change_to_send(turn.now_ms)
             if change is not None:
                 changes.append(change)
                 asked.append((replica, leader, leader.proposal))
@@ -185,7 +185,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
             # The proposals were sent again since. A decision also arrives with the metadata.
             del self._proposals[next(iter(self._proposals))]
 
-    def altered(self, message: PartitionAltered, turn: Turn) -> list[Replica]:
+    def on_partition_altered(self, message: PartitionAltered, turn: Turn) -> list[Replica]:
         """Apply the controller's decision. Returns the replicas whose committed ISR has changed."""
         asked = self._proposals.pop(message.request, [])
         if message.error:
@@ -199,7 +199,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
             if outcome is None or replica.leader is not leader:
                 continue
             before = leader.isr
-            if leader.decided(proposal, outcome, turn.now_ms):
+            if leader.on_isr_outcome(proposal, outcome, turn.now_ms):
                 replica.trace_isr(turn, before)
                 changed.append(replica)
             elif outcome.error:
@@ -209,7 +209,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
 
     # --- offline partitions ---------------------------------------------------------------
 
-    def log_failed(self, topic_id: bytes, partition: int) -> None:
+    def on_log_failed(self, topic_id: bytes, partition: int) -> None:
         self._failed.add((topic_id, partition))
 
     def report_failures(self, turn: Turn, is_counted_on: Callable[[bytes, int], bool]) -> None:

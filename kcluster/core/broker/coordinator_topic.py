@@ -18,7 +18,7 @@ import msgspec
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.coordinators.placement import partition_of
-from kcluster.core.coordinators.shard import Done, Phase, Shard, ShardLog
+from kcluster.core.coordinators.shard import Done, Shard, ShardLog, ShardPhase
 from kcluster.core.turn import Timer, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.messages.create_topics import (
@@ -28,10 +28,10 @@ from kcluster.wire.messages.create_topics import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.forwards import Forwards
+    from kcluster.core.broker.forwards import RequestForwarder
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.coordinators.transactions.transaction import Producer
+    from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
     from kcluster.core.replication.replica import Replica
 
 S = TypeVar("S", bound=Shard)
@@ -50,7 +50,7 @@ class LoadShard(Timer, msgspec.Struct):
     replica: Replica
 
 
-class _WhenCommitted:
+class _CommitCallback:
     """Calls a shard's callback when the high watermark has reached an offset."""
 
     __slots__ = ("_done",)
@@ -58,7 +58,7 @@ class _WhenCommitted:
     def __init__(self, done: Done) -> None:
         self._done = done
 
-    def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
+    def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
         self._done(turn, error)
 
 
@@ -93,15 +93,15 @@ class ReplicaShardLog:
     def log_end_offset(self) -> int:
         return self._replica.log.log_end_offset
 
-    def check_producer(self, producer: Producer) -> None:
-        self._replica.log.producers.check_own(producer.id, producer.epoch)
+    def check_producer(self, producer: ProducerIdAndEpoch) -> None:
+        self._replica.log.producers.check_epoch(producer.id, producer.epoch)
 
     def append(self, turn: Turn, batch: bytearray) -> int:
         replica, leader = self._replica, self.leader
         if replica.leader is not leader:
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         # In a small cluster, the other internal topics have fewer replicas than their own
-        # min.insync.replicas (`_creatable`). They must work there also like Kafka 3.6.
+        # min.insync.replicas (`_define_topic`). They must work there also like Kafka 3.6.
         is_offsets = replica.tp.topic == OFFSETS_TOPIC
         if not (leader.accepts_acks_all if is_offsets else leader.has_enough_replicas):
             raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS)
@@ -112,7 +112,9 @@ class ReplicaShardLog:
                 f"{replica.tp.topic} is {replica.log.config.max_message_bytes}",
             )
         appended = replica.log.append_own(turn, batch, leader.leader_epoch)
-        self._pending_work.staged(replica, appended.base_offset, appended.last_offset + 1, batch)
+        self._pending_work.on_leader_append(
+            replica, appended.base_offset, appended.last_offset + 1, batch
+        )
         return appended.base_offset
 
     def when_committed(self, turn: Turn, offset: int, done: Done) -> None:
@@ -121,7 +123,7 @@ class ReplicaShardLog:
         elif offset <= self.high_watermark:
             done(turn, ErrorCode.NONE)
         else:
-            self.leader.waiting_for_commit.add(offset, _WhenCommitted(done), 0)
+            self.leader.waiting_for_commit.add(offset, _CommitCallback(done), 0)
 
     def read(self, offset: int) -> tuple[bytes, int]:
         log = self._replica.log
@@ -133,14 +135,14 @@ def load_shard(pending_work: PendingWork, event: LoadShard, turn: Turn) -> None:
         if event.shard.load(turn):
             turn.after(0, event)
     except CorruptLogError as error:
-        pending_work.damaged(event.replica, error)
+        pending_work.fail_corrupt_log(event.replica, error)
 
 
 class CoordinatorTopic(ABC, Generic[S]):
     """The topic in which a coordinator keeps its state. It may not exist yet."""
 
     def __init__(
-        self, state: BrokerState, pending_work: PendingWork, forwards: Forwards, name: str
+        self, state: BrokerState, pending_work: PendingWork, forwards: RequestForwarder, name: str
     ) -> None:
         self._state = state
         self._pending_work = pending_work
@@ -157,11 +159,11 @@ class CoordinatorTopic(ABC, Generic[S]):
     def _new_shard(self, log: ShardLog) -> S: ...
 
     @abstractmethod
-    def creatable(self) -> CreatableTopic:
+    def topic_definition(self) -> CreatableTopic:
         """Return the CreateTopics entry with which the topic is created when its coordinator is
         first needed."""
 
-    def _creatable(self, partitions: int, factor: int, **configs: str) -> CreatableTopic:
+    def _define_topic(self, partitions: int, factor: int, **configs: str) -> CreatableTopic:
         """Build the CreateTopics entry for this compacted topic. `configs` are settings of the
         topic, with "_" in place of "."."""
         configs |= {"cleanup_policy": "compact", "compression_type": "producer"}
@@ -183,14 +185,14 @@ class CoordinatorTopic(ABC, Generic[S]):
             return
         self.creation = ""
 
-        def done(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
+        def on_created(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
             self.creation = error.name
             for result in results:
                 self.creation = result.error_message or ErrorCode(result.error_code).name
 
-        create_topics(self._forwards, turn, [self.creatable()], CREATED_MS, done)
+        create_topics(self._forwards, turn, [self.topic_definition()], CREATED_MS, on_created)
 
-    def role_changed(self, replica: Replica, turn: Turn) -> None:
+    def on_role_change(self, replica: Replica, turn: Turn) -> None:
         if replica.tp.topic != self.name:
             return
         partition, leader = replica.tp.partition, replica.leader
@@ -207,7 +209,7 @@ class CoordinatorTopic(ABC, Generic[S]):
             # Load in another turn, because appends of this turn may not be on disk yet.
             turn.after(0, LoadShard(shard, replica))
 
-    def partitions(self) -> int:
+    def partition_count(self) -> int:
         """The number of partitions of the topic; 0 while it does not exist."""
         topic = self._state.image.topics.get(self.name)
         return len(topic.partitions) if topic is not None else 0
@@ -237,7 +239,7 @@ class CoordinatorTopic(ABC, Generic[S]):
         shard = self.shard_of(id)
         if shard is None:
             refuse(turn, ErrorCode.NOT_COORDINATOR)
-        elif shard.phase is Phase.LOADING and self.is_like_kafka:
+        elif shard.phase is ShardPhase.LOADING and self.is_like_kafka:
             refuse(turn, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
         else:
             shard.serve(turn, act, refuse)

@@ -48,7 +48,7 @@ class DelayedResponses:
     def drop(self, response: DelayedResponse) -> None:
         self._responses.pop(response, None)
 
-    def check(self, turn: Turn) -> None:
+    def send_ready(self, turn: Turn) -> None:
         """Send the responses whose condition is true. Call this when the metadata has changed, or
         when another broker has replied to a probe."""
         for response in list(self._responses):
@@ -80,7 +80,7 @@ class DelayedResults(Waiter):
         else:
             self.deadlines.add(turn, timeout_ms, self)
 
-    def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
+    def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
         # After a timeout, the entries stay in the queues until their offset is reached.
         if index in self.open:
             self.open.pop(index).error_code = error

@@ -31,7 +31,7 @@ class FetchEvents:
         """(address, client id, topic, partition) of the last client that was reported."""
         self._last_ms = 0
 
-    def begin(
+    def report_first_fetch(
         self,
         connection: Connection,
         request: FetchRequest,

@@ -77,7 +77,7 @@ class CachedPartition(msgspec.Struct, eq=False):
         if self.session.fetch is not None:
             self.session.fetch.wake()
 
-    def note(self, read: PartitionData, replica: Replica | None) -> bool:
+    def record_read(self, read: PartitionData, replica: Replica | None) -> bool:
         """Record what a fetch has read from this partition. Return whether the response must
         include the partition, because something is new for the client."""
         if read.error_code or replica is None:
@@ -96,7 +96,7 @@ class CachedPartition(msgspec.Struct, eq=False):
             del self.session.changed[self]
         return False
 
-    def sent(self, reported: tuple[int, int] | None, *, rotates: bool) -> None:
+    def on_sent(self, reported: tuple[int, int] | None, *, rotates: bool) -> None:
         """Record that a response has included this partition. With `rotates`, later fetches read
         the other partitions first, so that each gets its turn when `max_bytes` is too small for
         all."""
@@ -126,7 +126,7 @@ class FetchSession(msgspec.Struct, eq=False):
     is_closed: bool = False
     places: Iterator[int] = msgspec.field(default_factory=count)
 
-    def advance(self, now_ms: int) -> None:
+    def advance_epoch(self, now_ms: int) -> None:
         """Accept a request with the expected epoch."""
         self.epoch = self.epoch % INT32_MAX + 1
         self.used_ms = now_ms
@@ -171,7 +171,7 @@ class FetchSessions:
         session = self.by_id.get(id)
         return session if session is not None and session.user == user else None
 
-    def begin(
+    def resolve_session(
         self, request: FetchRequest, user: str, uses_topic_ids: bool, now_ms: int
     ) -> FetchSession | None:
         """Open, continue or close a session. Returns None when the request is served without one.
@@ -194,10 +194,10 @@ class FetchSessions:
         if not session.partitions:
             self.close(session)
             return None
-        if self._is_too_wide(session) or self.size_bytes > LIMITS.fetch_session_bytes:
+        if self._has_too_many_partitions(session) or self.size_bytes > LIMITS.fetch_session_bytes:
             self.close(session)
             raise ApiError(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
-        session.advance(now_ms)
+        session.advance_epoch(now_ms)
         return session
 
     def close(self, session: FetchSession | None) -> None:
@@ -218,13 +218,13 @@ class FetchSessions:
             session.id = self._random.randint(1, INT32_MAX)
         request.forgotten_topics_data = []  # Kafka ignores them in a full fetch.
         session.update(request)
-        session.advance(session.created_ms)
-        if self._is_too_wide(session):
+        session.advance_epoch(session.created_ms)
+        if self._has_too_many_partitions(session):
             return None
         slots = self._state.settings.int("max.incremental.fetch.session.cache.slots")
         others_max_bytes = LIMITS.fetch_session_bytes - session.size_bytes
         while len(self.by_id) >= slots or self.size_bytes > others_max_bytes:
-            evicted = self._evictable(session)
+            evicted = self._session_to_evict(session)
             if evicted is None:
                 return None
             self.close(evicted)
@@ -232,13 +232,13 @@ class FetchSessions:
         self.size_bytes += session.size_bytes
         return session
 
-    def _is_too_wide(self, session: FetchSession) -> bool:
+    def _has_too_many_partitions(self, session: FetchSession) -> bool:
         """Whether a session has many more partitions than exist. Each small request would make the
         broker report an error for all of them, without the pauses of `admission.py`."""
         existing = self._state.image.partition_count
         return len(session.partitions) > LIMITS.ordinary_objects + 2 * existing
 
-    def _evictable(self, new: FetchSession) -> FetchSession | None:
+    def _session_to_evict(self, new: FetchSession) -> FetchSession | None:
         """The session that has to make room for a new one (`FetchSessionCacheShard.tryEvict`)."""
         sessions = self.by_id.values()
         stalest = min(sessions, key=attrgetter("used_ms"), default=None)

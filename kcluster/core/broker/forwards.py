@@ -24,7 +24,7 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.apis import APIS
 from kcluster.wire.bus.servers import Forward, Forwarded
 from kcluster.wire.codec.message import Message, decode
-from kcluster.wire.error_responses import refusal
+from kcluster.wire.error_responses import error_response
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
@@ -48,13 +48,15 @@ OVERDUE_MS: Final = 2000
 until the brokers have applied a change (REP-10)."""
 
 
-def forward(forwards: Forwards, call: Call, request: Message, turn: Turn) -> None:
+def forward(forwards: RequestForwarder, call: Call, request: Message, turn: Turn) -> None:
     """Have the controller respond to the request of a client."""
 
-    def done(later: Turn, error: int, body: memoryview | None) -> None:
+    def on_controller_response(later: Turn, error: int, body: memoryview | None) -> None:
         if body is None:
-            call.respond(later, refusal(header.api_key, request, error, _reason(error)))
-        elif call.needs_response:
+            call.respond(
+                later, error_response(header.api_key, request, error, _error_message(error))
+            )
+        elif call.needs_decoded_response:
             call.respond(later, decode(APIS[header.api_key].response, body, header.api_version))
         else:
             call.respond_encoded(later, [bytes(body)])
@@ -67,18 +69,18 @@ def forward(forwards: Forwards, call: Call, request: Message, turn: Turn) -> Non
         call.body,
         header.client_id,
         min(max(getattr(request, "timeout_ms", UNTIMED_MS), 0), LONGEST_MS),
-        done,
+        on_controller_response,
     )
 
 
-def _reason(error: int) -> str:
+def _error_message(error: int) -> str:
     if error == ErrorCode.REQUEST_TIMED_OUT:
         return "the controller did not respond in time, so the request may or may not take effect"
     return ErrorCode(error).name
 
 
-class Pending(Waiter):
-    forwards: Forwards
+class ForwardedRequest(Waiter):
+    forwards: RequestForwarder
     message: Forward
     body: bytes
     done: Done
@@ -89,10 +91,10 @@ class Pending(Waiter):
         self.done(turn, ErrorCode.REQUEST_TIMED_OUT, None)
 
 
-class Forwards:
+class RequestForwarder:
     def __init__(self, state: BrokerState, deadlines: Deadlines) -> None:
         self._deadlines = deadlines
-        self._pending: dict[int, Pending] = {}
+        self._pending: dict[int, ForwardedRequest] = {}
         """By correlation id, in ascending order."""
         self._pending_bytes = 0
         self._next = state.first_number
@@ -115,7 +117,7 @@ class Forwards:
         timeout_ms = max(timeout_ms, 0)
         message = Forward(correlation, api_key, api_version, client_id, timeout_ms)
         # Copy the body: it is part of a frame that is valid only during this turn.
-        pending = Pending(self, message, bytes(body), done)
+        pending = ForwardedRequest(self, message, bytes(body), done)
         is_full = self._deadlines.is_full or self._pending_bytes > LIMITS.held_request_bytes
         self._pending[correlation] = pending
         self._pending_bytes += len(pending.body)
@@ -127,13 +129,13 @@ class Forwards:
         self._deadlines.add(turn, timeout_ms + GRACE_MS, pending)
         self._send(turn, pending)
 
-    def _send(self, turn: Turn, pending: Pending) -> None:
+    def _send(self, turn: Turn, pending: ForwardedRequest) -> None:
         pending.sent_ms = turn.now_ms
         first_open = next(iter(self._pending))
         message = msgspec.structs.replace(pending.message, first_open=first_open)
         turn.send(COORDINATOR, message, [pending.body])
 
-    def controller_is_heard(self, turn: Turn, incarnation: int) -> None:
+    def resend_pending(self, turn: Turn, incarnation: int) -> None:
         """Resend the requests that the controller may not have received. Call this when this
         incarnation of the controller has responded to a heartbeat, which shows that it is
         reachable."""
@@ -143,7 +145,7 @@ class Forwards:
             if is_new or turn.now_ms - pending.sent_ms >= OVERDUE_MS:
                 self._send(turn, pending)
 
-    def responded(self, message: Forwarded, body: memoryview | None, turn: Turn) -> None:
+    def on_response(self, message: Forwarded, body: memoryview | None, turn: Turn) -> None:
         pending = self.drop(message.correlation)
         if pending is not None:
             self._deadlines.remove(pending)
@@ -152,7 +154,7 @@ class Forwards:
             else:
                 pending.done(turn, message.error, body)
 
-    def drop(self, correlation: int) -> Pending | None:
+    def drop(self, correlation: int) -> ForwardedRequest | None:
         pending = self._pending.pop(correlation, None)
         if pending is not None:
             self._pending_bytes -= len(pending.body)

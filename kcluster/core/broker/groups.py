@@ -1,6 +1,6 @@
 """The groups that this broker coordinates. It leads their partitions of `__consumer_offsets`.
 
-Requests reach the shard of their group by `serve` (`coordinator_topic.py`), `serve_named` or
+Requests reach the shard of their group by `serve` (`coordinator_topic.py`), `serve_nonempty_id` or
 `serve_each`. The code of groups is imported when the broker first needs it, since many brokers
 never do. Sessions have their own deadlines, so that thousands of group members do not count towards
 the limit of waiting requests.
@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, TypeVar
 from kcluster.basics.model import OFFSETS_TOPIC
 from kcluster.config.groups import RACK_TAGS
 from kcluster.config.releases import ACCEPTS_EARLIER_EPOCHS, is_before
-from kcluster.config.values import items
+from kcluster.config.values import split_list
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
-from kcluster.core.coordinators.groups.sessions import Sessions, SessionsExpired
+from kcluster.core.coordinators.groups.sessions import SessionDeadlines, SessionsExpired
 from kcluster.core.event_rate_limit import EventRateLimit
 from kcluster.core.metadata.image import GROUP_RESOURCE
 from kcluster.core.turn import Turn
@@ -25,7 +25,7 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.messages.create_topics import CreatableTopic
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.forwards import Forwards
+    from kcluster.core.broker.forwards import RequestForwarder
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.groups.settings import GroupSettings, StreamsSettings
@@ -42,21 +42,21 @@ Respond = Callable[[Turn, R], None]
 """Takes a result, in the turn in which it is known."""
 
 
-class Groups(CoordinatorTopic["GroupShard"]):
+class GroupCoordinator(CoordinatorTopic["GroupShard"]):
     def __init__(
         self,
         state: BrokerState,
         pending_work: PendingWork,
-        forwards: Forwards,
+        forwards: RequestForwarder,
         random: Random,
-        shares: Callable[[], share_table.Broker],
+        shares: Callable[[], share_table.ShareGroupHost],
     ) -> None:
         """Create the group coordinator of a broker. `shares` is called when the first share group
         is needed."""
         super().__init__(state, pending_work, forwards, OFFSETS_TOPIC)
         self._random = random
         self._shares = shares
-        self.sessions = Sessions()
+        self.sessions = SessionDeadlines()
         self.streams_warnings = EventRateLimit()
         self._topic_names: set[str] = set()
         """All topics at the last change. A different set means that patterns of subscriptions may
@@ -69,14 +69,14 @@ class Groups(CoordinatorTopic["GroupShard"]):
             log,
             self.sessions,
             self._random,
-            self._settings(),
+            self._group_settings(),
             lambda: self._state.image,
             self._shares,
         )
 
-    def creatable(self) -> CreatableTopic:
+    def topic_definition(self) -> CreatableTopic:
         settings = self._state.settings
-        return self._creatable(
+        return self._define_topic(
             settings.int("offsets.topic.num.partitions"),
             settings.int("offsets.topic.replication.factor"),
             segment_bytes=settings.text("offsets.topic.segment.bytes"),
@@ -96,7 +96,7 @@ class Groups(CoordinatorTopic["GroupShard"]):
 
     # --- requests -------------------------------------------------------------------------
 
-    def serve_named(
+    def serve_nonempty_id(
         self,
         turn: Turn,
         id: str,
@@ -123,12 +123,12 @@ class Groups(CoordinatorTopic["GroupShard"]):
         """Serve a request that has a part for each of several groups.
 
         `act(turn, shard, part, reply)` calls `reply` with the result of a part, now or later. The
-        result is `refusal(id, error)` where `serve` refuses, or `serve_named` with `needs_id`.
-        `respond` gets all results in the order of the parts. `id_of` returns the group id of a
-        part; by default, the parts are the ids."""
+        result is `refusal(id, error)` where `serve` refuses, or `serve_nonempty_id` with
+        `needs_id`. `respond` gets all results in the order of the parts. `id_of` returns the group
+        id of a part; by default, the parts are the ids."""
         from kcluster.core.broker.combined_response import CombinedResponse  # noqa: PLC0415 - see above
 
-        serve = self.serve_named if needs_id else self.serve
+        serve = self.serve_nonempty_id if needs_id else self.serve
 
         def serve_one(part: W, reply: Respond[R]) -> None:
             id = id_of(part)
@@ -141,36 +141,36 @@ class Groups(CoordinatorTopic["GroupShard"]):
 
         combined = CombinedResponse(turn, len(parts), respond)
         for index, part in enumerate(parts):
-            serve_one(part, combined.part(index))
+            serve_one(part, combined.part_callback(index))
 
     # --- settings -------------------------------------------------------------------------
 
-    def settings_changed(self) -> None:
+    def on_settings_change(self) -> None:
         """Pass the changed settings to all shards. They apply to each member from its next
         heartbeat on."""
         if self.shards:
-            settings = self._settings()
+            settings = self._group_settings()
             for shard in self.shards.values():
                 shard.settings = settings
 
-    def _settings(self) -> GroupSettings:
+    def _group_settings(self) -> GroupSettings:
         from kcluster.core.coordinators.groups.settings import GroupSettings  # noqa: PLC0415 - see above
 
         number = self._state.settings.int
         text = self._state.settings.text
         release = self._state.settings.like_kafka
 
-        def bounded(name: str, value: int | None = None) -> int:
+        def bounded_setting(name: str, value: int | None = None) -> int:
             """A setting for groups of the consumer protocol, limited to the range that its
             `group.consumer.min` and `max` settings allow, as in Kafka's `GroupConfig.evaluate`."""
             wanted = number(f"group.consumer.{name}") if value is None else value
             least, most = (number(f"group.consumer.{end}.{name}") for end in ("min", "max"))
             return max(least, min(wanted, most))
 
-        def own(name: str) -> dict[str, int]:
+        def group_overrides(name: str) -> dict[str, int]:
             """The value for each group that has its own, by group id."""
             return {
-                group: bounded(name, int(configs[f"consumer.{name}"]))
+                group: bounded_setting(name, int(configs[f"consumer.{name}"]))
                 for (resource, group), configs in self._state.image.configs.items()
                 if resource == GROUP_RESOURCE and f"consumer.{name}" in configs
             }
@@ -183,16 +183,16 @@ class Groups(CoordinatorTopic["GroupShard"]):
             commit_timeout_ms=number("offsets.commit.timeout.ms"),
             retention_ms=number("offsets.retention.minutes") * 60_000,
             streams_of=self._streams_settings,
-            consumer_session_timeout_ms=bounded("session.timeout.ms"),
-            consumer_heartbeat_interval_ms=bounded("heartbeat.interval.ms"),
+            consumer_session_timeout_ms=bounded_setting("session.timeout.ms"),
+            consumer_heartbeat_interval_ms=bounded_setting("heartbeat.interval.ms"),
             consumer_max_size=number("group.consumer.max.size"),
             consumer_assignors=tuple(
                 name.strip() for name in text("group.consumer.assignors").split(",")
             ),
             migration_policy=text("group.consumer.migration.policy"),
             accepts_earlier_epochs=not is_before(release, ACCEPTS_EARLIER_EPOCHS),
-            own_session_timeout_ms=own("session.timeout.ms"),
-            own_heartbeat_interval_ms=own("heartbeat.interval.ms"),
+            own_session_timeout_ms=group_overrides("session.timeout.ms"),
+            own_heartbeat_interval_ms=group_overrides("heartbeat.interval.ms"),
         )
 
     def _streams_settings(self, group_id: str) -> StreamsSettings:
@@ -201,23 +201,23 @@ class Groups(CoordinatorTopic["GroupShard"]):
         settings = self._state.settings
         overrides = self._state.image.configs.get((GROUP_RESOURCE, group_id), {})
 
-        def number(name: str) -> int:
+        def streams_int(name: str) -> int:
             return settings.group_int(f"streams.{name}", overrides)
 
         return StreamsSettings(
-            *settings.group_session("streams", overrides),
-            number("initial.rebalance.delay.ms"),
-            number("num.standby.replicas"),
-            number("task.offset.interval.ms"),
-            number("acceptable.recovery.lag"),
-            tuple(items(overrides.get(RACK_TAGS, settings.text(f"group.{RACK_TAGS}")))),
+            *settings.group_timeouts_ms("streams", overrides),
+            streams_int("initial.rebalance.delay.ms"),
+            streams_int("num.standby.replicas"),
+            streams_int("task.offset.interval.ms"),
+            streams_int("acceptable.recovery.lag"),
+            tuple(split_list(overrides.get(RACK_TAGS, settings.text(f"group.{RACK_TAGS}")))),
             settings.int("group.streams.max.size"),
         )
 
     # --- time and topics ------------------------------------------------------------------
 
     def check_sessions(self, event: SessionsExpired, turn: Turn) -> None:
-        self.sessions.look(event, turn, may_serve=self._state.may_serve)
+        self.sessions.expire_sessions(event, turn, may_serve=self._state.may_serve)
 
     def expire(self, turn: Turn) -> bool:
         """Delete some expired offsets and groups. Returns whether there may be more."""
@@ -226,13 +226,13 @@ class Groups(CoordinatorTopic["GroupShard"]):
             has_more |= shard.expire(turn)
         return has_more
 
-    def acls_changed(self) -> None:
+    def on_acls_change(self) -> None:
         """Have subscriptions by regular expression resolved again, because the changed ACLs may let
         them match other topics."""
         for shard in self.shards.values():
             shard.topics_changed(set())
 
-    def topics_changed(self, topics: set[str]) -> None:
+    def on_topics_change(self, topics: set[str]) -> None:
         if not self.shards:
             return
         names = self._state.image.topics.keys()
@@ -242,6 +242,6 @@ class Groups(CoordinatorTopic["GroupShard"]):
         for shard in self.shards.values():
             shard.topics_changed(topics, are_others=are_others)
 
-    def topics_deleted(self, topics: set[str], turn: Turn) -> None:
+    def on_topics_deleted(self, topics: set[str], turn: Turn) -> None:
         for shard in self.shards.values():
             shard.topics_deleted(turn, topics)

@@ -22,7 +22,7 @@ MOVED: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEA
 """Errors after which the response names the current leader (KIP-951)."""
 
 
-def why_not_here(broker_state: BrokerState, topic: str, partition: int) -> ErrorCode:
+def missing_replica_error(broker_state: BrokerState, topic: str, partition: int) -> ErrorCode:
     """The error for a partition that has no replica on this broker."""
     state = broker_state.image.partition(TopicPartition(topic, partition))
     return (
@@ -38,18 +38,20 @@ def replica_of(state: BrokerState, tp: TopicPartition, topic_id: TopicId) -> Rep
     return state.replicas.get(tp)
 
 
-def lead(
+def require_leader(
     state: BrokerState, topic: str, partition: int, current_leader_epoch: int
 ) -> tuple[Replica, LeaderState]:
     """The replica of a partition that this broker leads. Raises ApiError when it does not lead it,
     or not in `current_leader_epoch`, the epoch that the client knows (-1: any)."""
-    replica = held(state, topic, partition, current_leader_epoch)
+    replica = require_replica(state, topic, partition, current_leader_epoch)
     if replica.leader is None:
         raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     return replica, replica.leader
 
 
-def held(state: BrokerState, topic: str, partition: int, current_leader_epoch: int) -> Replica:
+def require_replica(
+    state: BrokerState, topic: str, partition: int, current_leader_epoch: int
+) -> Replica:
     """The replica of a partition on this broker, whether it leads or follows.
 
     Raises ApiError when there is none, when its log is offline, or when `current_leader_epoch` (-1:
@@ -58,7 +60,7 @@ def held(state: BrokerState, topic: str, partition: int, current_leader_epoch: i
     """
     replica = state.replicas.get(TopicPartition(topic, partition))
     if replica is None:
-        raise ApiError(why_not_here(state, topic, partition))
+        raise ApiError(missing_replica_error(state, topic, partition))
     if replica.offline:
         raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR)
     if current_leader_epoch != NO_EPOCH:
@@ -69,7 +71,9 @@ def held(state: BrokerState, topic: str, partition: int, current_leader_epoch: i
     return replica
 
 
-def current(broker_state: BrokerState, peers: Peers, topic: str, partition: int) -> tuple[int, int]:
+def current_leader(
+    broker_state: BrokerState, peers: Peers, topic: str, partition: int
+) -> tuple[int, int]:
     """Return the (leader id, leader epoch) of a partition as far as this broker knows. Both are -1
     when there is no leader, or when its process has exited."""
     state = broker_state.image.partition(TopicPartition(topic, partition))
@@ -78,7 +82,7 @@ def current(broker_state: BrokerState, peers: Peers, topic: str, partition: int)
     return state.leader, state.leader_epoch
 
 
-def registered(state: BrokerState, ids: Iterable[int]) -> list[BrokerImage]:
+def registered_brokers(state: BrokerState, ids: Iterable[int]) -> list[BrokerImage]:
     """Those of the brokers that are registered, in the order of their ids."""
     brokers = state.image.brokers
     return [brokers[id] for id in sorted(ids) if id in brokers]

@@ -17,8 +17,8 @@ from kcluster.core.metadata.image import (
     BROKER_RESOURCE,
     GROUP_RESOURCE,
     TOPIC_RESOURCE,
-    Changes,
     ClusterImage,
+    ImageDelta,
 )
 
 if TYPE_CHECKING:
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from kcluster.core.broker.compactions import Compactions
     from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.replicas import Replicas
-    from kcluster.core.broker.roles import Roles
+    from kcluster.core.broker.replicas import LocalReplicas
+    from kcluster.core.broker.roles import ReplicaRoles
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.streams import OutgoingStreams
     from kcluster.core.turn import Received, Turn
@@ -37,13 +37,13 @@ if TYPE_CHECKING:
 class MetadataUpdates(msgspec.Struct, eq=False):
     _state: BrokerState
     _context: BrokerContext
-    _replica_set: Replicas
-    _roles: Roles
+    _replica_set: LocalReplicas
+    _roles: ReplicaRoles
     _outgoing: OutgoingStreams
     _channel: ControllerChannel
     _compactions: Compactions
 
-    def registered(self, message: bus.Registered, received: Received, turn: Turn) -> bool:
+    def on_registered(self, message: bus.Registered, received: Received, turn: Turn) -> bool:
         """Replace the broker's metadata with the full copy that the controller sends on
         registration. Return False when the message is outdated."""
         state = self._state
@@ -52,24 +52,24 @@ class MetadataUpdates(msgspec.Struct, eq=False):
         next_offset = state.image.next_offset
         if message.broker_epoch == state.broker_epoch and message.metadata_offset <= next_offset:
             return False
-        self._channel.registered(message.broker_epoch)
-        self._replica_set.damage_is_known(turn)
+        self._channel.on_registered(message.broker_epoch)
+        self._replica_set.clear_damage_markers(turn)
         if message.metadata_offset >= next_offset:
             image = ClusterImage()
-            changes = Changes()
+            changes = ImageDelta()
             changes.replay(image, records.decode_all(received.payload[0]))
             image.next_offset = message.metadata_offset
             state.image = image
             state.has_image = True
             turn.set_clock(image.clock)
-            self._configure(changes, is_whole=True)
+            self._apply_settings(changes, is_whole=True)
             for replica in self._replica_set.set_aside_strays(turn, image):
                 self._roles.stand_down(replica, turn)
-            self._apply(changes, turn)
-        self._channel.heartbeat(turn)
+            self._apply_changes(changes, turn)
+        self._channel.send_heartbeat(turn)
         return True
 
-    def changed(self, message: bus.MetadataDelta, received: Received, turn: Turn) -> bool:
+    def on_delta(self, message: bus.MetadataDelta, received: Received, turn: Turn) -> bool:
         """Apply the next metadata records from the controller. Return False when the message is
         outdated."""
         state = self._state
@@ -81,18 +81,18 @@ class MetadataUpdates(msgspec.Struct, eq=False):
             return False
         if message.first_offset <= next_offset:
             delta = records.decode_all(received.payload[0])
-            changes = Changes()
+            changes = ImageDelta()
             changes.replay(state.image, delta[next_offset - message.first_offset :])
             state.image.next_offset = message.end_offset
             turn.set_clock(state.image.clock)
-            self._configure(changes)
-            self._apply(changes, turn)
+            self._apply_settings(changes)
+            self._apply_changes(changes, turn)
         # The heartbeat says which metadata this broker has applied. The controller may wait for
         # that, and sends what is missing.
-        self._channel.heartbeat(turn)
+        self._channel.send_heartbeat(turn)
         return True
 
-    def _configure(self, changes: Changes, *, is_whole: bool = False) -> None:
+    def _apply_settings(self, changes: ImageDelta, *, is_whole: bool = False) -> None:
         """Apply changed settings. `is_whole`: this is the complete metadata, not a change.
 
         Settings of brokers come first, because they are the defaults of those of topics."""
@@ -100,20 +100,20 @@ class MetadataUpdates(msgspec.Struct, eq=False):
         of_brokers = any(resource == BROKER_RESOURCE for resource, _ in changes.configs)
         if of_brokers or is_whole:
             state.settings.dynamic = {
-                **state.image.overrides(BROKER_RESOURCE, ""),
-                **state.image.overrides(BROKER_RESOURCE, str(state.broker_id)),
+                **state.image.config_overrides(BROKER_RESOURCE, ""),
+                **state.image.config_overrides(BROKER_RESOURCE, str(state.broker_id)),
             }
         if of_brokers or is_whole or any(kind == GROUP_RESOURCE for kind, _ in changes.configs):
-            context.groups.settings_changed()
+            context.groups.on_settings_change()
             if context.used_shares is not None:
-                context.used_shares.settings_changed()
+                context.used_shares.on_settings_change()
         if changes.quotas or is_whole:
             context.quotas.configure(state.image.quotas)
         if state.security.has_acls and (changes.acls or is_whole):
             context.connections.forget_templates()
             for session in context.fetch_sessions.by_id.values():
                 session.wake_all()
-            context.groups.acls_changed()
+            context.groups.on_acls_change()
         topics = {name for resource, name in changes.configs if resource == TOPIC_RESOURCE}
         if not (of_brokers or is_whole or topics):
             # There may be thousands of replicas, and changes without settings are frequent.
@@ -129,7 +129,7 @@ class MetadataUpdates(msgspec.Struct, eq=False):
                     # With a lower minimum, the high watermark may rise (KAFKA-13091).
                     context.pending_work.mark_dirty(replica)
 
-    def _apply(self, changes: Changes, turn: Turn) -> None:
+    def _apply_changes(self, changes: ImageDelta, turn: Turn) -> None:
         """Apply the metadata changes other than settings: those of partitions, topics and
         brokers."""
         state, context = self._state, self._context
@@ -138,15 +138,15 @@ class MetadataUpdates(msgspec.Struct, eq=False):
         changed = {names[id] for id, _ in changes.partitions if id in names}
         changed.update(name for name, _ in changes.topics_deleted)
         if changed:
-            context.groups.topics_changed(changed)
+            context.groups.on_topics_change(changed)
         if changes.topics_deleted:
-            context.groups.topics_deleted({name for name, _ in changes.topics_deleted}, turn)
-            context.refused_first_batches.topics_deleted(changes.topics_deleted)
+            context.groups.on_topics_deleted({name for name, _ in changes.topics_deleted}, turn)
+            context.refused_first_batches.on_topics_deleted(changes.topics_deleted)
             if context.used_shares is not None:
                 context.used_shares.states.forget_deleted_topics(turn)
         if changes.brokers:
-            context.other_brokers.changed(state.image, changes.brokers, turn.now_ms)
-            self._note_incarnations(changes.brokers)
+            context.other_brokers.update_fenced(state.image, changes.brokers, turn.now_ms)
+            self._update_incarnations(changes.brokers)
             for replica in state.replicas.values():
                 # Other replicas may be allowed to join the ISR now, and the high watermark may no
                 # longer wait for some.
@@ -154,20 +154,20 @@ class MetadataUpdates(msgspec.Struct, eq=False):
                     context.pending_work.mark_dirty(replica)
         throttles = self._outgoing.throttles
         if changes.configs or throttles.is_on:
-            throttling.configure(throttles, state.image, state.settings)
+            throttling.configure_throttles(throttles, state.image, state.settings)
         if changes.configs:
             self._compactions.configure(turn)
         self._roles.apply(turn)
-        context.delayed_responses.check(turn)
-        self._channel.report_failures(turn, self._roles.is_counted_on)
+        context.delayed_responses.send_ready(turn)
+        self._channel.report_failures(turn, self._roles.is_leader_or_in_isr)
 
-    def _note_incarnations(self, brokers: Iterable[int]) -> None:
+    def _update_incarnations(self, brokers: Iterable[int]) -> None:
         """Close the streams to earlier incarnations of these brokers."""
         for id in sorted(brokers):
             broker = self._state.image.brokers.get(id)
             if broker is None:
                 continue
-            self._context.peers.started(id, broker.incarnation)
+            self._context.peers.record_start(id, broker.incarnation)
             peer = self._outgoing.peers.get(id)
             if peer is not None and peer.incarnation < broker.incarnation:
                 self._outgoing.drop_peer(id)

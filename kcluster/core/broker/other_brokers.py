@@ -59,17 +59,17 @@ class OtherBrokers:
             turn.send(id, bus.AreYouThere(number))
         return number
 
-    def replied(self, id: int, number: int) -> None:
+    def on_probe_response(self, id: int, number: int) -> None:
         self._silent.get(number, set()).discard(id)
 
-    def silent(self, number: int) -> set[int]:
+    def unresponsive_brokers(self, number: int) -> set[int]:
         """The brokers that have not replied to this probe."""
         return self._silent.get(number, set())
 
     def end_probe(self, number: int) -> None:
         self._silent.pop(number, None)
 
-    def changed(self, image: ClusterImage, ids: Iterable[int], now_ms: int) -> None:
+    def update_fenced(self, image: ClusterImage, ids: Iterable[int], now_ms: int) -> None:
         """Note which of these brokers, whose metadata has changed, are fenced now."""
         for id in ids:
             if id not in image.brokers or image.is_alive(id):
@@ -80,7 +80,7 @@ class OtherBrokers:
                 if image.brokers[id].is_shutting_down:
                     self._stopped.add(id)
 
-    def listed(
+    def listed_brokers(
         self, image: ClusterImage, now_ms: int, *, names_topics: bool = False
     ) -> list[BrokerImage]:
         """The brokers that Metadata lists, by id: all that are not fenced, and those that were

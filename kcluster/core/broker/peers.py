@@ -37,12 +37,12 @@ class Peers:
         broker = self._state.image.brokers.get(broker_id)
         return broker is not None and self._dead.get(broker_id, -1) >= broker.incarnation
 
-    def has_dead(self) -> bool:
+    def has_dead_brokers(self) -> bool:
         return any(self.is_dead(id) for id in self._dead)
 
     # --- for leaders ----------------------------------------------------------------------
 
-    def epoch_of(self, broker_id: int, incarnation: int) -> int:
+    def eligible_epoch(self, broker_id: int, incarnation: int) -> int:
         """The epoch of this incarnation of a broker, or -1 when it may not join an ISR."""
         broker = self._state.image.brokers.get(broker_id)
         if (
@@ -76,7 +76,7 @@ class Peers:
                 self._controller_restarted(turn)
         return True
 
-    def started(self, id: int, incarnation: int) -> bool:
+    def record_start(self, id: int, incarnation: int) -> bool:
         """Record that an incarnation of a process has started. Return False if that was already
         known."""
         is_new = incarnation > self._incarnations.get(id, 0)
@@ -84,7 +84,7 @@ class Peers:
             self._incarnations[id] = incarnation
         return is_new
 
-    def ended(self, id: int, incarnation: int) -> bool:
+    def record_exit(self, id: int, incarnation: int) -> bool:
         """Record that an incarnation of a process has exited. Return False if that was already
         known."""
         is_new = incarnation > self._dead.get(id, -1)

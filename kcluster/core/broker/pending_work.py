@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Buffer, Turn
 
 
-class Retried(Protocol):
+class Retryable(Protocol):
     """Work that runs at the end of a turn when it has been woken, such as a fetch that waits until
     there is more to read."""
 
@@ -25,7 +25,7 @@ class PendingWork:
         self.replicas: list[Replica] = []
         self.with_tail: list[Replica] = []
         """Replicas whose leader has batches in `LeaderState.tail`."""
-        self.woken: dict[Retried, None] = {}
+        self.woken: dict[Retryable, None] = {}
 
     def mark_dirty(self, replica: Replica) -> None:
         """Have `settle` process this replica in this turn, because its log or its role changed."""
@@ -33,7 +33,9 @@ class PendingWork:
             replica.is_dirty = True
             self.replicas.append(replica)
 
-    def staged(self, replica: Replica, base_offset: int, end_offset: int, batch: Buffer) -> None:
+    def on_leader_append(
+        self, replica: Replica, base_offset: int, end_offset: int, batch: Buffer
+    ) -> None:
         """Record that `batch` was appended to a partition that this broker leads, so that it is
         counted and replicated in this turn. `base_offset` is inclusive, and `end_offset` is
         exclusive."""
@@ -41,17 +43,17 @@ class PendingWork:
         assert leader is not None
         if not leader.tail:
             self.with_tail.append(replica)
-        leader.staged(base_offset, end_offset, batch)
-        self._traffic.wrote(replica.tp.topic, len(batch), end_offset - base_offset)
+        leader.add_to_tail(base_offset, end_offset, batch)
+        self._traffic.count_write(replica.tp.topic, len(batch), end_offset - base_offset)
         self.mark_dirty(replica)
 
-    def damaged(self, replica: Replica, error: CorruptLogError) -> ApiError:
+    def fail_corrupt_log(self, replica: Replica, error: CorruptLogError) -> ApiError:
         """Take a log offline after a read has found damaged bytes, so that nothing is read from it
         again (C3). Return the error for the client."""
-        replica.log.fail(str(error), is_damage=True)
+        replica.log.mark_failed(str(error), is_damage=True)
         self.mark_dirty(replica)
         return ApiError(ErrorCode.KAFKA_STORAGE_ERROR, str(error))
 
-    def wake(self, waiter: Retried) -> None:
+    def wake(self, waiter: Retryable) -> None:
         """Call `waiter.retry` at the end of this turn."""
         self.woken[waiter] = None

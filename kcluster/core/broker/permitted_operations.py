@@ -14,13 +14,13 @@ NOT_ASKED: Final = -(2**31)
 """The value of the field when the client did not request it."""
 
 
-def _all(resource: Resource) -> int:
+def _all_operation_bits(resource: Resource) -> int:
     return sum(1 << operation for operation in OPERATIONS[resource])
 
 
-_TOPIC: Final = _all(Resource.TOPIC)
-_GROUP: Final = _all(Resource.GROUP)
-_CLUSTER: Final = _all(Resource.CLUSTER)
+_TOPIC: Final = _all_operation_bits(Resource.TOPIC)
+_GROUP: Final = _all_operation_bits(Resource.GROUP)
+_CLUSTER: Final = _all_operation_bits(Resource.CLUSTER)
 
 
 def topic_operations(is_asked: bool) -> int:

@@ -28,7 +28,7 @@ WAIT_MS: Final = 5000
 """How long a producer waits for an id before it gets an error."""
 
 
-class WaitingRequest(Waiter):
+class ProducerIdWaiter(Waiter):
     ids: ProducerIds
     done: OnProducerId
 
@@ -44,14 +44,14 @@ class ProducerIds:
         self._deadlines = deadlines
         self._next = 0
         self._end = 0
-        self._waiting: dict[WaitingRequest, None] = {}
+        self._waiting: dict[ProducerIdWaiter, None] = {}
         self._request = state.first_number
         self._outstanding: set[int] = set()
         """Requests for blocks that have no response yet. Only the first response to each is used,
         because a repeated message would otherwise give ids twice."""
         self._asked_ms = -(1 << 62)
 
-    def ask(self, turn: Turn, done: OnProducerId) -> None:
+    def allocate(self, turn: Turn, done: OnProducerId) -> None:
         """Call `done` once with a new id: now, if the current block has ids left."""
         if self._next < self._end:
             self._next += 1
@@ -64,12 +64,12 @@ class ProducerIds:
         if self._deadlines.is_full:
             done(turn, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, -1)
             return
-        request = WaitingRequest(self, done)
+        request = ProducerIdWaiter(self, done)
         self._waiting[request] = None
         self._deadlines.add(turn, WAIT_MS, request)
-        self.look(turn)
+        self.request_block_if_needed(turn)
 
-    def look(self, turn: Turn) -> None:
+    def request_block_if_needed(self, turn: Turn) -> None:
         if self._waiting:
             self._request_block(turn)
 
@@ -82,7 +82,7 @@ class ProducerIds:
             self._outstanding.add(self._request)
             turn.send(COORDINATOR, AllocateProducerIds(self._state.broker_epoch, self._request))
 
-    def responded(self, message: ProducerIdBlock, turn: Turn) -> None:
+    def on_block_response(self, message: ProducerIdBlock, turn: Turn) -> None:
         if message.request not in self._outstanding:
             return
         self._outstanding.discard(message.request)
@@ -97,5 +97,5 @@ class ProducerIds:
             self._next += 1
             request.done(turn, ErrorCode.NONE, self._next - 1)
 
-    def drop(self, request: WaitingRequest) -> None:
+    def drop(self, request: ProducerIdWaiter) -> None:
         self._waiting.pop(request, None)

@@ -54,7 +54,7 @@ class RefusedFirstBatches:
         """(producer epoch, sequence number, time in ms at which it is forgotten) of each producer's
         first batch that was refused, the oldest first."""
 
-    def refuse(
+    def on_batch_refused(
         self, topic: TopicProduceData, data: PartitionProduceData, code: int, now_ms: int
     ) -> None:
         """Remember a batch that was refused with `code`, if it may be its producer's first one."""
@@ -65,18 +65,18 @@ class RefusedFirstBatches:
         """Remember a batch that the producer will send again, if it may be its first one."""
         if len(data.records or b"") < HEADER_BYTES:
             return
-        self._forget(now_ms)
+        self._drop_expired(now_ms)
         header = read_header(data.records)
         key = (topic.name, topic.topic_id, data.index, header.producer_id)
         if header.producer_id >= 0 and key not in self.refused and len(self.refused) < KEPT:
             self.refused[key] = header.producer_epoch, header.base_sequence, now_ms + PIPELINE_MS
 
-    def check(
+    def check_order(
         self, topic: TopicProduceData, data: PartitionProduceData, log: PartitionLog, now_ms: int
     ) -> None:
         """Raises ApiError when an earlier batch of the same new producer was refused, and has not
         arrived again."""
-        self._forget(now_ms)
+        self._drop_expired(now_ms)
         if len(data.records or b"") < HEADER_BYTES:
             return
         header = read_header(data.records)
@@ -84,21 +84,21 @@ class RefusedFirstBatches:
         key = (topic.name, topic.topic_id, data.index, id)
         epoch, sequence, _ = self.refused.get(key, (-1, 0, 0))
         is_behind = header.producer_epoch == epoch and header.base_sequence > sequence
-        if is_behind and not log.producers.knows(id):
+        if is_behind and not log.producers.knows_sequence(id):
             raise ApiError(
                 ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
                 f"producer {id} must first send sequence {sequence} again, which was refused",
             )
         self.refused.pop(key, None)
 
-    def topics_deleted(self, topics: Collection[tuple[str, bytes]]) -> None:
+    def on_topics_deleted(self, topics: Collection[tuple[str, bytes]]) -> None:
         """Forget the batches for these deleted topics, each given as (name, topic id). A producer
         continues its sequence numbers in a new topic with the same name."""
         names, ids = {name for name, _ in topics}, {id for _, id in topics}
         for key in [key for key in self.refused if key[0] in names or key[1] in ids]:
             del self.refused[key]
 
-    def _forget(self, now_ms: int) -> None:
+    def _drop_expired(self, now_ms: int) -> None:
         while self.refused:
             oldest = next(iter(self.refused))
             if now_ms < self.refused[oldest][2]:

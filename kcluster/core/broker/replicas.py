@@ -52,7 +52,7 @@ NOTICES: Final = 1000
 """How many notices are kept for status requests. The broker's log file has all of them."""
 
 
-class Replicas(msgspec.Struct, eq=False):
+class LocalReplicas(msgspec.Struct, eq=False):
     """Opens, creates and removes the replicas in `BrokerState.replicas`."""
 
     _state: BrokerState
@@ -74,7 +74,7 @@ class Replicas(msgspec.Struct, eq=False):
     moved: set[str] = set()
     """Directories that this turn renames. Until it is carried out, they still exist on disk."""
 
-    def of_path(self, path: str) -> Replica | None:
+    def replica_of_path(self, path: str) -> Replica | None:
         """The replica that this file or directory belongs to."""
         return self._by_directory.get(path.split("/", 1)[0])
 
@@ -83,7 +83,7 @@ class Replicas(msgspec.Struct, eq=False):
     def recover(self, turn: Turn, restart: Restart) -> None:
         """Open all logs on disk. The registration then reports where each of them ends."""
         for problem in self._checkpoints.problems:
-            self.note(turn, problem, traces.WarningKind.FILE_IGNORED)
+            self.add_notice(turn, problem, traces.WarningKind.FILE_IGNORED)
         for name in self._state.files.list(""):
             if name.endswith("-delete"):
                 turn.disk.append(Delete(name, is_unhurried=True))
@@ -96,16 +96,16 @@ class Replicas(msgspec.Struct, eq=False):
             if topic_id is None:
                 self._set_aside(turn, name, "its topic id cannot be read")
                 continue
-            self._recover_one(turn, restart, name, tp, topic_id)
+            self._recover_replica(turn, restart, name, tp, topic_id)
         if self._state.files.size(GAPS_FILE) >= 0:
             for replica in self._state.replicas.values():
                 replica.log.producers.accept_gaps()
 
-    def _recover_one(
+    def _recover_replica(
         self, turn: Turn, restart: Restart, directory: str, tp: TopicPartition, topic_id: bytes
     ) -> None:
         def new_log() -> PartitionLog:
-            log = self._log(tp, directory)
+            log = self._new_log(tp, directory)
             if restart is not Restart.CLEAN:
                 # A crash may have come before the sync of this file. That also holds for a start
                 # after a power failure, which is repeated if its process crashes early.
@@ -114,69 +114,69 @@ class Replicas(msgspec.Struct, eq=False):
 
         log = new_log()
         offline = ""
-        cause = damage.cause_of(self._state.files, directory)
+        cause = damage.read_damage_cause(self._state.files, directory)
         if cause is None:
             try:
-                self._checkpoints.restore(turn, log, restart)
+                self._checkpoints.open_log(turn, log, restart)
             except CorruptLogError as error:
                 cause = str(error)
-                damage.mark(turn, directory, cause)
+                damage.mark_damaged(turn, directory, cause)
         if cause is not None:
             # Keep the valid part of the log; the rest is fetched from the leader. Until then this
             # replica is treated like one that has lost data in a power failure (C3).
             text = f"{tp} is damaged, so only its valid part is kept: {cause}"
-            self.note(turn, text, traces.WarningKind.LOG_DAMAGED)
+            self.add_notice(turn, text, traces.WarningKind.LOG_DAMAGED)
             self.damaged.add(tp)
             log = new_log()
             try:
-                self._checkpoints.restore(turn, log, restart, repair=True)
+                self._checkpoints.open_log(turn, log, restart, repair=True)
             except CorruptLogError as worse:
                 offline = f"recovery failed: {worse}"
                 turn.trace(traces.LogOffline(tp.topic, tp.partition, offline))
         for repair in log.repairs:
-            self.note(turn, repair, traces.WarningKind.LOG_REPAIRED)
+            self.add_notice(turn, repair, traces.WarningKind.LOG_REPAIRED)
         replica = Replica(tp, topic_id, log)
         replica.offline = offline
         self._add(replica, directory)
 
-    def note(self, turn: Turn, text: str, kind: str) -> None:
+    def add_notice(self, turn: Turn, text: str, kind: str) -> None:
         """Add a warning of one `WarningKind` to the broker's log file and to its status."""
         turn.trace(traces.Warned(text, kind))
         if len(self.notices) < NOTICES:
             self.notices.append(text)
 
-    def mend_indexes(self, turn: Turn) -> None:
+    def rebuild_stale_indexes(self, turn: Turn) -> None:
         """Write corrected versions of indexes that were found to contradict their logs."""
         for replica in self._state.replicas.values():
             stale = [segment for segment in replica.log.chain if segment.indexes.is_stale]
             for segment in stale:
                 path = segment.indexes.offset_path
                 text = f"{path} was rebuilt, because it contradicted the log"
-                self.note(turn, text, traces.WarningKind.LOG_REPAIRED)
+                self.add_notice(turn, text, traces.WarningKind.LOG_REPAIRED)
             if stale:
                 replica.log.checkpoint(turn)
 
-    def damage_is_known(self, turn: Turn) -> None:
+    def clear_damage_markers(self, turn: Turn) -> None:
         """Remove the files that mark logs as damaged. Call this when the controller knows about the
         damage."""
         for tp in self.damaged:
             replica = self._state.replicas.get(tp)
             if replica is not None and not replica.offline:
-                damage.unmark(turn, replica.log.directory)
+                damage.clear_damage_mark(turn, replica.log.directory)
         self.damaged.clear()
 
     def log_config(self, topic: str) -> LogConfig:
         state = self._state
-        return state.settings.log_config(state.image.overrides(TOPIC_RESOURCE, topic))
+        return state.settings.log_config(state.image.config_overrides(TOPIC_RESOURCE, topic))
 
-    def _log(self, tp: TopicPartition, directory: str) -> PartitionLog:
+    def _new_log(self, tp: TopicPartition, directory: str) -> PartitionLog:
         return PartitionLog(
             tp,
             directory,
             self._state.files,
             self.log_config(tp.topic),
             lower_recovery_point=self._checkpoints.lower_recovery_point,
-            note_log_start=self._checkpoints.note_log_start,
+            note_log_start=self._checkpoints.mark_start_moved,
             sync_tokens=self._sync_tokens,
             is_like_kafka=self._state.settings.like_kafka is not None,
         )
@@ -207,8 +207,8 @@ class Replicas(msgspec.Struct, eq=False):
     def set_aside_strays(self, turn: Turn, image: ClusterImage) -> list[Replica]:
         """Remove the replicas that this broker should not have according to complete metadata.
 
-        `clear` then deletes those that have evidently moved, and sets the others aside. Returns the
-        removed replicas."""
+        `clear_directories` then deletes those that have evidently moved, and sets the others aside.
+        Returns the removed replicas."""
         strays = []
         for replica in list(self._state.replicas.values()):
             topic = image.topic_by_id(replica.topic_id)
@@ -216,7 +216,7 @@ class Replicas(msgspec.Struct, eq=False):
             is_namesake = topic is not None and topic.name == replica.tp.topic
             if state is None or not is_namesake or self._state.broker_id not in state.replicas:
                 strays.append(replica)
-                if state is not None and is_namesake and _is_older(replica, state):
+                if state is not None and is_namesake and _is_older_than_metadata(replica, state):
                     turn.trace(traces.ReplicaMovedAway(*replica.tp, replica.log.log_end_offset))
                     self.delete(replica)
                     continue
@@ -227,9 +227,9 @@ class Replicas(msgspec.Struct, eq=False):
         return strays
 
     def _set_aside(self, turn: Turn, directory: str, cause: str) -> None:
-        self._move(turn, directory, "stray")
+        self._rename_with_suffix(turn, directory, "stray")
         text = f"{directory} is set aside as stray: {cause}"
-        self.note(turn, text, traces.WarningKind.REPLICA_SET_ASIDE)
+        self.add_notice(turn, text, traces.WarningKind.REPLICA_SET_ASIDE)
 
     # --- creating and deleting ------------------------------------------------------------
 
@@ -240,9 +240,9 @@ class Replicas(msgspec.Struct, eq=False):
         until the next turn. So a new topic never begins with old records."""
         directory = str(tp)
         if directory in self._leaving:
-            self._discard(turn, directory)
+            self._rename_removed(turn, directory)
         if directory not in self.moved and self._state.files.list(directory):
-            self._vacate(turn, self._name_on_disk(directory))
+            self._free_directory_name(turn, self._name_on_disk(directory))
             self.moved.add(directory)
         return directory not in self.moved
 
@@ -254,18 +254,18 @@ class Replicas(msgspec.Struct, eq=False):
             return directory
         return next((name for name in names if name.lower() == directory.lower()), directory)
 
-    def _vacate(self, turn: Turn, directory: str) -> None:
+    def _free_directory_name(self, turn: Turn, directory: str) -> None:
         """Rename an old directory, because a new replica needs its name. That of another replica
         stays, although a file system that ignores case gives both the same name."""
         if directory in self._leaving:
-            self._discard(turn, directory)
+            self._rename_removed(turn, directory)
         elif directory not in self.moved and directory not in self._by_directory:
             self._set_aside(turn, directory, "a new replica needs this name")
 
     def create(self, turn: Turn, tp: TopicPartition, topic_id: bytes) -> Replica:
         """Create an empty replica. `can_create` must have returned True in this turn."""
         directory = str(tp)
-        log = self._log(tp, directory)
+        log = self._new_log(tp, directory)
         self._checkpoints.forget(turn, tp)
         replica = Replica(tp, topic_id, log)
         log.open(turn, Restart.CLEAN)
@@ -277,16 +277,16 @@ class Replicas(msgspec.Struct, eq=False):
         return replica
 
     def delete(self, replica: Replica) -> None:
-        """Remove a replica. `clear` deletes its files later."""
+        """Remove a replica. `clear_directories` deletes its files later."""
         self._remove(replica)
         self._leaving[replica.log.directory] = ""
 
-    def clear(self, turn: Turn, most: int) -> int:
+    def clear_directories(self, turn: Turn, most: int) -> int:
         """Rename the directories of removed replicas, then delete them, at most `most`. Returns how
         many. All are renamed first, because a rename waits for deletions in the same directory."""
         directories = list(islice(self._leaving, most))
         for directory in directories:
-            self._discard(turn, directory)
+            self._rename_removed(turn, directory)
         if self._leaving:
             return len(directories)
         room = most - len(directories)
@@ -296,31 +296,31 @@ class Replicas(msgspec.Struct, eq=False):
 
     @property
     def has_leftovers(self) -> bool:
-        """Whether `clear` has to be called again."""
+        """Whether `clear_directories` has to be called again."""
         return bool(self._leaving or self._discarded)
 
-    def _discard(self, turn: Turn, directory: str) -> None:
+    def _rename_removed(self, turn: Turn, directory: str) -> None:
         """Rename the directory of a removed replica, so that its name is free after this turn."""
         cause = self._leaving.pop(directory)
         if cause:
             self._set_aside(turn, directory, cause)
         else:
-            self._discarded.append(self._move(turn, directory, "delete"))
+            self._discarded.append(self._rename_with_suffix(turn, directory, "delete"))
 
-    def synced(self, event: Synced, turn: Turn) -> Replica | None:
+    def on_synced(self, event: Synced, turn: Turn) -> Replica | None:
         """Pass the result of a sync to its log. Returns the replica, or None when it no longer
         exists. Failed deletions are reported with the same event, and also return None."""
-        replica = self.of_path(event.path)
+        replica = self.replica_of_path(event.path)
         if replica is not None:
-            replica.log.syncs.ended(event)
+            replica.log.syncs.on_synced(event)
         elif not event.token:
             turn.trace(traces.Warned(f"{errno_name(event.errno)} on {event.path}"))
         return replica
 
-    def settled(self) -> None:
+    def on_writes_done(self) -> None:
         """Forget this turn's renames and checkpoint writes, because the disk has completed them."""
         self.moved.clear()
-        self._checkpoints.settled()
+        self._checkpoints.on_writes_done()
 
     def _add(self, replica: Replica, directory: str) -> None:
         self._state.replicas[replica.tp] = replica
@@ -333,7 +333,7 @@ class Replicas(msgspec.Struct, eq=False):
         # which may belong to a new replica within this turn.
         replica.log.dropped_files.clear()
 
-    def _move(self, turn: Turn, directory: str, suffix: str) -> str:
+    def _rename_with_suffix(self, turn: Turn, directory: str, suffix: str) -> str:
         tail = f".{self._random.getrandbits(128):032x}-{suffix}"
         target = directory[: _NAME_BYTES - len(tail)] + tail
         turn.disk.append(Rename(directory, target))
@@ -355,7 +355,7 @@ class Replicas(msgspec.Struct, eq=False):
             log.log_end_offset,
             log.high_watermark,
             log.size_bytes,
-            list(log.segments()),
+            list(log.segment_sizes()),
             is_in_sync=replica.is_in_sync and not replica.offline,
             problem=replica.offline if replica.offline or state is not None else "unassigned",
             transaction=_oldest_transaction(replica) if replica.leader else None,
@@ -370,7 +370,7 @@ def _oldest_transaction(replica: Replica) -> OldestTransaction | None:
     return None
 
 
-def _is_older(replica: Replica, state: PartitionChanged) -> bool:
+def _is_older_than_metadata(replica: Replica, state: PartitionChanged) -> bool:
     """Whether the log is older than the metadata: it is empty, or has only records of lower leader
     epochs."""
     log = replica.log

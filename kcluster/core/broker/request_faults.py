@@ -26,7 +26,7 @@ import msgspec
 
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core.broker import leadership
-from kcluster.core.broker.addresses import endpoints
+from kcluster.core.broker.addresses import build_endpoints
 from kcluster.core.broker.connection import NAME_CHARACTERS
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.errors import ErrorCode
@@ -35,12 +35,12 @@ from kcluster.wire.bus.faults import STRUCK_CLIENTS_MAX, FaultStruck
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.codec.message import Message, Struct, encode
 from kcluster.wire.error_responses import (
-    divide,
+    error_response,
     has_topics,
     join_partitions,
     partitions_in,
     put_error,
-    refusal,
+    split_request,
     topics_of,
 )
 from kcluster.wire.messages import fetch, produce
@@ -64,7 +64,7 @@ _OF_SESSIONS: Final = frozenset({
 })  # fmt: skip
 
 
-class Late(Waiter):
+class FaultDelay(Waiter):
     """A request or a response that waits until its delay is over, or until its fault is healed."""
 
     faults: RequestFaults
@@ -74,10 +74,10 @@ class Late(Waiter):
     def expire(self, turn: Turn) -> None:
         self.faults.late.pop(self, None)
         self.then(turn)
-        self.faults.finished(self.number)
+        self.faults.count_finished(self.number)
 
 
-class FaultyResponse:
+class ResponseFault:
     """Applies an injected fault to the response of a request whose handler has run: an error, a
     delay, no response, or a closed connection."""
 
@@ -89,15 +89,15 @@ class FaultyResponse:
         """The response for those partitions of the request that the handler did not get."""
 
     def error_for(self, topic: str, partition: int) -> int:
-        return self._fault.error if _is_meant(self._fault, topic, partition) else 0
+        return self._fault.error if _targets_partition(self._fault, topic, partition) else 0
 
-    def of(self, call: Call, response: Message, turn: Turn) -> Message | None:
+    def apply(self, call: Call, response: Message, turn: Turn) -> Message | None:
         """Return the response with the fault's error, or None when nothing is sent now."""
         fault = self._fault
         response = copy.deepcopy(response)  # some responses are shared by several requests
         if self.refused is not None:
             join_partitions(response, self.refused, self._faults.topic_filter(fault))
-            self._faults.name_leaders(call, response)
+            self._faults.add_current_leaders(call, response)
             return response
         if fault.close:
             call.close(turn)
@@ -107,9 +107,9 @@ class FaultyResponse:
         if fault.error:
             is_selected = self._faults.topic_filter(fault) if fault.topic else None
             put_error(call.header.api_key, response, fault.error, is_selected, fault.partition)
-            self._faults.name_leaders(call, response)
-        if fault.delay_ms and fault.after and not _only_reads(call):
-            self._faults.wait(
+            self._faults.add_current_leaders(call, response)
+        if fault.delay_ms and fault.after and not _is_read_only(call):
+            self._faults.delay(
                 turn, self._number, fault.delay_ms, lambda later: call.respond(later, response)
             )
             return None
@@ -134,9 +134,9 @@ class RequestFaults(msgspec.Struct, eq=False):
     _unreported: dict[int, FaultStruck] = {}
     """For each fault, the requests that it has hit in this turn, which are not yet reported to the
     supervisor."""
-    late: dict[Late, None] = {}
+    late: dict[FaultDelay, None] = {}
 
-    def set(self, faults: Mapping[int, RequestFault], turn: Turn) -> None:
+    def set_faults(self, faults: Mapping[int, RequestFault], turn: Turn) -> None:
         """Replace the active faults. Requests and responses that a removed fault was delaying
         continue at once."""
         self._faults = faults
@@ -145,9 +145,9 @@ class RequestFaults(msgspec.Struct, eq=False):
         for late in [late for late in self.late if late.number not in faults]:
             self._deadlines.remove(late)
             late.expire(turn)
-        self.report(turn)
+        self.report_hits(turn)
 
-    def begin(self, call: Call, request: Message, frame: memoryview, turn: Turn) -> Message | None:
+    def inject(self, call: Call, request: Message, frame: memoryview, turn: Turn) -> Message | None:
         """Apply the fault that this request triggers, if any. Return the request for the handler,
         or None when no handler is called now."""
         connection = call.connection
@@ -155,32 +155,32 @@ class RequestFaults(msgspec.Struct, eq=False):
         fault = self._faults.get(number)
         is_late = fault is not None
         if fault is None:
-            number = self._due(call, request)
+            number = self._triggered_fault(call, request)
             if not number:
                 return request
             fault = self._faults[number]
-            self._count(number, call.header.client_id or "")
+            self._count_hit(number, call.header.client_id or "")
             if not fault.delay_ms:
-                self.finished(number)
-        is_before = _only_reads(call) or not fault.after
+                self.count_finished(number)
+        is_before = _is_read_only(call) or not fault.after
         if fault.delay_ms and is_before and not is_late:
             connection.postponed = number
-            self.wait(turn, number, fault.delay_ms, self._postpone(call, frame))
+            self.delay(turn, number, fault.delay_ms, self._postpone(call, frame))
             return None
-        if is_before and not _only_reads(call):
-            return self._refuse(call, request, fault, turn)
+        if is_before and not _is_read_only(call):
+            return self._refuse_request(call, request, fault, turn)
         if fault.error in _OF_SESSIONS and isinstance(request, fetch.FetchRequest):
             if fault.error == ErrorCode.FETCH_SESSION_ID_NOT_FOUND:
-                self._sessions.close(self._session(call, request))
+                self._sessions.close(self._fetch_session(call, request))
             call.respond(turn, fetch.FetchResponse(error_code=fault.error))
             return None
-        call.faulty_response = FaultyResponse(self, number, fault)
+        call.faulty_response = ResponseFault(self, number, fault)
         if fault.error and isinstance(request, fetch.FetchRequest):
             request = copy.copy(request)
             request.max_wait_ms = 0  # an error is sent without waiting for records
         return request
 
-    def _refuse(
+    def _refuse_request(
         self, call: Call, request: Message, fault: RequestFault, turn: Turn
     ) -> Message | None:
         """Let a request fail before it takes effect. Returns the part of it that does not fail."""
@@ -190,7 +190,7 @@ class RequestFaults(msgspec.Struct, eq=False):
         # A member names a partition to its share session only once (KIP-932). If the rest of that
         # request succeeded, the member would never notice that the session lacks the partition.
         if fault.topic and fault.error and call.header.api_key != SHARE_FETCH:
-            request, rest = divide(request, self.topic_filter(fault), fault.partition)
+            request, rest = split_request(request, self.topic_filter(fault), fault.partition)
         has_no_response = False
         if isinstance(request, produce.ProduceRequest):
             has_no_response = not request.acks
@@ -204,37 +204,37 @@ class RequestFaults(msgspec.Struct, eq=False):
         if fault.no_answer:
             return None
         key, version = call.header.api_key, call.header.api_version
-        refused = refusal(key, request, fault.error, ErrorCode(fault.error).name, version)
+        refused = error_response(key, request, fault.error, ErrorCode(fault.error).name, version)
         if rest is None:
-            self.name_leaders(call, refused)
+            self.add_current_leaders(call, refused)
             call.respond(turn, refused)
             return None
         call.body = memoryview(encode(rest, version))
-        call.faulty_response = FaultyResponse(self, 0, fault)
+        call.faulty_response = ResponseFault(self, 0, fault)
         call.faulty_response.refused = refused
         return rest
 
-    def _count(self, number: int, client_id: str) -> None:
+    def _count_hit(self, number: int, client_id: str) -> None:
         hits = self._unreported.setdefault(number, FaultStruck(number))
         hits.requests += 1
         client_id = client_id[:NAME_CHARACTERS]
         if client_id not in hits.client_ids and len(hits.client_ids) < STRUCK_CLIENTS_MAX:
             hits.client_ids.append(client_id)
 
-    def finished(self, number: int) -> None:
+    def count_finished(self, number: int) -> None:
         """Count a request towards the `times` of its fault. A late one counts when its delay is
         over, because the end of the fault would end the delay."""
         fault = self._faults.get(number)
         if fault is not None and fault.times:
             self._unreported.setdefault(number, FaultStruck(number)).finished += 1
 
-    def report(self, turn: Turn) -> None:
+    def report_hits(self, turn: Turn) -> None:
         """Send the supervisor one message for each fault that requests have met in this turn."""
         for hits in self._unreported.values():
             turn.send(SUPERVISOR, hits)
         self._unreported.clear()
 
-    def name_leaders(self, call: Call, response: Any) -> None:
+    def add_current_leaders(self, call: Call, response: Any) -> None:
         """Add the current leaders and their addresses to a response to Produce or Fetch, after the
         errors for which brokers name them (KIP-951)."""
         is_produce = isinstance(response, produce.ProduceResponse)
@@ -247,24 +247,24 @@ class RequestFaults(msgspec.Struct, eq=False):
             for part in topic.partition_responses if is_produce else topic.partitions:
                 if part.error_code in leadership.MOVED:
                     index = part.index if is_produce else part.partition_index
-                    leader, epoch = leadership.current(self._state, self._peers, name, index)
+                    leader, epoch = leadership.current_leader(self._state, self._peers, name, index)
                     part.current_leader.leader_id = leader
                     part.current_leader.leader_epoch = epoch
                     leaders.add(leader)
         endpoint: Any = produce.NodeEndpoint if is_produce else fetch.NodeEndpoint
-        brokers = leadership.registered(self._state, leaders)
-        response.node_endpoints = endpoints(call.connection.origin, brokers, endpoint)
+        brokers = leadership.registered_brokers(self._state, leaders)
+        response.node_endpoints = build_endpoints(call.connection.origin, brokers, endpoint)
 
-    def wait(self, turn: Turn, number: int, wait_ms: int, then: Callable[[Turn], None]) -> None:
+    def delay(self, turn: Turn, number: int, wait_ms: int, then: Callable[[Turn], None]) -> None:
         """Call `then` after this time, or when the fault is healed."""
-        late = Late(self, number, then)
+        late = FaultDelay(self, number, then)
         self.late[late] = None
         self._deadlines.add(turn, wait_ms, late)
 
-    def _due(self, call: Call, request: Message) -> int:
+    def _triggered_fault(self, call: Call, request: Message) -> int:
         """Return the number of the fault that this request triggers, or 0 for none."""
         for number, fault in self._faults.items():
-            if not self._matches(fault, call, request):
+            if not self._matches_fault(fault, call, request):
                 continue
             self._seen[number] += 1
             if (
@@ -276,7 +276,7 @@ class RequestFaults(msgspec.Struct, eq=False):
                 return number
         return 0
 
-    def _matches(self, fault: RequestFault, call: Call, request: Message) -> bool:
+    def _matches_fault(self, fault: RequestFault, call: Call, request: Message) -> bool:
         header = call.header
         if header.api_key != fault.api and (
             fault.api is not None or header.api_key == API_VERSIONS
@@ -287,9 +287,9 @@ class RequestFaults(msgspec.Struct, eq=False):
         if isinstance(request, fetch.FetchRequest):
             if fault.error in _OF_SESSIONS and not request.is_incremental:
                 return False
-            session = self._session(call, request)
+            session = self._fetch_session(call, request)
             cached = session.partitions.values() if session else ()
-            if any(_is_meant(fault, part.name, part.wanted.partition) for part in cached):
+            if any(_targets_partition(fault, part.name, part.wanted.partition) for part in cached):
                 return True
         if not fault.topic:
             return True
@@ -301,7 +301,7 @@ class RequestFaults(msgspec.Struct, eq=False):
             for topic in filter(self.topic_filter(fault), topics_of(request))
         )
 
-    def _session(self, call: Call, request: fetch.FetchRequest) -> FetchSession | None:
+    def _fetch_session(self, call: Call, request: fetch.FetchRequest) -> FetchSession | None:
         """The session that a request continues."""
         id = request.session_id if request.is_incremental else 0
         return self._sessions.find(id, call.connection.user)
@@ -320,10 +320,10 @@ class RequestFaults(msgspec.Struct, eq=False):
         return is_selected
 
 
-def _is_meant(fault: RequestFault, topic: str | None, partition: int) -> bool:
+def _targets_partition(fault: RequestFault, topic: str | None, partition: int) -> bool:
     return fault.topic in ("", topic) and fault.partition in (None, partition)
 
 
-def _only_reads(call: Call) -> bool:
+def _is_read_only(call: Call) -> bool:
     name = call.header.api.name
     return name in _READING or name.startswith(("Describe", "List"))

@@ -72,13 +72,13 @@ def serve(
         if connection.client_id is None:
             connection.client_id = (header.client_id or "")[:NAME_CHARACTERS]
         if broker.quotas.is_active:
-            metered = broker.quotas.of(header.client_id, connection.user)
+            metered = broker.quotas.meter_for(header.client_id, connection.user)
             if metered is not None:
-                call.meter(metered, len(frame))
+                call.apply_quotas(metered, len(frame))
         api = apis[header.api_key]
         if api.key in (SHARE_FETCH, SHARE_ACKNOWLEDGE):
             objects = min(objects + LIMITS.acknowledgement_objects, LIMITS.request_objects)
-        if api.serves(header.api_version):
+        if api.supports_version(header.api_version):
             message = decode(
                 api.request,
                 frame,
@@ -100,10 +100,12 @@ def serve(
         return True
     connection.calls.append(call)
     if connection.number >= 0 and header.api_key in client_usage.NOTED_APIS:
-        client_usage.note(connection, header.api_key, message, broker.state.image, turn.now_ms)
+        client_usage.record_request(
+            connection, header.api_key, message, broker.state.image, turn.now_ms
+        )
     whole = message
     if broker.authorization is not None and connection.number >= 0:
-        allowed = broker.authorization.begin(call, message, turn)
+        allowed = broker.authorization.authorize(call, message, turn)
         if allowed is None:
             return True
         message = allowed
@@ -114,11 +116,13 @@ def serve(
         and len(connection.fetch_templates) < repeated_fetch.TEMPLATES_MAX
     ):
         # The handler clears some of its fields.
-        repeated_fetch.remember(broker, call, frame, message, turn)
+        repeated_fetch.remember_template(broker, call, frame, message, turn)
     if type(message) is FetchRequest and not connection.has_fetched:
-        broker.fetch_events.begin(connection, message, broker.may_read(call, turn), turn)
+        broker.fetch_events.report_first_fetch(
+            connection, message, broker.read_filter(call, turn), turn
+        )
     if broker.request_faults is not None and connection.number != OTHER_BROKER:
-        passed = broker.request_faults.begin(call, message, frame, turn)
+        passed = broker.request_faults.inject(call, message, frame, turn)
         if passed is None:
             return True
         message = passed
@@ -127,7 +131,7 @@ def serve(
     if response is not None:
         call.respond(turn, response)
     if call.metered is not None:
-        call.metered.handled(call, turn.now_ms)
+        call.metered.stop_timing(call, turn.now_ms)
     if (
         type(message) is ProduceRequest
         and message is whole
@@ -135,5 +139,5 @@ def serve(
         and connection.number >= 0
         and len(connection.produce_templates) < repeated_produce.TEMPLATES_MAX
     ):
-        repeated_produce.remember(connection, frame, header.api_version, message)
+        repeated_produce.remember_template(connection, frame, header.api_version, message)
     return True

@@ -36,9 +36,9 @@ if TYPE_CHECKING:
     from kcluster.core.broker.controller_channel import ControllerChannel
     from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.pending_work import PendingWork
-    from kcluster.core.broker.replicas import Replicas
+    from kcluster.core.broker.replicas import LocalReplicas
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.metadata.image import Changes
+    from kcluster.core.metadata.image import ImageDelta
     from kcluster.core.replication.follower import IncomingStreams
     from kcluster.core.replication.streams import OutgoingStreams
 
@@ -69,11 +69,11 @@ class ApplyDue(Timer, msgspec.Struct):
     """Apply the next part of a metadata change."""
 
 
-class Roles(msgspec.Struct, eq=False):
+class ReplicaRoles(msgspec.Struct, eq=False):
     _state: BrokerState
     _pending_work: PendingWork
     _peers: Peers
-    _replica_set: Replicas
+    _replica_set: LocalReplicas
     _outgoing: OutgoingStreams
     _incoming: IncomingStreams
     _channel: ControllerChannel
@@ -97,7 +97,7 @@ class Roles(msgspec.Struct, eq=False):
 
     # --- metadata -------------------------------------------------------------------------
 
-    def queue_changes(self, changes: Changes, turn: Turn) -> None:
+    def queue_changes(self, changes: ImageDelta, turn: Turn) -> None:
         """Remove the replicas of deleted topics. Changed partitions wait for `apply`."""
         deleted = {topic_id for _, topic_id in changes.topics_deleted}
         if deleted:
@@ -105,15 +105,15 @@ class Roles(msgspec.Struct, eq=False):
                 self.stand_down(replica, turn)
                 self._replica_set.delete(replica)
         # The newest changes come first, so that they do not wait for the rest of an earlier one.
-        newest = sorted(changes.partitions, key=self._urgency)
+        newest = sorted(changes.partitions, key=self._priority_key)
         self._changed = dict.fromkeys([*newest, *self._changed])
 
     def apply(self, turn: Turn) -> None:
         """Apply the first changed partitions now, and the others in later turns."""
-        self._forget_early(turn)
-        self._apply_some(turn)
+        self._expire_early_opens(turn)
+        self._apply_next_partitions(turn)
 
-    def _urgency(self, key: PartitionKey) -> tuple[bool, PartitionKey]:
+    def _priority_key(self, key: PartitionKey) -> tuple[bool, PartitionKey]:
         """A sort key: partitions with records come first, because clients may wait for their new
         leaders."""
         topic_id, partition = key
@@ -121,33 +121,33 @@ class Roles(msgspec.Struct, eq=False):
         replica = self._state.replicas.get(TopicPartition(name, partition))
         return replica is None or not replica.log.log_end_offset, key
 
-    def apply_more(self, event: ApplyDue, turn: Turn) -> None:
+    def on_apply_due(self, event: ApplyDue, turn: Turn) -> None:
         self._is_armed = False
         if self._state.is_closing:
             return
         before = self._state.applied_offset
-        self._apply_some(turn)
+        self._apply_next_partitions(turn)
         if self._state.applied_offset > before:
-            self._channel.report_failures(turn, self.is_counted_on)
-            self._channel.heartbeat(turn)
+            self._channel.report_failures(turn, self.is_leader_or_in_isr)
+            self._channel.send_heartbeat(turn)
 
     def apply_all(self, turn: Turn) -> None:
         """Apply all partitions now. This is done before the logs are closed, because the controller
         expects these replicas to exist after the next start."""
         while self._changed or self._replica_set.has_leftovers:
             self._room = PARTITIONS_PER_TURN
-            self._apply_some(turn)
+            self._apply_next_partitions(turn)
 
-    def _apply_some(self, turn: Turn) -> None:
+    def _apply_next_partitions(self, turn: Turn) -> None:
         self.has_applied = True
         replicas = self._replica_set
         keys = list(islice(self._changed, self._room))
         for key in keys:
             del self._changed[key]
             self._apply_partition(*key, turn)
-            self._open_early(key, turn)
+            self._open_waiting_streams(key, turn)
         self._room -= len(keys)
-        self._room -= replicas.clear(turn, self._room)
+        self._room -= replicas.clear_directories(turn, self._room)
         if not self._changed:
             self._state.applied_offset = self._state.image.next_offset
         if (self._changed or replicas.has_leftovers) and not self._is_armed:
@@ -163,7 +163,7 @@ class Roles(msgspec.Struct, eq=False):
         replica = self._state.replicas.get(tp)
         if self._state.broker_id not in state.replicas:
             if replica is not None:
-                self.move_away(replica, turn)
+                self.delete_reassigned(replica, turn)
             return
         if replica is None:
             if not self._replica_set.can_create(turn, tp):
@@ -173,14 +173,16 @@ class Roles(msgspec.Struct, eq=False):
         assert replica.topic_id == topic_id
         if replica.offline:
             replica.state = state
-            self._channel.log_failed(topic_id, partition)
+            self._channel.on_log_failed(topic_id, partition)
             return
-        if replica.apply(turn, self._state.broker_id, state, self._incoming, self._outgoing):
+        if replica.apply_partition_state(
+            turn, self._state.broker_id, state, self._incoming, self._outgoing
+        ):
             self.proposing.pop(replica, None)
             self._pending_work.mark_dirty(replica)
             self._role_changed(replica, turn)
 
-    def move_away(self, replica: Replica, turn: Turn) -> None:
+    def delete_reassigned(self, replica: Replica, turn: Turn) -> None:
         """Delete a replica whose partition was moved to other brokers, which have its records."""
         turn.trace(traces.ReplicaMovedAway(*replica.tp, replica.log.log_end_offset))
         self.stand_down(replica, turn)
@@ -196,7 +198,7 @@ class Roles(msgspec.Struct, eq=False):
         for tp, topic_id in deferred:
             if self._replica_set.can_create(turn, tp):
                 self._apply_partition(topic_id, tp.partition, turn)
-                self._open_early((topic_id, tp.partition), turn)
+                self._open_waiting_streams((topic_id, tp.partition), turn)
             else:
                 turn.trace(
                     traces.Warned(f"{tp} cannot be created: an old directory could not be renamed")
@@ -210,18 +212,20 @@ class Roles(msgspec.Struct, eq=False):
 
     # --- replication ----------------------------------------------------------------------
 
-    def opened(self, message: bus.Open, received: Received, turn: Turn) -> None:
+    def on_follower_open(self, message: bus.Open, received: Received, turn: Turn) -> None:
         """Open the replication streams that a follower requests for partitions that this broker
         leads, or refuse them."""
         refused: list[bus.RefuseEntry] = []
         for entry in message.entries:
-            error = self._open(received.source, received.source_epoch, entry, turn)
+            error = self._open_stream(received.source, received.source_epoch, entry, turn)
             if error:
                 refused.append(bus.RefuseEntry(entry.stream, error))
         if refused:
             turn.send(received.source, bus.Refuse(refused))
 
-    def _open(self, source: int, incarnation: int, entry: bus.OpenEntry, turn: Turn) -> ErrorCode:
+    def _open_stream(
+        self, source: int, incarnation: int, entry: bus.OpenEntry, turn: Turn
+    ) -> ErrorCode:
         """Open one stream, or return the error. When the follower knows a newer leader epoch than
         this broker, its request is kept until the metadata arrives here."""
         name = self._state.image.topic_names.get(entry.topic_id)
@@ -243,8 +247,8 @@ class Roles(msgspec.Struct, eq=False):
             return ErrorCode.FENCED_LEADER_EPOCH
         if replica.leader is None or source not in replica.leader.followers:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
-        is_proposed = source in replica.leader.maximal_isr and not replica.counts_on(source)
-        if is_proposed and replica.lacks_beginning(entry.log_start_offset):
+        is_proposed = source in replica.leader.maximal_isr and not replica.is_in_isr_or_elr(source)
+        if is_proposed and replica.follower_lacks_log_start(entry.log_start_offset):
             # The follower's log begins too late. It must not be emptied and filled again while the
             # controller may be adding it to the ISR. The follower will repeat its request.
             return ErrorCode.REPLICA_NOT_AVAILABLE
@@ -252,17 +256,17 @@ class Roles(msgspec.Struct, eq=False):
         self._pending_work.mark_dirty(replica)
         return ErrorCode.NONE
 
-    def _open_early(self, key: PartitionKey, turn: Turn) -> None:
+    def _open_waiting_streams(self, key: PartitionKey, turn: Turn) -> None:
         """Open the streams that followers requested before this broker had applied the partition's
         metadata."""
         for source, open in self._early.pop(key, {}).items():
-            error = self._open(source, open.incarnation, open.entry, turn)
+            error = self._open_stream(source, open.incarnation, open.entry, turn)
             if error:
                 turn.send(source, bus.Refuse([bus.RefuseEntry(open.entry.stream, error)]))
             elif key in self._early:
                 self._early[key][source] = open
 
-    def _forget_early(self, turn: Turn) -> None:
+    def _expire_early_opens(self, turn: Turn) -> None:
         """Remove requests that have waited for longer than `EARLY_OPEN_MS`."""
         for key, opens in list(self._early.items()):
             if all(turn.now_ms >= open.until_ms for open in opens.values()):
@@ -297,12 +301,12 @@ class Roles(msgspec.Struct, eq=False):
             self._pending_work.mark_dirty(replica)
             if self._state.is_frozen:
                 continue
-            lagging = leader.lagging(turn.now_ms, self._state.lag_max_ms)
+            lagging = leader.lagging_followers(turn.now_ms, self._state.lag_max_ms)
             if lagging and leader.propose_shrink(lagging, turn.now_ms, self._peers):
                 self.proposing[replica] = None
                 _trace_laggards(turn, replica, leader, lagging)
 
-    def propose(self, turn: Turn) -> None:
+    def send_proposals(self, turn: Turn) -> None:
         """Send the proposed ISR changes that are due, and forget those that are decided."""
         self.proposing = {
             replica: None
@@ -310,22 +314,22 @@ class Roles(msgspec.Struct, eq=False):
             if replica.leader is not None and replica.leader.proposal is not None
         }
         if not self._state.is_frozen:
-            self._channel.propose(turn, list(self.proposing))
+            self._channel.send_isr_changes(turn, list(self.proposing))
 
     # --- offline --------------------------------------------------------------------------
 
     def take_offline(self, replica: Replica, turn: Turn, cause: str) -> None:
         if replica.log.is_damaged and not replica.offline:
             # The next start must not trust this log, even after a clean shutdown.
-            damage.mark(turn, replica.log.directory, cause)
-        replica.log.fail(cause)
+            damage.mark_damaged(turn, replica.log.directory, cause)
+        replica.log.mark_failed(cause)
         replica.go_offline(turn, self._incoming, self._outgoing, cause)
         self.proposing.pop(replica, None)
         self._role_changed(replica, turn)
-        self._channel.log_failed(replica.topic_id, replica.tp.partition)
-        self._channel.report_failures(turn, self.is_counted_on)
+        self._channel.on_log_failed(replica.topic_id, replica.tp.partition)
+        self._channel.report_failures(turn, self.is_leader_or_in_isr)
 
-    def is_counted_on(self, topic_id: bytes, partition: int) -> bool:
+    def is_leader_or_in_isr(self, topic_id: bytes, partition: int) -> bool:
         """Whether this broker leads the partition or is in its ISR, according to the metadata."""
         topic = self._state.image.topic_by_id(topic_id)
         state = topic.partitions.get(partition) if topic is not None else None

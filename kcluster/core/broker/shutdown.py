@@ -28,7 +28,7 @@ from kcluster.core.turn import Replace, Sync, Synced, Timer, Turn
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.roles import Roles
+    from kcluster.core.broker.roles import ReplicaRoles
     from kcluster.core.broker.state import BrokerState
 
 LEAVE_MS: Final = 5000
@@ -38,7 +38,7 @@ CLOSE_MS: Final = 10_000
 """How long the broker waits for its syncs. Then it exits without the marker."""
 
 
-class Stage(enum.IntEnum):
+class ShutdownStage(enum.IntEnum):
     SERVING = 0
     LEAVING = 1
     CLOSING = 2
@@ -47,56 +47,56 @@ class Stage(enum.IntEnum):
 
 
 class ShutdownOverdue(Timer, msgspec.Struct):
-    stage: Stage
+    stage: ShutdownStage
 
 
 class Shutdown(msgspec.Struct, eq=False):
     _state: BrokerState
     _checkpoints: Checkpoints
-    _roles: Roles
+    _roles: ReplicaRoles
     _channel: ControllerChannel
-    stage: Stage = Stage.SERVING
+    stage: ShutdownStage = ShutdownStage.SERVING
     _syncs: set[tuple[str, int]] = set()
     _is_clean: bool = True
 
     @property
     def is_complete(self) -> bool:
-        return self.stage is Stage.COMPLETE
+        return self.stage is ShutdownStage.COMPLETE
 
     def begin(self, turn: Turn, *, controlled: bool) -> None:
         if self._state.is_closing:
             return
         if controlled and self._state.broker_epoch >= 0 and not self._state.is_frozen:
-            if self.stage is Stage.SERVING:
-                self.stage = Stage.LEAVING
+            if self.stage is ShutdownStage.SERVING:
+                self.stage = ShutdownStage.LEAVING
                 self._channel.wants_shutdown = True
-                turn.after(LEAVE_MS, ShutdownOverdue(Stage.LEAVING))
-            self._channel.heartbeat(turn)
+                turn.after(LEAVE_MS, ShutdownOverdue(ShutdownStage.LEAVING))
+            self._channel.send_heartbeat(turn)
             return
-        self._close(turn)
+        self._close_logs(turn)
 
-    def look(self, turn: Turn) -> None:
-        if self.stage is Stage.LEAVING and self._channel.may_shut_down:
-            self._close(turn)
+    def close_if_allowed(self, turn: Turn) -> None:
+        if self.stage is ShutdownStage.LEAVING and self._channel.may_shut_down:
+            self._close_logs(turn)
 
-    def overdue(self, event: ShutdownOverdue, turn: Turn) -> None:
+    def on_overdue(self, event: ShutdownOverdue, turn: Turn) -> None:
         if event.stage is not self.stage:
             return
-        if self.stage is Stage.LEAVING:
+        if self.stage is ShutdownStage.LEAVING:
             text = "leaderships were not moved to other brokers in time; stopping anyway"
             turn.trace(traces.Warned(text))
-            self._close(turn)
-        elif self.stage is Stage.CLOSING:
+            self._close_logs(turn)
+        elif self.stage is ShutdownStage.CLOSING:
             text = "syncing the logs took too long, so this is not a clean shutdown"
             turn.trace(traces.Warned(text))
             self._is_clean = False
             self._syncs.clear()
 
-    def _close(self, turn: Turn) -> None:
+    def _close_logs(self, turn: Turn) -> None:
         self._roles.apply_all(turn)
-        self.stage = Stage.CLOSING
+        self.stage = ShutdownStage.CLOSING
         self._state.is_closing = True
-        turn.after(CLOSE_MS, ShutdownOverdue(Stage.CLOSING))
+        turn.after(CLOSE_MS, ShutdownOverdue(ShutdownStage.CLOSING))
         for replica in self._state.replicas.values():
             self._roles.stand_down(replica, turn)
             if replica.offline:
@@ -105,16 +105,16 @@ class Shutdown(msgspec.Struct, eq=False):
                 replica.log.close(turn)
             # Also wait for syncs that began in earlier turns. The log does not repeat them.
             self._syncs |= {(path, token) for token, path in replica.log.syncs.under_way.items()}
-        self._note_syncs(turn)
+        self._track_syncs(turn)
 
-    def _note_syncs(self, turn: Turn) -> None:
+    def _track_syncs(self, turn: Turn) -> None:
         self._syncs |= {
             (operation.path, operation.token)
             for operation in turn.disk
             if isinstance(operation, Sync)
         }
 
-    def synced(self, event: Synced) -> None:
+    def on_synced(self, event: Synced) -> None:
         self._syncs.discard((event.path, event.token))
         if event.errno:
             self._is_clean = False
@@ -122,14 +122,14 @@ class Shutdown(msgspec.Struct, eq=False):
     def settle(self, turn: Turn) -> None:
         """Go on to the next stage when all syncs or writes are done. `settle` of the broker calls
         this each time the disk has carried out the turn's operations."""
-        if self.stage is Stage.CLOSING:
-            self._note_syncs(turn)
+        if self.stage is ShutdownStage.CLOSING:
+            self._track_syncs(turn)
             if not self._syncs:
-                self.stage = Stage.MARKED
+                self.stage = ShutdownStage.MARKED
                 self._checkpoints.write_high_watermarks(turn, self._state.replicas.values())
                 self._checkpoints.write_recovery_points(turn, self._state.replicas.values())
                 if self._is_clean and not any(r.offline for r in self._state.replicas.values()):
                     text = f'{{"version":0,"brokerEpoch":{self._state.broker_epoch}}}'
                     turn.disk.append(Replace(CLEAN_SHUTDOWN, text.encode(), durable=True))
-        elif self.stage is Stage.MARKED:
-            self.stage = Stage.COMPLETE
+        elif self.stage is ShutdownStage.MARKED:
+            self.stage = ShutdownStage.COMPLETE

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.metadata.features import levels
+from kcluster.core.metadata.features import feature_levels
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.wire.offered_apis import offered_apis
 from kcluster.wire.security import Security
@@ -65,4 +65,4 @@ class BrokerState:
     @property
     def features(self) -> dict[str, int]:
         """The present level of each feature that the cluster has."""
-        return levels(self.image.features, self.settings.like_kafka)
+        return feature_levels(self.image.features, self.settings.like_kafka)

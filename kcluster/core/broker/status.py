@@ -19,11 +19,11 @@ from kcluster.core.watchers import Watchers, WatchersDue
 from kcluster.wire.bus import monitoring
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.connections import Connections
-    from kcluster.core.broker.replicas import Replicas
+    from kcluster.core.broker.connections import ClientConnections
+    from kcluster.core.broker.replicas import LocalReplicas
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.traffic import TrafficCounts
-    from kcluster.core.broker.transactions import Transactions
+    from kcluster.core.broker.transactions import TransactionCoordinator
 
 CONNECTIONS_MAX: Final = 1_000
 """How many connections a response describes."""
@@ -40,39 +40,39 @@ REPLICAS_MS_MAX: Final = 2_000
 this often, so that a broker with a thousand of them spends less than 1 % of its time on that."""
 
 
-def _nothing_measured() -> tuple[list[monitoring.RequestTimes], int]:
+def _no_measurements() -> tuple[list[monitoring.RequestTimes], int]:
     return [], 0
 
 
-class Status(msgspec.Struct, eq=False):
+class StatusReporter(msgspec.Struct, eq=False):
     _state: BrokerState
-    _replica_set: Replicas
-    _connections: Connections
+    _replica_set: LocalReplicas
+    _connections: ClientConnections
     _traffic: TrafficCounts
-    _transactions: Transactions
-    meter: Callable[[], tuple[list[monitoring.RequestTimes], int]] = _nothing_measured
+    _transactions: TransactionCoordinator
+    meter: Callable[[], tuple[list[monitoring.RequestTimes], int]] = _no_measurements
     """Returns the request times and the number of open connections. The process sets this,
     because a state machine cannot measure them."""
-    shortages: Callable[[], list[monitoring.Shortage]] = list
+    shortages: Callable[[], list[monitoring.ResourceShortage]] = list
     """Returns the resources that are used up. The process sets this, too."""
     _watchers: Watchers = msgspec.field(default_factory=Watchers)
     _sent: dict[TopicPartition, tuple[object, ...]] = {}
     """The state of each replica as it was last sent to the watchers."""
     _replicas_due_ms: int = 0
-    _sent_counters: monitoring.Counters | None = None
+    _sent_counters: monitoring.BrokerCounters | None = None
     _sent_transactions: list[monitoring.CoordinatedTransaction] = []
 
     def describe_replicas(
         self, message: monitoring.DescribeReplicas, received: Received, turn: Turn
     ) -> None:
-        turn.send(received.source, self._whole(message.request, 0, turn))
+        turn.send(received.source, self._full_status(message.request, 0, turn))
 
     def describe_connections(
         self, message: monitoring.DescribeConnections, received: Received, turn: Turn
     ) -> None:
         connections = self._connections.by_number.values()
         over_tcp = [connection for connection in connections if connection.number >= 0]
-        described = list(map(client_usage.described, over_tcp[-CONNECTIONS_MAX:]))
+        described = list(map(client_usage.describe_connection, over_tcp[-CONNECTIONS_MAX:]))
         closed = list(self._connections.closed)
         turn.send(received.source, monitoring.Connections(message.request, described, closed))
 
@@ -87,13 +87,13 @@ class Status(msgspec.Struct, eq=False):
         )
 
     def watch(self, message: monitoring.Watch, received: Received, turn: Turn) -> None:
-        if self._watchers.watch(received.source, message, turn):
-            request, number = self._watchers.number(received.source)
-            turn.send(received.source, self._whole(request, number, turn))
+        if self._watchers.start_or_renew(received.source, message, turn):
+            request, number = self._watchers.next_message_number(received.source)
+            turn.send(received.source, self._full_status(request, number, turn))
 
     def update_watchers(self, due: WatchersDue, turn: Turn) -> None:
         """Send to all watchers what has changed since the last message, if anything has."""
-        sources = self._watchers.due(turn)
+        sources = self._watchers.due_watchers(turn)
         if not sources:
             self._sent.clear()
             return
@@ -103,7 +103,7 @@ class Status(msgspec.Struct, eq=False):
             changed, gone = self._changed_replicas()
             pause_ms = min(len(self._state.replicas) * MS_PER_REPLICA, REPLICAS_MS_MAX)
             self._replicas_due_ms = turn.now_ms + pause_ms
-        counters = self._counters(turn.now_ms)
+        counters = self._collect_counters(turn.now_ms)
         transactions = self._open_transactions(turn)
         if (
             not changed
@@ -114,9 +114,9 @@ class Status(msgspec.Struct, eq=False):
             return
         self._sent_counters, self._sent_transactions = counters, transactions
         for source in sources:
-            request, number = self._watchers.number(source)
+            request, number = self._watchers.next_message_number(source)
             turn.send(
-                source, self._replicas(request, number, changed, gone, counters, transactions)
+                source, self._status_message(request, number, changed, gone, counters, transactions)
             )
 
     def _changed_replicas(self) -> tuple[list[monitoring.ReplicaState], list[TopicPartition]]:
@@ -124,7 +124,7 @@ class Status(msgspec.Struct, eq=False):
         gone = [tp for tp in self._sent if tp not in self._state.replicas]
         changed = []
         for tp, replica in self._state.replicas.items():
-            now = _figures(replica)
+            now = _status_fingerprint(replica)
             if self._sent.get(tp) != now:
                 self._sent[tp] = now
                 changed.append(self._replica_set.describe(replica))
@@ -132,21 +132,21 @@ class Status(msgspec.Struct, eq=False):
             del self._sent[tp]
         return changed, gone
 
-    def _whole(self, request: int, number: int, turn: Turn) -> monitoring.Replicas:
+    def _full_status(self, request: int, number: int, turn: Turn) -> monitoring.Replicas:
         replicas = self._replica_set
         everything = [
             replicas.describe(replica) for _, replica in sorted(self._state.replicas.items())
         ]
-        counters, transactions = self._counters(turn.now_ms), self._open_transactions(turn)
-        return self._replicas(request, number, everything, [], counters, transactions)
+        counters, transactions = self._collect_counters(turn.now_ms), self._open_transactions(turn)
+        return self._status_message(request, number, everything, [], counters, transactions)
 
-    def _replicas(
+    def _status_message(
         self,
         request: int,
         number: int,
         replicas: list[monitoring.ReplicaState],
         gone: Sequence[TopicPartition],
-        counters: monitoring.Counters,
+        counters: monitoring.BrokerCounters,
         transactions: list[monitoring.CoordinatedTransaction],
     ) -> monitoring.Replicas:
         state, notices = self._state, self._replica_set.notices
@@ -165,15 +165,17 @@ class Status(msgspec.Struct, eq=False):
         ]
         return sorted(transactions, key=lambda described: described.started_ms)[:TRANSACTIONS_MAX]
 
-    def _counters(self, now_ms: int) -> monitoring.Counters:
-        self._traffic.keep(self._state.image.topics)
+    def _collect_counters(self, now_ms: int) -> monitoring.BrokerCounters:
+        self._traffic.retain_topics(self._state.image.topics)
         clients = self._connections
         requests, connections = self.meter()
         topics = {
-            name: monitoring.Traffic(traffic.bytes_in, traffic.bytes_out, traffic.records_in)
+            name: monitoring.TrafficCounters(
+                traffic.bytes_in, traffic.bytes_out, traffic.records_in
+            )
             for name, traffic in self._traffic.by_topic.items()
         }
-        return monitoring.Counters(
+        return monitoring.BrokerCounters(
             self._traffic.total(),
             topics,
             requests,
@@ -184,7 +186,7 @@ class Status(msgspec.Struct, eq=False):
         )
 
 
-def _figures(replica: Replica) -> tuple[object, ...]:
+def _status_fingerprint(replica: Replica) -> tuple[object, ...]:
     """Return everything that `LocalReplicas.describe` depends on, in a form that is cheap to
     compare."""
     log = replica.log

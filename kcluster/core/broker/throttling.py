@@ -20,23 +20,25 @@ FOLLOWER_RATE: Final = "follower.replication.throttled.rate"
 FOLLOWER_REPLICAS: Final = "follower.replication.throttled.replicas"
 
 
-def configure(throttles: Throttles, image: ClusterImage, settings: Settings) -> None:
+def configure_throttles(throttles: Throttles, image: ClusterImage, settings: Settings) -> None:
     """Set the limits anew. Call this when settings, leaders or ISRs have changed."""
     limited = {
-        id: rate for id in image.brokers if (rate := _rate_of(image, settings, id)) is not None
+        id: rate
+        for id in image.brokers
+        if (rate := _follower_rate_limit(image, settings, id)) is not None
     }
     shares = {}
     if limited:
-        leaders = _leaders_of_laggards(image)
+        leaders = _leaders_of_throttled(image)
         shares = {id: rate // max(len(leaders.get(id, ())), 1) for id, rate in limited.items()}
     throttles.configure(settings.int(LEADER_RATE), shares)
 
 
-def _rate_of(image: ClusterImage, settings: Settings, broker: int) -> int | None:
+def _follower_rate_limit(image: ClusterImage, settings: Settings, broker: int) -> int | None:
     """How many bytes per second may be sent to a broker in total; None for no limit."""
     layers = (
-        image.overrides(BROKER_RESOURCE, str(broker)),
-        image.overrides(BROKER_RESOURCE, ""),
+        image.config_overrides(BROKER_RESOURCE, str(broker)),
+        image.config_overrides(BROKER_RESOURCE, ""),
         settings.static,
     )
     for layer in layers:
@@ -46,12 +48,12 @@ def _rate_of(image: ClusterImage, settings: Settings, broker: int) -> int | None
     return None
 
 
-def _leaders_of_laggards(image: ClusterImage) -> dict[int, set[int]]:
+def _leaders_of_throttled(image: ClusterImage) -> dict[int, set[int]]:
     """For each broker that has throttled replicas out of sync: the leaders of their partitions."""
     leaders: dict[int, set[int]] = {}
     for name, topic in image.topics.items():
         throttled = throttled_replicas(
-            image.overrides(TOPIC_RESOURCE, name).get(FOLLOWER_REPLICAS, "")
+            image.config_overrides(TOPIC_RESOURCE, name).get(FOLLOWER_REPLICAS, "")
         )
         if not throttled:
             continue

@@ -19,7 +19,7 @@ from kcluster.wire.messages.create_topics import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.forwards import Forwards
+    from kcluster.core.broker.forwards import RequestForwarder
     from kcluster.core.turn import Turn
 
 VERSION: Final = 7
@@ -29,7 +29,7 @@ Then = Callable[["Turn", ErrorCode, list[CreatableTopicResult]], None]
 
 
 def create_topics(
-    forwards: Forwards,
+    forwards: RequestForwarder,
     turn: Turn,
     topics: list[CreatableTopic],
     timeout_ms: int,
@@ -38,9 +38,11 @@ def create_topics(
 ) -> None:
     """Have the controller create topics, and call `then` with its response in a later turn."""
 
-    def done(later: Turn, error: int, body: memoryview | None) -> None:
+    def on_response(later: Turn, error: int, body: memoryview | None) -> None:
         results = [] if body is None else decode(CreateTopicsResponse, body, VERSION).topics
         then(later, ErrorCode(error), results)
 
     request = encode(CreateTopicsRequest(topics=topics, timeout_ms=timeout_ms), VERSION)
-    forwards.send(turn, CreateTopicsRequest.KEY, VERSION, request, client_id, timeout_ms, done)
+    forwards.send(
+        turn, CreateTopicsRequest.KEY, VERSION, request, client_id, timeout_ms, on_response
+    )

@@ -5,37 +5,37 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection
 
-from kcluster.wire.bus.monitoring import Traffic
+from kcluster.wire.bus.monitoring import TrafficCounters
 
 
 class TrafficCounts:
     def __init__(self) -> None:
-        self.by_topic: dict[str, Traffic] = defaultdict(Traffic)
-        self._deleted = Traffic()
+        self.by_topic: dict[str, TrafficCounters] = defaultdict(TrafficCounters)
+        self._deleted = TrafficCounters()
         """The traffic of all deleted topics together, so that the total never falls."""
 
-    def wrote(self, topic: str, size: int, records: int) -> None:
+    def count_write(self, topic: str, size: int, records: int) -> None:
         traffic = self.by_topic[topic]
         traffic.bytes_in += size
         traffic.records_in += records
 
-    def read(self, topic: str, size: int) -> None:
+    def count_read(self, topic: str, size: int) -> None:
         self.by_topic[topic].bytes_out += size
 
-    def keep(self, topics: Collection[str]) -> None:
+    def retain_topics(self, topics: Collection[str]) -> None:
         """Keep the counts of these topics. Those of all others, which were deleted, remain only in
         the total."""
         for topic in [topic for topic in self.by_topic if topic not in topics]:
-            _add(self._deleted, self.by_topic.pop(topic))
+            _add_traffic(self._deleted, self.by_topic.pop(topic))
 
-    def total(self) -> Traffic:
-        total = Traffic()
+    def total(self) -> TrafficCounters:
+        total = TrafficCounters()
         for traffic in (self._deleted, *self.by_topic.values()):
-            _add(total, traffic)
+            _add_traffic(total, traffic)
         return total
 
 
-def _add(total: Traffic, traffic: Traffic) -> None:
+def _add_traffic(total: TrafficCounters, traffic: TrafficCounters) -> None:
     total.bytes_in += traffic.bytes_in
     total.bytes_out += traffic.bytes_out
     total.records_in += traffic.records_in

@@ -23,14 +23,14 @@ import msgspec
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.verification import UNCERTAIN
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import HEADER_BYTES, read_header
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.broker.verification import Verification
+    from kcluster.core.broker.verification import TransactionVerifier
     from kcluster.core.turn import Turn
     from kcluster.wire.messages.produce import ProduceRequest
 
@@ -45,11 +45,11 @@ Append = Callable[["Turn", dict[TopicPartition, ApiError]], object]
 """(turn, refused): appends the batches of a request and responds to it. `refused` has the errors of
 partitions whose batches must not be appended."""
 
-Key = tuple[str, Producer]
+Key = tuple[str, ProducerIdAndEpoch]
 """(transactional id, producer)"""
 
 
-class Waiting(msgspec.Struct, eq=False):
+class PendingProduce(msgspec.Struct, eq=False):
     """A Produce request that is not appended yet, and what is known about its partitions."""
 
     call: Call
@@ -63,7 +63,7 @@ class Waiting(msgspec.Struct, eq=False):
     """See `verification.Verified`."""
     size: int = 0
 
-    def keep(self) -> None:
+    def copy_batches(self) -> None:
         """Copy the batches, because the received frame is valid only during its turn."""
         for topic in self.request.topic_data:
             for data in topic.partition_data:
@@ -74,10 +74,10 @@ class Waiting(msgspec.Struct, eq=False):
 class TransactionalProduce:
     """All Produce requests of transactions that a broker has not appended yet."""
 
-    def __init__(self, state: BrokerState, verification: Verification) -> None:
+    def __init__(self, state: BrokerState, verification: TransactionVerifier) -> None:
         self._state = state
         self._verification = verification
-        self._waiting: dict[Key, deque[Waiting]] = {}
+        self._waiting: dict[Key, deque[PendingProduce]] = {}
         """In the order of arrival. The first one waits for the coordinator."""
         self._count = 0
         self._bytes = 0
@@ -86,24 +86,24 @@ class TransactionalProduce:
         """Call `append` when the coordinator knows the partitions, now or later. The connection is
         closed instead if the broker may no longer serve clients then."""
         assert request.transactional_id is not None
-        producers, sequences = self._transactional(request)
-        producer = next(iter(producers), Producer(-1, -1))
+        producers, sequences = self._scan_batches(request)
+        producer = next(iter(producers), ProducerIdAndEpoch(-1, -1))
         adds = call.header.api_version >= ADDING_VERSION
-        arrived = Waiting(call, request, append, producer.id, sequences, adds)
+        arrived = PendingProduce(call, request, append, producer.id, sequences, adds)
         if len(producers) != 1:
             # There is nothing to verify, or the request is refused as by Kafka's ReplicaManager.
             arrived.errors = dict.fromkeys(sequences, ErrorCode.INVALID_PRODUCER_ID_MAPPING)
-            self._append(turn, arrived)
+            self._append_request(turn, arrived)
             return
         key = request.transactional_id, producer
         queue = self._waiting.get(key)
-        if queue is None and not self._unverified(key, arrived):
-            self._append(turn, arrived)
+        if queue is None and not self._unverified_partitions(key, arrived):
+            self._append_request(turn, arrived)
         elif self._count >= LIMITS.unverified_requests or self._bytes >= LIMITS.unverified_bytes:
             arrived.errors = dict.fromkeys(sequences, ErrorCode.COORDINATOR_NOT_AVAILABLE)
-            self._append(turn, arrived)
+            self._append_request(turn, arrived)
         else:
-            arrived.keep()
+            arrived.copy_batches()
             self._count += 1
             self._bytes += arrived.size
             if queue is not None:
@@ -112,12 +112,12 @@ class TransactionalProduce:
                 self._waiting[key] = deque([arrived])
                 self._serve_queue(turn, key)
 
-    def _transactional(
+    def _scan_batches(
         self, request: ProduceRequest
-    ) -> tuple[set[Producer], dict[TopicPartition, int]]:
+    ) -> tuple[set[ProducerIdAndEpoch], dict[TopicPartition, int]]:
         """Return the producers of a request's transactional batches, and the first sequence number
         in each partition that has such a batch."""
-        producers: set[Producer] = set()
+        producers: set[ProducerIdAndEpoch] = set()
         sequences: dict[TopicPartition, int] = {}
         for topic in request.topic_data:
             name = topic.name or self._state.image.topic_names.get(topic.topic_id, "")
@@ -126,11 +126,11 @@ class TransactionalProduce:
                     continue
                 header = read_header(data.records)
                 if header.is_transactional and header.producer_id >= 0:
-                    producers.add(Producer(header.producer_id, header.producer_epoch))
+                    producers.add(ProducerIdAndEpoch(header.producer_id, header.producer_epoch))
                     sequences[TopicPartition(name, data.index)] = header.base_sequence
         return producers, sequences
 
-    def _unverified(self, key: Key, waiting: Waiting) -> list[TopicPartition]:
+    def _unverified_partitions(self, key: Key, waiting: PendingProduce) -> list[TopicPartition]:
         """The partitions about which the coordinator must be asked."""
         _, producer = key
         return [
@@ -145,37 +145,41 @@ class TransactionalProduce:
         queue = self._waiting[key]
         while queue:
             waiting = queue[0]
-            if self._unverified(key, waiting):
+            if self._unverified_partitions(key, waiting):
                 # librdkafka sends a request for each partition, so ask about those behind as well.
-                partitions = {tp: None for queued in queue for tp in self._unverified(key, queued)}
+                partitions = {
+                    tp: None for queued in queue for tp in self._unverified_partitions(key, queued)
+                }
                 try:
-                    self._ask(turn, key, list(partitions), adds=waiting.adds)
+                    self._request_verification(turn, key, list(partitions), adds=waiting.adds)
                     return
                 except ApiError as error:
-                    self._refuse(key, dict.fromkeys(partitions, error.code))
+                    self._set_errors(key, dict.fromkeys(partitions, error.code))
             queue.popleft()
             self._count -= 1
             self._bytes -= waiting.size
-            self._append(turn, waiting)
+            self._append_request(turn, waiting)
         del self._waiting[key]
 
-    def _ask(self, turn: Turn, key: Key, partitions: list[TopicPartition], *, adds: bool) -> None:
+    def _request_verification(
+        self, turn: Turn, key: Key, partitions: list[TopicPartition], *, adds: bool
+    ) -> None:
         """Ask the transaction coordinator about these partitions, and continue with the queue when
         it responds. Raise ApiError when there is no coordinator."""
 
-        def responded(later: Turn, errors: dict[TopicPartition, ErrorCode]) -> None:
-            self._refuse(key, errors)
+        def on_verified(later: Turn, errors: dict[TopicPartition, ErrorCode]) -> None:
+            self._set_errors(key, errors)
             self._serve_queue(later, key)
 
         id, producer = key
-        self._verification.verify(turn, id, producer, partitions, responded, adds=adds)
+        self._verification.verify(turn, id, producer, partitions, on_verified, adds=adds)
 
-    def _refuse(self, key: Key, errors: dict[TopicPartition, ErrorCode]) -> None:
+    def _set_errors(self, key: Key, errors: dict[TopicPartition, ErrorCode]) -> None:
         """Note the errors for all requests that wait now. Later ones lead to a new request."""
         for waiting in self._waiting[key]:
             waiting.errors |= errors
 
-    def _check_sequences(self, waiting: Waiting) -> None:
+    def _check_sequences(self, waiting: PendingProduce) -> None:
         """With version 2 of the protocol, the first batch of a producer in a log has sequence 0.
         Another one must not overtake it (KAFKA-18202)."""
         for tp, sequence in waiting.sequences.items():
@@ -186,18 +190,20 @@ class TransactionalProduce:
             if sequence and is_first and tp not in waiting.errors:
                 waiting.errors[tp] = ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
 
-    def _append(self, turn: Turn, waiting: Waiting) -> None:
+    def _append_request(self, turn: Turn, waiting: PendingProduce) -> None:
         call = waiting.call
         if waiting.adds:
             self._check_sequences(waiting)
         if self._state.may_serve:
-            waiting.append(turn, {tp: _refusal(e, call) for tp, e in waiting.errors.items()})
+            waiting.append(
+                turn, {tp: _verification_error(e, call) for tp, e in waiting.errors.items()}
+            )
         else:
             # Another broker may lead the partitions by now (INV-19). The client tries again.
             call.close(turn)
 
 
-def _refusal(error: ErrorCode, call: Call) -> ApiError:
+def _verification_error(error: ErrorCode, call: Call) -> ApiError:
     """The error for the client, as in Kafka's AddPartitionsToTxnManager and ReplicaManager."""
     if error in UNCERTAIN:
         # Clients repeat the request after this error, and do not look for another leader.

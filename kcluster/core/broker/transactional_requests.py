@@ -29,19 +29,19 @@ from kcluster.errors import ErrorCode
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
-    from kcluster.core.broker.transactions import Transactions
+    from kcluster.core.broker.transactions import TransactionCoordinator
     from kcluster.core.coordinators.transactions.shard import TransactionShard
-    from kcluster.core.coordinators.transactions.transaction import Producer
+    from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 
 BUSY_MS: Final = 1_000
 
-Respond = Callable[["Turn", ErrorCode, "Producer | None"], None]
+Respond = Callable[["Turn", ErrorCode, "ProducerIdAndEpoch | None"], None]
 Act = Callable[["Turn", "TransactionShard", "TransactionalRequest"], None]
 """(turn, shard, request): tries to carry out the request, and calls `request.on_result` with the
 result. It may raise ApiError instead."""
 
 
-class TryAgain(Timer, msgspec.Struct):
+class TransactionalRetryDue(Timer, msgspec.Struct):
     """The transactional id of this request is not busy any more, or the request has become the
     first one of its id."""
 
@@ -75,10 +75,12 @@ class TransactionalRequest(Waiter):
             return
         self._all.deadlines.remove(self)
         self._all.transactions.serve(
-            turn, self._id, lambda later, shard: self._act(later, shard, self), self.done
+            turn, self._id, lambda later, shard: self._act(later, shard, self), self.on_result
         )
 
-    def done(self, turn: Turn, error: ErrorCode, producer: Producer | None = None) -> None:
+    def on_result(
+        self, turn: Turn, error: ErrorCode, producer: ProducerIdAndEpoch | None = None
+    ) -> None:
         shard = self._all.transactions.shard_of(self._id)
         left_ms = self._until_ms - turn.now_ms
         if (
@@ -90,12 +92,12 @@ class TransactionalRequest(Waiter):
             self._finish(turn, error, producer)
             return
         self._all.deadlines.add(turn, left_ms, self)
-        shard.when_idle(self._id, lambda later: later.after(0, TryAgain(self)))
+        shard.when_idle(self._id, lambda later: later.after(0, TransactionalRetryDue(self)))
 
     def expire(self, turn: Turn) -> None:
         self._finish(turn, ErrorCode.CONCURRENT_TRANSACTIONS, None)
 
-    def _finish(self, turn: Turn, error: ErrorCode, producer: Producer | None) -> None:
+    def _finish(self, turn: Turn, error: ErrorCode, producer: ProducerIdAndEpoch | None) -> None:
         self._has_responded = True
         queue = self._queue
         is_first = queue[0] is self
@@ -104,14 +106,14 @@ class TransactionalRequest(Waiter):
             del self._all.by_id[self._id]
         elif is_first:
             # In a turn of its own, because many may wait for the same id.
-            turn.after(0, TryAgain(queue[0]))
+            turn.after(0, TransactionalRetryDue(queue[0]))
         self._respond(turn, error, producer)
 
 
 class TransactionalRequests:
     """All such requests of a broker that have no response yet."""
 
-    def __init__(self, transactions: Transactions, deadlines: Deadlines) -> None:
+    def __init__(self, transactions: TransactionCoordinator, deadlines: Deadlines) -> None:
         self.transactions = transactions
         self.deadlines = deadlines
         self.by_id: dict[str, deque[TransactionalRequest]] = {}
@@ -131,7 +133,9 @@ class TransactionalRequests:
         """Serve the request of a transactional producer. `fenced_version` is the first version of
         its API with PRODUCER_FENCED. Before, the error is INVALID_PRODUCER_EPOCH (KIP-588)."""
 
-        def respond_in_version(later: Turn, error: ErrorCode, producer: Producer | None) -> None:
+        def respond_in_version(
+            later: Turn, error: ErrorCode, producer: ProducerIdAndEpoch | None
+        ) -> None:
             if error == ErrorCode.PRODUCER_FENCED and call.header.api_version < fenced_version:
                 error = ErrorCode.INVALID_PRODUCER_EPOCH
             respond(later, error, producer)

@@ -21,19 +21,19 @@ from kcluster.wire.messages.create_topics import CreatableTopic
 
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
-    from kcluster.core.broker.forwards import Forwards
+    from kcluster.core.broker.forwards import RequestForwarder
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.producer_ids import ProducerIds
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.shard import ShardLog
     from kcluster.core.coordinators.transactions.shard import TransactionShard
-    from kcluster.core.coordinators.transactions.transaction import Transaction
+    from kcluster.core.coordinators.transactions.transaction import TransactionMetadata
 
 ABORTED_PER_TURN: Final = 100
 """How many overdue transactions are aborted in one turn. This takes about 10 ms."""
 
 
-class EndedTransactions:
+class TransactionEndReporter:
     """Reports the transactions that producers end. Programs may end hundreds in a second, and the
     journal would soon have nothing else. So if there are many, it has only their number."""
 
@@ -53,7 +53,7 @@ class EndedTransactions:
         else:
             self._aborted += 1
 
-    def sum_up(self, turn: Turn) -> None:
+    def report_totals(self, turn: Turn) -> None:
         """Report how many transactions have ended without an event of their own, at most once in
         each period. Call this regularly."""
         if (self._committed or self._aborted) and turn.now_ms - self._summed_up_ms >= PERIOD_MS:
@@ -62,12 +62,12 @@ class EndedTransactions:
             self._summed_up_ms = turn.now_ms
 
 
-class Transactions(CoordinatorTopic["TransactionShard"]):
+class TransactionCoordinator(CoordinatorTopic["TransactionShard"]):
     def __init__(
         self,
         state: BrokerState,
         pending_work: PendingWork,
-        forwards: Forwards,
+        forwards: RequestForwarder,
         deadlines: Deadlines,
         producer_ids: ProducerIds,
         bus_requests: BusRequests,
@@ -76,7 +76,7 @@ class Transactions(CoordinatorTopic["TransactionShard"]):
         self._deadlines = deadlines
         self._producer_ids = producer_ids
         self._bus_requests = bus_requests
-        self.ended = EndedTransactions()
+        self.ended = TransactionEndReporter()
 
     def _new_shard(self, log: ShardLog) -> TransactionShard:
         from kcluster.core.coordinators.transactions.shard import (  # noqa: PLC0415 - see above
@@ -95,14 +95,14 @@ class Transactions(CoordinatorTopic["TransactionShard"]):
             self._deadlines,
             settings,
             lambda: state.image,
-            self._producer_ids.ask,
+            self._producer_ids.allocate,
             self._bus_requests.send,
             self.ended.add,
         )
 
-    def creatable(self) -> CreatableTopic:
+    def topic_definition(self) -> CreatableTopic:
         settings = self._state.settings
-        return self._creatable(
+        return self._define_topic(
             settings.int("transaction.state.log.num.partitions"),
             settings.int("transaction.state.log.replication.factor"),
             min_insync_replicas=settings.text("transaction.state.log.min.isr"),
@@ -110,7 +110,7 @@ class Transactions(CoordinatorTopic["TransactionShard"]):
             unclean_leader_election_enable="false",
         )
 
-    def find(self, id: str) -> Transaction | None:
+    def find(self, id: str) -> TransactionMetadata | None:
         """The state of an id. Raises ApiError when this broker does not coordinate it, or is still
         loading it."""
         shard = self.shard_of(id)
@@ -119,7 +119,7 @@ class Transactions(CoordinatorTopic["TransactionShard"]):
         shard.check_active()
         return shard.describe(id)
 
-    def all(self) -> Iterator[tuple[str, Transaction]]:
+    def all_transactions(self) -> Iterator[tuple[str, TransactionMetadata]]:
         """All ids with their states. Raises ApiError while a shard is being loaded, because the
         list would be incomplete."""
         for _, shard in sorted(self.shards.items()):
@@ -139,5 +139,5 @@ class Transactions(CoordinatorTopic["TransactionShard"]):
         """Delete some ids that were not used for long. Returns whether there may be more."""
         has_more = False
         for shard in self.shards.values():
-            has_more |= shard.expire(turn)
+            has_more |= shard.expire_ids(turn)
         return has_more

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from kcluster.core.broker.clock_jump import ClockJump
     from kcluster.core.broker.context import BrokerContext
     from kcluster.core.broker.controller_channel import ControllerChannel
-    from kcluster.core.broker.replicas import Replicas
-    from kcluster.core.broker.roles import Roles
+    from kcluster.core.broker.replicas import LocalReplicas
+    from kcluster.core.broker.roles import ReplicaRoles
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.follower import IncomingStreams
     from kcluster.core.replication.streams import OutgoingStreams
@@ -61,7 +61,7 @@ class ProbeDue(Timer, msgspec.Struct):
     pass
 
 
-class LagDue(Timer, msgspec.Struct):
+class LagCheckDue(Timer, msgspec.Struct):
     pass
 
 
@@ -72,7 +72,7 @@ class RetentionDue(Timer, msgspec.Struct):
     """The logs that are still to be checked in this round; empty at the start of a round."""
 
 
-class OffsetsDue(Timer, msgspec.Struct):
+class OffsetExpiryDue(Timer, msgspec.Struct):
     """The timer for deleting the expired offsets of groups."""
 
 
@@ -84,7 +84,7 @@ class TransactionalIdsDue(Timer, msgspec.Struct):
     """The timer for deleting transactional ids that have not been used for a long time."""
 
 
-class ProducersDue(Timer, msgspec.Struct):
+class ProducerExpiryDue(Timer, msgspec.Struct):
     """The timer for removing the state of producers that have not written for a long time."""
 
 
@@ -100,7 +100,7 @@ class FlushDue(Timer, msgspec.Struct):
     pass
 
 
-class MarksDue(Timer, msgspec.Struct):
+class WatermarkCheckpointDue(Timer, msgspec.Struct):
     """The timer for writing the checkpoint of high watermarks."""
 
 
@@ -108,12 +108,12 @@ class RecoveryPointsDue(Timer, msgspec.Struct):
     pass
 
 
-class Upkeep(msgspec.Struct, eq=False, dict=True):
+class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
     _state: BrokerState
     _context: BrokerContext
-    _replica_set: Replicas
+    _replica_set: LocalReplicas
     _checkpoints: Checkpoints
-    _roles: Roles
+    _roles: ReplicaRoles
     _outgoing: OutgoingStreams
     _incoming: IncomingStreams
     _channel: ControllerChannel
@@ -124,17 +124,17 @@ class Upkeep(msgspec.Struct, eq=False, dict=True):
 
     def __post_init__(self) -> None:
         self.events: dict[type[Any], Callable[[Any, Turn], None]] = {
-            ProbeDue: self._probe,
-            LagDue: self._shrink_isrs,
-            RetentionDue: self._retain,
-            OffsetsDue: self._expire_offsets,
+            ProbeDue: self._on_probe_due,
+            LagCheckDue: self._shrink_isrs,
+            RetentionDue: self._on_retention_due,
+            OffsetExpiryDue: self._expire_offsets,
             OverdueTransactionsDue: self._abort_overdue,
             TransactionalIdsDue: self._expire_transactional_ids,
-            ProducersDue: self._check_producers,
-            DeletionDue: lambda event, turn: event.carry_out(turn),
+            ProducerExpiryDue: self._on_producer_expiry_due,
+            DeletionDue: lambda event, turn: event.delete_paths(turn),
             ClockJumpDue: self._continue_clock_jump,
-            FlushDue: self._flush,
-            MarksDue: self._checkpoint_marks,
+            FlushDue: self._flush_logs,
+            WatermarkCheckpointDue: self._checkpoint_watermarks,
             RecoveryPointsDue: self._checkpoint_recovery_points,
             **self.compactions.events,
         }
@@ -142,18 +142,18 @@ class Upkeep(msgspec.Struct, eq=False, dict=True):
     def begin(self, turn: Turn) -> None:
         settings = self._state.settings
         self.compactions.begin(turn)
-        turn.at_next(PROBE_INTERVAL_MS, ProbeDue())
-        turn.after(max(self._state.lag_max_ms // 2, 1), LagDue())
+        turn.at_next_interval(PROBE_INTERVAL_MS, ProbeDue())
+        turn.after(max(self._state.lag_max_ms // 2, 1), LagCheckDue())
         retention_ms = settings.int("log.retention.check.interval.ms")
         turn.after(min(retention_ms, FIRST_RETENTION_MS), RetentionDue())
-        turn.after(settings.int("offsets.retention.check.interval.ms"), OffsetsDue())
+        turn.after(settings.int("offsets.retention.check.interval.ms"), OffsetExpiryDue())
         turn.after(settings.int(ABORT_INTERVAL), OverdueTransactionsDue())
         turn.after(settings.int(REMOVE_INTERVAL), TransactionalIdsDue())
-        turn.after(settings.int(PRODUCERS_INTERVAL), ProducersDue())
-        turn.after(self._checkpoint_ms(MARKS_INTERVAL), MarksDue())
-        turn.after(self._checkpoint_ms(RECOVERY_POINTS_INTERVAL), RecoveryPointsDue())
+        turn.after(settings.int(PRODUCERS_INTERVAL), ProducerExpiryDue())
+        turn.after(self._checkpoint_interval_ms(MARKS_INTERVAL), WatermarkCheckpointDue())
+        turn.after(self._checkpoint_interval_ms(RECOVERY_POINTS_INTERVAL), RecoveryPointsDue())
 
-    def seal(self, message: Seal, received: Received, turn: Turn) -> None:
+    def roll_for_snapshot(self, message: Seal, received: Received, turn: Turn) -> None:
         """Begin new segments, because a snapshot will be saved."""
         if self._state.is_closing:
             return
@@ -163,24 +163,24 @@ class Upkeep(msgspec.Struct, eq=False, dict=True):
                 self._context.pending_work.mark_dirty(replica)
         turn.send(received.source, Sealed(message.number))
 
-    def _shrink_isrs(self, event: LagDue, turn: Turn) -> None:
-        turn.after(max(self._state.lag_max_ms // 2, 1), LagDue())
+    def _shrink_isrs(self, event: LagCheckDue, turn: Turn) -> None:
+        turn.after(max(self._state.lag_max_ms // 2, 1), LagCheckDue())
         self._roles.shrink_isrs(turn)
 
-    def _probe(self, event: ProbeDue, turn: Turn) -> None:
-        turn.at_next(PROBE_INTERVAL_MS, ProbeDue())
-        self._outgoing.probe(turn.now_ms)
+    def _on_probe_due(self, event: ProbeDue, turn: Turn) -> None:
+        turn.at_next_interval(PROBE_INTERVAL_MS, ProbeDue())
+        self._outgoing.send_probes(turn.now_ms)
         self._incoming.acknowledge_idle_streams(turn)
-        self._context.producer_ids.look(turn)
-        self._context.transactions.ended.sum_up(turn)
-        self._channel.report_failures(turn, self._roles.is_counted_on)
+        self._context.producer_ids.request_block_if_needed(turn)
+        self._context.transactions.ended.report_totals(turn)
+        self._channel.report_failures(turn, self._roles.is_leader_or_in_isr)
         if not self._is_flush_armed and any(
             replica.log.config.flush_ms < LONG_MAX for replica in self._state.replicas.values()
         ):
             self._is_flush_armed = True
             turn.after(1, FlushDue())
 
-    def _flush(self, event: FlushDue, turn: Turn) -> None:
+    def _flush_logs(self, event: FlushDue, turn: Turn) -> None:
         """Sync logs whose oldest unsynced record is older than the topic's `flush.ms`. The timer
         runs only when a topic has this setting."""
         timed = [
@@ -201,10 +201,10 @@ class Upkeep(msgspec.Struct, eq=False, dict=True):
             return
         from kcluster.core.broker.cleanup import clean_up  # noqa: PLC0415 - rarely needed
 
-        response = clean_up(message, self._state, self.compactions, self._retain_some, turn)
+        response = clean_up(message, self._state, self.compactions, self._delete_old_segments, turn)
         turn.send(received.source, response)
 
-    def clock_moved(self, message: MoveClock, received: Received, turn: Turn) -> None:
+    def on_clock_moved(self, message: MoveClock, received: Received, turn: Turn) -> None:
         """Do at once what is due at the new time, and then respond. The supervisor repeats its
         message until it has the response."""
         if self._state.is_closing or turn.clock.ahead_ms < message.ahead_ms:
@@ -213,7 +213,7 @@ class Upkeep(msgspec.Struct, eq=False, dict=True):
             from kcluster.core.broker.clock_jump import ClockJump  # noqa: PLC0415 - rarely needed
 
             work = ClockJump(
-                self._context, self.compactions, self._retain_some, self._expire_producers
+                self._context, self.compactions, self._delete_old_segments, self._expire_producers
             )
             self._due = ClockJumpDue(message, work)
             self._continue_clock_jump(self._due, turn)
@@ -229,17 +229,17 @@ class Upkeep(msgspec.Struct, eq=False, dict=True):
         else:
             turn.after(CLOCK_JUMP_PAUSE_MS, event)
 
-    def _retain(self, event: RetentionDue, turn: Turn) -> None:
+    def _on_retention_due(self, event: RetentionDue, turn: Turn) -> None:
         state = self._state
         if not self._has_checked_producers:
             # Kafka also drops expired producers when it loads a log. Without this, a cluster that
             # never runs for a whole interval would keep them for ever.
             self._expire_producers(turn)
-        rest = self._retain_some(event.rest or list(state.replicas), turn)
+        rest = self._delete_old_segments(event.rest or list(state.replicas), turn)
         interval_ms = state.settings.int("log.retention.check.interval.ms")
-        _repeat(turn, RetentionDue(rest), interval_ms, has_more=bool(rest))
+        _reschedule(turn, RetentionDue(rest), interval_ms, has_more=bool(rest))
 
-    def _retain_some(self, logs: list[TopicPartition], turn: Turn) -> list[TopicPartition]:
+    def _delete_old_segments(self, logs: list[TopicPartition], turn: Turn) -> list[TopicPartition]:
         """Delete old segments of these logs, of a few in each turn. Returns the others.
 
         Only the leader decides which segments are old. Its followers take over its log start
@@ -258,13 +258,13 @@ class Upkeep(msgspec.Struct, eq=False, dict=True):
                 try:
                     trimmed += bool(replica.log.apply_retention(turn, decides=decides))
                 except CorruptLogError as error:
-                    self._context.pending_work.damaged(replica, error)
+                    self._context.pending_work.fail_corrupt_log(replica, error)
                     continue
                 self._context.pending_work.mark_dirty(replica)
         return rest
 
-    def _check_producers(self, event: ProducersDue, turn: Turn) -> None:
-        turn.after(self._state.settings.int(PRODUCERS_INTERVAL), ProducersDue())
+    def _on_producer_expiry_due(self, event: ProducerExpiryDue, turn: Turn) -> None:
+        turn.after(self._state.settings.int(PRODUCERS_INTERVAL), ProducerExpiryDue())
         self._expire_producers(turn)
 
     def _expire_producers(self, turn: Turn) -> None:
@@ -275,40 +275,40 @@ class Upkeep(msgspec.Struct, eq=False, dict=True):
                 if not replica.offline:
                     replica.log.expire_producers(turn)
 
-    def _expire_offsets(self, event: OffsetsDue, turn: Turn) -> None:
+    def _expire_offsets(self, event: OffsetExpiryDue, turn: Turn) -> None:
         has_more = self._context.groups.expire(turn)
         if self._context.used_shares is not None:
             self._context.used_shares.states.forget_deleted_topics(turn)
         interval_ms = self._state.settings.int("offsets.retention.check.interval.ms")
-        _repeat(turn, OffsetsDue(), interval_ms, has_more=has_more)
+        _reschedule(turn, OffsetExpiryDue(), interval_ms, has_more=has_more)
 
     def _abort_overdue(self, event: OverdueTransactionsDue, turn: Turn) -> None:
         has_more = self._context.transactions.abort_overdue(turn)
         interval_ms = self._state.settings.int(ABORT_INTERVAL)
-        _repeat(turn, OverdueTransactionsDue(), interval_ms, has_more=has_more)
+        _reschedule(turn, OverdueTransactionsDue(), interval_ms, has_more=has_more)
 
     def _expire_transactional_ids(self, event: TransactionalIdsDue, turn: Turn) -> None:
         has_more = self._context.transactions.expire(turn)
         interval_ms = self._state.settings.int(REMOVE_INTERVAL)
-        _repeat(turn, TransactionalIdsDue(), interval_ms, has_more=has_more)
+        _reschedule(turn, TransactionalIdsDue(), interval_ms, has_more=has_more)
 
-    def _checkpoint_marks(self, event: MarksDue, turn: Turn) -> None:
-        turn.after(self._checkpoint_ms(MARKS_INTERVAL), MarksDue())
+    def _checkpoint_watermarks(self, event: WatermarkCheckpointDue, turn: Turn) -> None:
+        turn.after(self._checkpoint_interval_ms(MARKS_INTERVAL), WatermarkCheckpointDue())
         self._checkpoints.write_high_watermarks(turn, self._state.replicas.values())
-        self._replica_set.mend_indexes(turn)
+        self._replica_set.rebuild_stale_indexes(turn)
 
     def _checkpoint_recovery_points(self, event: RecoveryPointsDue, turn: Turn) -> None:
-        turn.after(self._checkpoint_ms(RECOVERY_POINTS_INTERVAL), RecoveryPointsDue())
+        turn.after(self._checkpoint_interval_ms(RECOVERY_POINTS_INTERVAL), RecoveryPointsDue())
         self._checkpoints.write_recovery_points(turn, self._state.replicas.values())
 
-    def _checkpoint_ms(self, setting: str) -> int:
+    def _checkpoint_interval_ms(self, setting: str) -> int:
         """The interval of this setting. With 0 or less, Kafka writes the checkpoint only once
         (`KafkaScheduler.schedule`). Here the default is used, so that a recovery stays short."""
         interval_ms = self._state.settings.int(setting)
         return interval_ms if interval_ms > 0 else Settings().int(setting)
 
 
-def _repeat(turn: Turn, task: Timer, interval_ms: int, *, has_more: bool) -> None:
+def _reschedule(turn: Turn, task: Timer, interval_ms: int, *, has_more: bool) -> None:
     """Start the task again after its interval, or after a short pause if it has more to delete or
     abort."""
     turn.after(min(EXPIRY_PAUSE_MS, interval_ms) if has_more else interval_ms, task)

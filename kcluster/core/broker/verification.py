@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from kcluster.basics.model import NO_LEADER, TopicPartition, by_topic
+from kcluster.basics.model import NO_LEADER, TopicPartition, partitions_by_topic
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.add_partitions_to_txn import (
     AddPartitionsToTxnRequest,
@@ -30,9 +30,9 @@ from kcluster.wire.messages.add_partitions_to_txn import (
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.broker.transactions import Transactions
-    from kcluster.core.coordinators.transactions.transaction import Producer
-    from kcluster.core.log.unfinished_transactions import Guard
+    from kcluster.core.broker.transactions import TransactionCoordinator
+    from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
+    from kcluster.core.log.unfinished_transactions import VerificationGuard
     from kcluster.core.turn import Turn
 
 Verified = Callable[["Turn", dict[TopicPartition, ErrorCode]], None]
@@ -53,12 +53,12 @@ UNCERTAIN = frozenset(
 """Errors that say nothing about the transaction. The client has to repeat its request."""
 
 
-class Verification(msgspec.Struct, eq=False):
+class TransactionVerifier(msgspec.Struct, eq=False):
     _state: BrokerState
-    _transactions: Transactions
+    _transactions: TransactionCoordinator
     _bus_requests: BusRequests
 
-    def is_needed(self, tp: TopicPartition, producer: Producer, *, adds: bool) -> bool:
+    def is_needed(self, tp: TopicPartition, producer: ProducerIdAndEpoch, *, adds: bool) -> bool:
         """Whether the coordinator must be asked before the producer's next batch is appended here.
         For `adds`, see `verify`."""
         replica = self._state.replicas.get(tp)
@@ -73,7 +73,7 @@ class Verification(msgspec.Struct, eq=False):
         self,
         turn: Turn,
         id: str,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
         partitions: Collection[TopicPartition],
         done: Verified,
         *,
@@ -91,18 +91,18 @@ class Verification(msgspec.Struct, eq=False):
         # this epoch belongs to the transaction before.
         end_epoch = producer.epoch + adds
         guards = {
-            tp: self._state.replicas[tp].log.producers.transactions.guard(
+            tp: self._state.replicas[tp].log.producers.transactions.get_or_create_guard(
                 producer.id, producer.epoch, end_epoch
             )
             for tp in partitions
         }
 
-        def responded(later: Turn, response: AddPartitionsToTxnResponse | None) -> None:
-            results = _results(response)
+        def on_response(later: Turn, response: AddPartitionsToTxnResponse | None) -> None:
+            results = _partition_errors(response)
             errors: dict[TopicPartition, ErrorCode] = {}
             for tp, guard in guards.items():
                 error = results.get(tp, ErrorCode.COORDINATOR_NOT_AVAILABLE)
-                if error := self._conclude(tp, producer.id, guard, error):
+                if error := self._resolve_guard(tp, producer.id, guard, error):
                     errors[tp] = error
             done(later, errors)
 
@@ -113,11 +113,11 @@ class Verification(msgspec.Struct, eq=False):
             verify_only=not adds,
             topics=[
                 AddPartitionsToTxnTopic(name=topic, partitions=indexes)
-                for topic, indexes in by_topic(guards).items()
+                for topic, indexes in partitions_by_topic(guards).items()
             ],
         )
         request = AddPartitionsToTxnRequest(transactions=[transaction])
-        self._bus_requests.send(turn, coordinator, request, responded)
+        self._bus_requests.send(turn, coordinator, request, on_response)
 
     def _coordinator_of(self, id: str) -> int:
         partition = self._transactions.partition_of(id)
@@ -127,8 +127,8 @@ class Verification(msgspec.Struct, eq=False):
                 return state.leader
         raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
 
-    def _conclude(
-        self, tp: TopicPartition, producer_id: int, guard: Guard, error: ErrorCode
+    def _resolve_guard(
+        self, tp: TopicPartition, producer_id: int, guard: VerificationGuard, error: ErrorCode
     ) -> ErrorCode:
         """The result for a partition, from the coordinator's response and the guard."""
         replica = self._state.replicas.get(tp)
@@ -145,7 +145,9 @@ class Verification(msgspec.Struct, eq=False):
         return error
 
 
-def _results(response: AddPartitionsToTxnResponse | None) -> dict[TopicPartition, ErrorCode]:
+def _partition_errors(
+    response: AddPartitionsToTxnResponse | None,
+) -> dict[TopicPartition, ErrorCode]:
     return {
         TopicPartition(topic.name, part.partition_index): ErrorCode(part.partition_error_code)
         for result in (response.results_by_transaction if response is not None else ())

@@ -6,10 +6,10 @@
                                |  session expired, process ended, or new incarnation      |
                                +----------------------------------------------------------+
 
-The metadata has the lasting state of a broker (`BrokerImage`). A `Session` has the state that only
-this incarnation of the controller needs: deadlines, how far the broker has applied the metadata,
-and what was sent to it. When the controller starts, it gives each unfenced broker a full session
-(REP-6).
+The metadata has the lasting state of a broker (`BrokerImage`). A `BrokerSession` has the state that
+only this incarnation of the controller needs: deadlines, how far the broker has applied the
+metadata, and what was sent to it. When the controller starts, it gives each unfenced broker a full
+session (REP-6).
 
 The broker epoch is the offset of the registration record (KIP-631), so it rises with every
 incarnation. A notice that a process has ended names its incarnation, and does not affect later
@@ -25,10 +25,10 @@ from collections.abc import Collection, Sequence
 
 import msgspec
 
-from kcluster.basics.model import address_text
+from kcluster.basics.model import format_address
 from kcluster.config import Settings
-from kcluster.core.controller.decision import Decision
-from kcluster.core.controller.partitions import Partitions
+from kcluster.core.controller.decision import MetadataDecision
+from kcluster.core.controller.partitions import PartitionControl
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.traces import BrokerFenced, BrokerRegistered, BrokerUnfenced, Cause
@@ -38,7 +38,7 @@ RUNNING_STATES = ("starting", "running", "paused")
 """States of a process that has not ended."""
 
 
-class Session(msgspec.Struct):
+class BrokerSession(msgspec.Struct):
     """What this controller knows of one broker. All offsets are exclusive ends in the metadata
     log."""
 
@@ -70,11 +70,11 @@ class Session(msgspec.Struct):
     ignored: the broker may have received a refusal and withdrawn the change."""
 
 
-class Brokers:
+class BrokerSessions:
     def __init__(
         self,
         image: ClusterImage,
-        partitions: Partitions,
+        partitions: PartitionControl,
         settings: Settings,
         expected: Sequence[int],
     ) -> None:
@@ -85,7 +85,7 @@ class Brokers:
         self._check_ms = self.session_timeout_ms // 8 if is_periodic else 1
         """Sessions end at a multiple of this time. Kafka checks them eight times in a session, from
         4.0 on (`QuorumController.maybeFenceStaleBrokerPeriodNs`)."""
-        self.sessions: dict[int, Session] = {}
+        self.sessions: dict[int, BrokerSession] = {}
         self.expected = tuple(sorted(expected))
         """The brokers that a start of the cluster waits for."""
         self._dead: dict[int, int] = {}
@@ -101,12 +101,12 @@ class Brokers:
 
     # --- start ----------------------------------------------------------------------------
 
-    def give_sessions(self, now_ms: int, end_offset: int) -> None:
+    def restore_sessions(self, now_ms: int, end_offset: int) -> None:
         """Give each registered broker a session after the metadata was loaded. The brokers are
         assumed to have the metadata up to `end_offset`; their heartbeats show if they do not."""
         self._loaded_ms = now_ms
         for id, broker in sorted(self.image.brokers.items()):
-            self.sessions[id] = Session(
+            self.sessions[id] = BrokerSession(
                 id,
                 broker.incarnation,
                 broker.broker_epoch,
@@ -116,7 +116,7 @@ class Brokers:
                 is_silent=broker.is_fenced,
             )
 
-    def prolong(self, now_ms: int) -> None:
+    def extend_sessions(self, now_ms: int) -> None:
         """Give all brokers a full session, because this process was stalled and could not receive
         their heartbeats."""
         for session in self.sessions.values():
@@ -141,17 +141,17 @@ class Brokers:
         has_session = session is not None and not session.is_silent
         return has_session or (process is not None and process.state in RUNNING_STATES)
 
-    def end_start(self, decision: Decision) -> None:
+    def finish_startup(self, decision: MetadataDecision) -> None:
         """End the start of the cluster: elect leaders, then move leaderships away from brokers that
         have asked to shut down meanwhile."""
-        self.partitions.started(decision)
+        self.partitions.finish_startup(decision)
         for _, session in sorted(self.sessions.items()):
             if session.shutdown_offset >= 0:
-                self._shut_down(decision, session)
+                self._prepare_shutdown(decision, session)
 
     # --- registration ---------------------------------------------------------------------
 
-    def refusal(self, message: Register) -> str:
+    def registration_error(self, message: Register) -> str:
         """Return why a broker's registration is refused, or an empty string if it is accepted."""
         if message.broker_id < 0:
             return f"{message.broker_id} is not a valid broker id: ids cannot be negative"
@@ -165,19 +165,19 @@ class Brokers:
         if is_successor and message.follows_silent_end and self.image.is_alive(message.broker_id):
             # Kafka's ClusterControlManager.registerBroker refuses while the old session is valid.
             return "the session of its last process has not ended (DUPLICATE_BROKER_REGISTRATION)"
-        for broker in self.image.alive():
+        for broker in self.image.alive_brokers():
             is_other = broker.id != message.broker_id
             if is_other and (broker.host, broker.port) == (message.host, message.port):
-                where = address_text(message.host, message.port)
+                where = format_address(message.host, message.port)
                 return f"broker {broker.id} already uses the address {where}"
         return ""
 
     def is_dead(self, broker_id: int, incarnation: int) -> bool:
         return incarnation <= self._dead.get(broker_id, -1)
 
-    def register(self, decision: Decision, message: Register) -> None:
-        """Register a new incarnation of a broker, or the same one again. `refusal` must have
-        returned an empty string."""
+    def register(self, decision: MetadataDecision, message: Register) -> None:
+        """Register a new incarnation of a broker, or the same one again. `registration_error` must
+        have returned an empty string."""
         id = message.broker_id
         known = self.image.brokers.get(id)
         session = self.sessions.get(id)
@@ -186,9 +186,9 @@ class Brokers:
             # keeps its epoch.
             if session is None or session.incarnation != message.incarnation:
                 session = self._open_session(decision, known.broker_epoch, message)
-            self._touch(session, decision.now_ms)
-            self.partitions.reported(id, message.logs)
-            self.partitions.elect(decision)
+            self._renew_session(session, decision.now_ms)
+            self.partitions.record_log_ends(id, message.logs)
+            self.partitions.elect_leaders(decision)
             return
         if known is not None and not known.is_fenced:
             self.fence(decision, [id], Cause.BROKER_RESTARTED)
@@ -206,13 +206,15 @@ class Brokers:
                 message.rack,
             )
         )
-        decision.trace(BrokerRegistered(id, broker_epoch, message.restart))
-        self.partitions.registered(id, message.logs)
-        self.partitions.lost_data(decision, id, is_all=message.restart == "lossy")
+        decision.add_trace(BrokerRegistered(id, broker_epoch, message.restart))
+        self.partitions.on_broker_registered(id, message.logs)
+        self.partitions.on_data_lost(decision, id, is_all=message.restart == "lossy")
         self._open_session(decision, broker_epoch, message)
 
-    def _open_session(self, decision: Decision, broker_epoch: int, message: Register) -> Session:
-        session = Session(
+    def _open_session(
+        self, decision: MetadataDecision, broker_epoch: int, message: Register
+    ) -> BrokerSession:
+        session = BrokerSession(
             message.broker_id,
             message.incarnation,
             broker_epoch,
@@ -225,7 +227,9 @@ class Brokers:
 
     # --- heartbeat ------------------------------------------------------------------------
 
-    def session(self, source: int, source_epoch: int, broker_epoch: int) -> Session | None:
+    def find_session(
+        self, source: int, source_epoch: int, broker_epoch: int
+    ) -> BrokerSession | None:
         """Return the session of the broker that sent a message, or None when its incarnation or its
         broker epoch is not the current one."""
         session = self.sessions.get(source)
@@ -237,51 +241,53 @@ class Brokers:
             return None
         return session
 
-    def heartbeat(self, decision: Decision, session: Session, message: Heartbeat) -> None:
-        self._touch(session, decision.now_ms)
+    def handle_heartbeat(
+        self, decision: MetadataDecision, session: BrokerSession, message: Heartbeat
+    ) -> None:
+        self._renew_session(session, decision.now_ms)
         session.applied = message.metadata_offset
         session.nonce = message.nonce
         broker = self.image.brokers[session.broker_id]
         if message.wants_shutdown:
-            self._shut_down(decision, session)
+            self._prepare_shutdown(decision, session)
         elif broker.is_fenced and session.applied >= session.unfence_offset:
             decision.add(r.BrokerUnfenced(broker.id, broker.broker_epoch))
-            decision.trace(BrokerUnfenced(broker.id, broker.broker_epoch))
+            decision.add_trace(BrokerUnfenced(broker.id, broker.broker_epoch))
             fenced_ms = self._fenced_ms.get(broker.id, self._loaded_ms)
             self._outages_ms[broker.id] = decision.now_ms - fenced_ms
-            self.partitions.elect(decision)
+            self.partitions.elect_leaders(decision)
 
     def outage_ms(self, broker_id: int) -> int:
         """Return how long the broker was down before it was last unfenced. Time before the start of
         this controller does not count."""
         return self._outages_ms.get(broker_id, 0)
 
-    def _touch(self, session: Session, now_ms: int) -> None:
+    def _renew_session(self, session: BrokerSession, now_ms: int) -> None:
         session.deadline_ms = now_ms + self.session_timeout_ms
         session.is_confirmed = True
         session.is_silent = False
 
-    def heard_ms(self, session: Session) -> int:
+    def last_contact_ms(self, session: BrokerSession) -> int:
         """Return the monotonic time at which the broker's last message arrived."""
         return session.deadline_ms - self.session_timeout_ms
 
-    def forget(self, broker_id: int) -> None:
+    def remove_broker(self, broker_id: int) -> None:
         """Remove a broker that is unregistered. Its messages are ignored until it registers again,
         and a start no longer waits for it."""
         self.sessions.pop(broker_id, None)
         self.expected = tuple(id for id in self.expected if id != broker_id)
 
-    def _shut_down(self, decision: Decision, session: Session) -> None:
+    def _prepare_shutdown(self, decision: MetadataDecision, session: BrokerSession) -> None:
         """Move leaderships away from a broker that wants to shut down. This is repeated at each of
         its heartbeats, because other replicas may have joined ISRs and can lead now."""
         broker = self.image.brokers[session.broker_id]
         if not broker.is_shutting_down:
             decision.add(r.BrokerShuttingDown(broker.id, broker.broker_epoch))
-        self.partitions.move_away(decision, broker.id)
+        self.partitions.move_leaderships(decision, broker.id)
         if decision.records or session.shutdown_offset < 0:
             session.shutdown_offset = decision.next_offset
 
-    def may_shut_down(self, session: Session) -> bool:
+    def may_shut_down(self, session: BrokerSession) -> bool:
         """Whether the broker may stop: its leaderships have moved as far as possible, and the new
         leaders know it, so that no partition is without a leader. This also holds when the broker
         has been fenced meanwhile."""
@@ -295,7 +301,7 @@ class Brokers:
             )
         )
 
-    def may_newly_shut_down(self) -> list[Session]:
+    def ready_for_shutdown(self) -> list[BrokerSession]:
         """Return the sessions of the brokers that may stop now and have not been told so. They are
         told at once, instead of at their next heartbeat."""
         waiting = [s for _, s in sorted(self.sessions.items()) if s.shutdown_offset >= 0]
@@ -303,23 +309,25 @@ class Brokers:
 
     # --- fencing --------------------------------------------------------------------------
 
-    def fence(self, decision: Decision, brokers: Collection[int], cause: str) -> None:
+    def fence(self, decision: MetadataDecision, brokers: Collection[int], cause: str) -> None:
         """Fence all of `brokers` that are not fenced yet, and elect new leaders, in one step."""
-        fenced = [broker for broker in self.image.alive() if broker.id in brokers]
+        fenced = [broker for broker in self.image.alive_brokers() if broker.id in brokers]
         for broker in fenced:
             decision.add(r.BrokerFenced(broker.id, broker.broker_epoch))
             session = self.sessions.get(broker.id)
-            silent_ms = decision.now_ms - self.heard_ms(session) if session is not None else -1
-            decision.trace(BrokerFenced(broker.id, cause, silent_ms))
+            silent_ms = (
+                decision.now_ms - self.last_contact_ms(session) if session is not None else -1
+            )
+            decision.add_trace(BrokerFenced(broker.id, cause, silent_ms))
             self._fenced_ms[broker.id] = decision.now_ms
-            self.partitions.forget_reports(broker.id)
-        self.partitions.fenced(decision, [broker.id for broker in fenced], cause)
+            self.partitions.forget_log_ends(broker.id)
+        self.partitions.on_brokers_fenced(decision, [broker.id for broker in fenced], cause)
         for broker in fenced:
             session = self.sessions.get(broker.id)
             if session is not None:
                 session.unfence_offset = decision.next_offset
 
-    def expire(self, decision: Decision) -> None:
+    def expire_sessions(self, decision: MetadataDecision) -> None:
         """Fence the brokers whose sessions have expired."""
         expired = [
             id
@@ -334,15 +342,17 @@ class Brokers:
         deadlines = [s.deadline_ms for s in self.sessions.values() if not s.is_silent]
         return min(deadlines) + -min(deadlines) % self._check_ms if deadlines else None
 
-    def died(self, decision: Decision, broker_id: int, incarnation: int) -> None:
+    def on_process_exit(self, decision: MetadataDecision, broker_id: int, incarnation: int) -> None:
         """Fence a broker whose process has exited, unless a later incarnation has registered
         meanwhile."""
-        self._ended(broker_id, incarnation)
+        self._mark_dead(broker_id, incarnation)
         broker = self.image.brokers.get(broker_id)
         if broker is not None and broker.incarnation <= incarnation:
             self.fence(decision, [broker_id], Cause.PROCESS_ENDED)
 
-    def announced(self, decision: Decision, processes: Collection[ProcessState]) -> None:
+    def on_process_states(
+        self, decision: MetadataDecision, processes: Collection[ProcessState]
+    ) -> None:
         """Fence the brokers whose processes have exited, according to the supervisor's list of all
         processes. A broker keeps its session if it is not in the list, or has ended silently."""
         self._announced = {process.id: process for process in processes}
@@ -354,7 +364,7 @@ class Brokers:
             if broker is None or process.has_silent_end:
                 continue
             if broker.incarnation <= last_ended:
-                self._ended(process.id, last_ended)
+                self._mark_dead(process.id, last_ended)
                 ended.append(process.id)
             elif is_living and broker.incarnation == process.incarnation:
                 session = self.sessions.get(process.id)
@@ -362,7 +372,7 @@ class Brokers:
                     session.is_confirmed = True
         self.fence(decision, ended, Cause.PROCESS_ENDED)
 
-    def _ended(self, broker_id: int, incarnation: int) -> None:
+    def _mark_dead(self, broker_id: int, incarnation: int) -> None:
         self._dead[broker_id] = max(incarnation, self._dead.get(broker_id, -1))
         session = self.sessions.get(broker_id)
         if session is not None and session.incarnation <= incarnation:

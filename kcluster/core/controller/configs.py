@@ -14,9 +14,9 @@ from kcluster.config import Settings, check_topic_config
 from kcluster.config.altering import check_broker_change
 from kcluster.config.brokers import synonyms_of
 from kcluster.config.definition import Definition
-from kcluster.config.groups import check_group_config, check_group_together
+from kcluster.config.groups import check_group_bounds, check_group_config
 from kcluster.config.releases import STORES_MIN_ISR, is_since
-from kcluster.config.topics import MIN_ISR, check_topic_together
+from kcluster.config.topics import MIN_ISR, check_topic_conflicts
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import (
@@ -98,15 +98,15 @@ def check_config(settings: Settings, resource: int, name: str, key: str, value: 
     return check_broker_change(key, value, is_for_all_brokers=not name)
 
 
-def check_together(settings: Settings, resource: int, overrides: Mapping[str, str]) -> None:
+def check_config_conflicts(settings: Settings, resource: int, overrides: Mapping[str, str]) -> None:
     """Check that the settings of a resource do not contradict each other. Raises ApiError."""
     if resource == TOPIC_RESOURCE:
-        check_topic_together(settings.topic_values(overrides))
+        check_topic_conflicts(settings.topic_values(overrides))
     elif resource == GROUP_RESOURCE:
-        check_group_together(overrides, settings.int)
+        check_group_bounds(overrides, settings.int)
 
 
-def alter_each(
+def alter_resources(
     context: DecisionContext,
     request: Any,
     one: type[Any],
@@ -131,8 +131,8 @@ def alter_each(
             changes = changes_of(context, entry)
             if resource == BROKER_RESOURCE:
                 _check_min_isr(context.settings, name, changes)
-            after = {**context.image.overrides(resource, name), **changes}
-            check_together(
+            after = {**context.image.config_overrides(resource, name), **changes}
+            check_config_conflicts(
                 context.settings,
                 resource,
                 {key: value for key, value in after.items() if value is not None},
@@ -164,7 +164,7 @@ def _check_min_isr(settings: Settings, broker: str, changes: Mapping[str, str | 
     raise ApiError(ErrorCode.INVALID_CONFIG, f"{problem} while ELR is enabled.")
 
 
-def refuse_nulls(names: list[str]) -> None:
+def reject_null_values(names: list[str]) -> None:
     """Raise ApiError if `names`, the settings that need a value and have none, is not empty."""
     if names:
         raise ApiError(
@@ -178,13 +178,13 @@ def change_configs(
     """Add records for these changes, which have been checked. None removes an override."""
     image = context.image
     for key, value in sorted(changes.items()):
-        if image.overrides(resource, name).get(key) != value:
+        if image.config_overrides(resource, name).get(key) != value:
             context.decision.add(r.ConfigChanged(resource, name, key, value))
     if resource == BROKER_RESOURCE and not name:
-        context.settings.dynamic = dict(image.overrides(BROKER_RESOURCE, ""))
+        context.settings.dynamic = dict(image.config_overrides(BROKER_RESOURCE, ""))
     if resource != GROUP_RESOURCE and any(key in changes for key in CLUSTER_WIDE_ONLY):
         topics = [name] if resource == TOPIC_RESOURCE else None
-        context.partitions.configs_changed(context.decision, topics)
+        context.partitions.on_configs_changed(context.decision, topics)
 
 
 _TOPIC_CONFIG, _DYNAMIC_DEFAULT, _STATIC, _DEFAULT = 1, 3, 4, 5

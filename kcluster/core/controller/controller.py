@@ -27,15 +27,15 @@ import msgspec
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.config import Settings
 from kcluster.core.controller.apis import decide_request
-from kcluster.core.controller.brokers import Brokers, Session
-from kcluster.core.controller.decision import Decision
-from kcluster.core.controller.outbox import ForwardTimer, Outbox
-from kcluster.core.controller.partitions import Partitions
-from kcluster.core.controller.topics import DecisionContext, check_case
+from kcluster.core.controller.brokers import BrokerSession, BrokerSessions
+from kcluster.core.controller.decision import MetadataDecision
+from kcluster.core.controller.outbox import ControllerOutbox, ForwardTimer
+from kcluster.core.controller.partitions import PartitionControl
+from kcluster.core.controller.topics import DecisionContext, check_case_collisions
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import BROKER_RESOURCE, ClusterImage
 from kcluster.core.metadata.metadata_log import MetadataLog
-from kcluster.core.metadata.responses import KeptResponses
+from kcluster.core.metadata.responses import ResponseCache
 from kcluster.core.traces import ClockAdvanced, Warned
 from kcluster.core.turn import (
     Delete,
@@ -43,9 +43,9 @@ from kcluster.core.turn import (
     DiskOperation,
     Event,
     Files,
+    ProcessStalled,
     Received,
     Request,
-    StoodStill,
     Synced,
     Timer,
     Turn,
@@ -142,22 +142,22 @@ class ControllerCore:
         self._load_once(turn)
         match event:
             case Received():
-                self._received(event, turn)
+                self._dispatch_message(event, turn)
             case Synced():
                 self.log.synced(turn, event)
             case SessionTimer():
                 self._session_timer_ms = -1
-                self._expire(turn)
+                self._expire_sessions(turn)
             case StartTimer():
-                self._end_start(turn)
+                self._finish_startup(turn)
             case ForwardTimer():
                 pass  # `outbox.publish` checks the deadlines at the end of each turn
             case RebalanceTimer():
-                self._rebalance(turn, event.is_periodic)
+                self._rebalance_leaders(turn, event.is_periodic)
             case WatchersDue():
                 self._update_watchers(turn)
-            case StoodStill():
-                self.brokers.prolong(turn.now_ms)
+            case ProcessStalled():
+                self.brokers.extend_sessions(turn.now_ms)
             case Request() | Disconnected() | Timer():
                 pass  # no Kafka clients here
 
@@ -187,13 +187,15 @@ class ControllerCore:
         self._is_loaded = True
         self.image = self.log.load(turn)
         if self._ignores_case:
-            check_case(self.image)
+            check_case_collisions(self.image)
         self._apply_dynamic_settings()
-        self.partitions = Partitions(self.image, self.settings)
-        self.brokers = Brokers(self.image, self.partitions, self.settings, self.expected_brokers)
-        self.brokers.give_sessions(turn.now_ms, self.log.end_offset)
-        self.outbox = Outbox(self.log, self.image, self.brokers)
-        with self._deciding(turn) as decision:
+        self.partitions = PartitionControl(self.image, self.settings)
+        self.brokers = BrokerSessions(
+            self.image, self.partitions, self.settings, self.expected_brokers
+        )
+        self.brokers.restore_sessions(turn.now_ms, self.log.end_offset)
+        self.outbox = ControllerOutbox(self.log, self.image, self.brokers)
+        with self._decision_scope(turn) as decision:
             if not self.image.cluster_id or self._wanted_id not in ("", self.image.cluster_id):
                 id = base64.urlsafe_b64encode(self.random.randbytes(16)).rstrip(b"=").decode()
                 decision.add(r.ClusterCreated(self._wanted_id or id))
@@ -203,22 +205,22 @@ class ControllerCore:
         self._schedule_rebalance(turn)
 
     def _apply_dynamic_settings(self) -> None:
-        self.settings.dynamic = dict(self.image.overrides(BROKER_RESOURCE, ""))
+        self.settings.dynamic = dict(self.image.config_overrides(BROKER_RESOURCE, ""))
 
     # --- decide and commit --------------------------------------------------------------------
 
     @contextmanager
-    def _deciding(self, turn: Turn) -> Iterator[Decision]:
+    def _decision_scope(self, turn: Turn) -> Iterator[MetadataDecision]:
         """Yield a new decision, and append it to the metadata log if the block ends without an
         exception."""
-        decision = self._decide(turn)
+        decision = self._new_decision(turn)
         yield decision
-        self._commit(turn, decision)
+        self._append_decision(turn, decision)
 
-    def _decide(self, turn: Turn) -> Decision:
-        return Decision(self.image, turn, self.log.end_offset)
+    def _new_decision(self, turn: Turn) -> MetadataDecision:
+        return MetadataDecision(self.image, turn, self.log.end_offset)
 
-    def _commit(self, turn: Turn, decision: Decision) -> None:
+    def _append_decision(self, turn: Turn, decision: MetadataDecision) -> None:
         if decision.records:
             self.log.append(turn, decision.records)
         for trace in decision.traces:
@@ -226,25 +228,25 @@ class ControllerCore:
 
     # --- messages -----------------------------------------------------------------------------
 
-    def _received(self, event: Received, turn: Turn) -> None:
+    def _dispatch_message(self, event: Received, turn: Turn) -> None:
         message = event.message
         match message:
             case bus.Register():
-                self._register(event, message, turn)
+                self._handle_register(event, message, turn)
             case bus.Heartbeat():
-                self._heartbeat(event, message, turn)
+                self._handle_heartbeat(event, message, turn)
             case bus.AlterPartition():
                 self._alter_partition(event, message, turn)
             case bus.AllocateProducerIds():
                 self._allocate_producer_ids(event, message, turn)
             case bus.Forward():
-                self._forward(event, message, turn)
+                self._handle_forwarded(event, message, turn)
             case bus.LogDirFailed():
-                self._log_dir_failed(event, message, turn)
+                self._on_log_dir_failed(event, message, turn)
             case bus.Died() if message.id != COORDINATOR:
-                self._died(message, turn)
+                self._on_broker_died(message, turn)
             case bus.Announce():
-                self._announced(message, turn)
+                self._on_process_states(message, turn)
             case MoveClock():
                 self._move_clock(event, message, turn)
             case bus.Freeze():
@@ -254,7 +256,7 @@ class ControllerCore:
             case monitoring.DescribeImage():
                 self.outbox.respond(event.source, monitoring.Image(message.request, -1))
             case monitoring.Watch():
-                if self._watchers.watch(event.source, message, turn):
+                if self._watchers.start_or_renew(event.source, message, turn):
                     self._respond_with_image(event.source)
             case _:
                 pass  # not for a controller; the sender repeats it or gives up
@@ -262,34 +264,34 @@ class ControllerCore:
     def _update_watchers(self, turn: Turn) -> None:
         """Send the metadata to all watchers if it has changed. It is sent completely, because it is
         small and rarely changes."""
-        sources = self._watchers.due(turn)
+        sources = self._watchers.due_watchers(turn)
         if self._watched_offset != self.log.committed_offset:
             self._watched_offset = self.log.committed_offset
             for source in sources:
                 self._respond_with_image(source)
 
     def _respond_with_image(self, source: int) -> None:
-        request, number = self._watchers.number(source)
+        request, number = self._watchers.next_message_number(source)
         self.outbox.respond(source, monitoring.Image(request, -1, number))
 
-    def _register(self, event: Received, message: bus.Register, turn: Turn) -> None:
+    def _handle_register(self, event: Received, message: bus.Register, turn: Turn) -> None:
         incarnation = message.incarnation
         if (event.source, event.source_epoch) != (message.broker_id, incarnation):
             return
         if self.is_frozen or self.brokers.is_dead(message.broker_id, incarnation):
             return
-        reason = self.brokers.refusal(message)
+        reason = self.brokers.registration_error(message)
         if reason:
             self.outbox.respond(event.source, bus.RegisterRefused(incarnation, reason))
             return
-        with self._deciding(turn) as decision:
+        with self._decision_scope(turn) as decision:
             self.brokers.register(decision, message)
         session = self.brokers.sessions[message.broker_id]
         self.outbox.respond(event.source, bus.Registered(incarnation, session.broker_epoch, -1))
-        self._heard_from_broker(turn)
+        self._advance_startup(turn)
 
-    def _heartbeat(self, event: Received, message: bus.Heartbeat, turn: Turn) -> None:
-        session = self.brokers.session(event.source, event.source_epoch, message.broker_epoch)
+    def _handle_heartbeat(self, event: Received, message: bus.Heartbeat, turn: Turn) -> None:
+        session = self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
         if session is None or message.metadata_offset > self.log.end_offset:
             unknown = bus.HeartbeatReply(
                 message.broker_epoch, message.nonce, is_fenced=True, unknown_epoch=True
@@ -303,18 +305,19 @@ class ControllerCore:
             )
             self.outbox.respond(event.source, reply)
             return
-        with self._deciding(turn) as decision:
-            self.brokers.heartbeat(decision, session, message)
-        must_report = session.broker_id in self.partitions.unreported() and self.image.is_alive(
-            session.broker_id
+        with self._decision_scope(turn) as decision:
+            self.brokers.handle_heartbeat(decision, session, message)
+        must_report = (
+            session.broker_id in self.partitions.brokers_to_report()
+            and self.image.is_alive(session.broker_id)
         )
         self._reply_to_heartbeat(session, must_report)
-        for waiting in self.brokers.may_newly_shut_down():
+        for waiting in self.brokers.ready_for_shutdown():
             self._reply_to_heartbeat(waiting, must_report=False)
         self.outbox.bring_up_to_date(session, turn)
-        self._heard_from_broker(turn)
+        self._advance_startup(turn)
 
-    def _reply_to_heartbeat(self, session: Session, must_report: bool) -> None:
+    def _reply_to_heartbeat(self, session: BrokerSession, must_report: bool) -> None:
         """Respond to a broker's heartbeat. With `must_report`, the broker is told to register
         again: it keeps its broker epoch, and reports the ends of its logs."""
         may_shut_down = self.brokers.may_shut_down(session)
@@ -331,7 +334,7 @@ class ControllerCore:
         )
 
     def _alter_partition(self, event: Received, message: bus.AlterPartition, turn: Turn) -> None:
-        session = self.brokers.session(event.source, event.source_epoch, message.broker_epoch)
+        session = self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
         error = ErrorCode.NONE
         if self.is_frozen:
             error = ErrorCode.OPERATION_NOT_ATTEMPTED
@@ -343,8 +346,8 @@ class ControllerCore:
         if message.request <= session.last_alter:
             return
         session.last_alter = message.request
-        with self._deciding(turn) as decision:
-            outcomes = self.partitions.alter(decision, event.source, message.changes)
+        with self._decision_scope(turn) as decision:
+            outcomes = self.partitions.alter_isrs(decision, event.source, message.changes)
         self.outbox.respond(event.source, bus.PartitionAltered(message.request, outcomes))
         # Kafka gives leaderships back only at its periodic check.
         if self.partitions.returned and not self.settings.like_kafka:
@@ -355,20 +358,23 @@ class ControllerCore:
     def _allocate_producer_ids(
         self, event: Received, message: bus.AllocateProducerIds, turn: Turn
     ) -> None:
-        if self.brokers.session(event.source, event.source_epoch, message.broker_epoch) is None:
+        if (
+            self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
+            is None
+        ):
             stale = bus.ProducerIdBlock(message.request, 0, 0, ErrorCode.STALE_BROKER_EPOCH)
             self.outbox.respond(event.source, stale)
             return
         first = self.image.next_producer_id
-        with self._deciding(turn) as decision:
+        with self._decision_scope(turn) as decision:
             decision.add(r.ProducerIdsAllocated(first + r.PRODUCER_ID_BLOCK))
         self.outbox.respond(
             event.source, bus.ProducerIdBlock(message.request, first, r.PRODUCER_ID_BLOCK)
         )
 
-    def _forward(self, event: Received, message: bus.Forward, turn: Turn) -> None:
+    def _handle_forwarded(self, event: Received, message: bus.Forward, turn: Turn) -> None:
         number = message.correlation
-        responses = self.image.responses.get(event.source, KeptResponses())
+        responses = self.image.responses.get(event.source, ResponseCache())
         if responses.has_ended(event.source_epoch, number):
             return
         response = responses.response(event.source_epoch, number)
@@ -381,7 +387,7 @@ class ControllerCore:
             refused = bus.Forwarded(number, ErrorCode.OPERATION_NOT_ATTEMPTED)
             self.outbox.respond(event.source, refused)
             return
-        decision = self._decide(turn)
+        decision = self._new_decision(turn)
         context = DecisionContext(
             decision,
             self.brokers,
@@ -406,63 +412,63 @@ class ControllerCore:
         else:
             # Without a change, a later incarnation of the controller may decide anew.
             self.image.replay(responded)
-        self._commit(turn, decision)
+        self._append_decision(turn, decision)
         self.outbox.respond(event.source, bus.Forwarded(number), [response])
 
-    def _log_dir_failed(self, event: Received, message: bus.LogDirFailed, turn: Turn) -> None:
-        session = self.brokers.session(event.source, event.source_epoch, message.broker_epoch)
+    def _on_log_dir_failed(self, event: Received, message: bus.LogDirFailed, turn: Turn) -> None:
+        session = self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
         if session is None or self.is_frozen:
             return
-        with self._deciding(turn) as decision:
+        with self._decision_scope(turn) as decision:
             self.partitions.log_dir_failed(decision, event.source, message.partitions)
 
-    def _died(self, message: bus.Died, turn: Turn) -> None:
+    def _on_broker_died(self, message: bus.Died, turn: Turn) -> None:
         if self.is_frozen:
             return
-        with self._deciding(turn) as decision:
-            self.brokers.died(decision, message.id, message.incarnation)
+        with self._decision_scope(turn) as decision:
+            self.brokers.on_process_exit(decision, message.id, message.incarnation)
 
-    def _announced(self, message: bus.Announce, turn: Turn) -> None:
+    def _on_process_states(self, message: bus.Announce, turn: Turn) -> None:
         if self.is_frozen:
             return
-        with self._deciding(turn) as decision:
-            self.brokers.announced(decision, message.processes)
+        with self._decision_scope(turn) as decision:
+            self.brokers.on_process_states(decision, message.processes)
         if any(session.is_confirmed for session in self.brokers.sessions.values()):
-            self._heard_from_broker(turn)
+            self._advance_startup(turn)
 
     def _move_clock(self, event: Received, message: MoveClock, turn: Turn) -> None:
         """Record a jump of the cluster's clock in the metadata. The controller itself keeps the
         real time, because nothing that it does depends on the cluster's clock."""
         by_ms = message.ahead_ms - self.image.clock.ahead_ms
         if by_ms > 0:
-            with self._deciding(turn) as decision:
+            with self._decision_scope(turn) as decision:
                 decision.add(r.ClockAdvanced(turn.real_ms, by_ms))
-                decision.trace(ClockAdvanced(by_ms, message.ahead_ms))
+                decision.add_trace(ClockAdvanced(by_ms, message.ahead_ms))
         self.outbox.respond(event.source, ClockMoved(message.number, self.image.clock.ahead_ms))
 
     # --- time -----------------------------------------------------------------------------------
 
-    def _heard_from_broker(self, turn: Turn) -> None:
+    def _advance_startup(self, turn: Turn) -> None:
         """Finish the cluster's startup if all expected brokers have registered. Otherwise start the
         time limit for that, which begins with the first broker."""
         if not self.partitions.is_starting:
             return
         if self.brokers.are_all_back():
-            self._end_start(turn)
+            self._finish_startup(turn)
         elif not self._has_start_timer:
             self._has_start_timer = True
             turn.after(START_WAIT_MS, StartTimer())
 
-    def _end_start(self, turn: Turn) -> None:
+    def _finish_startup(self, turn: Turn) -> None:
         if self.partitions.is_starting and not self.is_frozen:
-            with self._deciding(turn) as decision:
-                self.brokers.end_start(decision)
+            with self._decision_scope(turn) as decision:
+                self.brokers.finish_startup(decision)
 
-    def _expire(self, turn: Turn) -> None:
+    def _expire_sessions(self, turn: Turn) -> None:
         if self.is_frozen:
             return
-        with self._deciding(turn) as decision:
-            self.brokers.expire(decision)
+        with self._decision_scope(turn) as decision:
+            self.brokers.expire_sessions(decision)
 
     def _arm_session_timer(self, turn: Turn) -> None:
         deadline = self.brokers.next_deadline()
@@ -482,7 +488,7 @@ class ControllerCore:
             turn.after(wait_ms, RebalanceTimer(False))
         self._rebalance_ms = max(due_ms, self._rebalance_ms or due_ms)
 
-    def _rebalance(self, turn: Turn, is_periodic: bool) -> None:
+    def _rebalance_leaders(self, turn: Turn, is_periodic: bool) -> None:
         if is_periodic:
             self._schedule_rebalance(turn)
         elif self._rebalance_ms is not None and turn.now_ms < self._rebalance_ms:
@@ -493,5 +499,5 @@ class ControllerCore:
             self._rebalance_ms = None
         if self.is_frozen or not self.settings.bool("auto.leader.rebalance.enable"):
             return
-        with self._deciding(turn) as decision:
-            self.partitions.rebalance(decision, coordinators_too=is_periodic)
+        with self._decision_scope(turn) as decision:
+            self.partitions.rebalance_leaders(decision, coordinators_too=is_periodic)

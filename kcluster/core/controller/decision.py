@@ -16,7 +16,7 @@ from kcluster.core.metadata.records import Record
 from kcluster.core.turn import Turn
 
 
-class Decision:
+class MetadataDecision:
     __slots__ = ("first_offset", "image", "now_ms", "records", "traces", "wall_ms")
 
     def __init__(self, image: ClusterImage, turn: Turn, first_offset: int) -> None:
@@ -37,5 +37,5 @@ class Decision:
         self.records.append(record)
         self.image.replay(record)
 
-    def trace(self, trace: Any) -> None:
+    def add_trace(self, trace: Any) -> None:
         self.traces.append(trace)

@@ -35,11 +35,11 @@ import msgspec
 
 from kcluster.basics.model import NO_LEADER
 from kcluster.core.controller import reassignment
-from kcluster.core.controller.reassignment import Assignment
+from kcluster.core.controller.reassignment import ReplicaAssignment
 from kcluster.core.metadata.records import PartitionChanged
 
 
-class Rules(msgspec.Struct, frozen=True):
+class ElectionRules(msgspec.Struct, frozen=True):
     """The settings and brokers' states that a change of a partition depends on."""
 
     min_isr: int
@@ -68,12 +68,12 @@ class ElectionResult(msgspec.Struct, frozen=True):
 def next_state(
     state: PartitionChanged,
     isr: Collection[int],
-    rules: Rules,
+    rules: ElectionRules,
     *,
     untrusted: Collection[int] = (),
     resigned: int = NO_LEADER,
     preferred: int = NO_LEADER,
-    assignment: Assignment | None = None,
+    assignment: ReplicaAssignment | None = None,
 ) -> ElectionResult | None:
     """Return the new state of a partition, or None when nothing changes.
 
@@ -81,19 +81,19 @@ def next_state(
     although it is in the ISR. The `preferred` replica becomes the leader if it is in the ISR and
     can lead. `assignment` replaces the partition's replicas.
     """
-    assignment = assignment or reassignment.of(state)
+    assignment = assignment or reassignment.assignment_of(state)
     wanted = [id for id in assignment.replicas if id in isr and id not in untrusted]
     completed = None
     target = assignment.target
     if state.leader in target or (
         rules.elects and any(rules.can_lead(id) for id in wanted if id in target)
     ):
-        completed = reassignment.completed(assignment, wanted, rules.min_isr)
+        completed = reassignment.try_complete(assignment, wanted, rules.min_isr)
     if completed is not None:
         assignment, wanted = completed
     replicas = assignment.replicas
     min_isr = min(rules.min_isr, len(replicas))
-    elr, last_known_elr = _eligible(state, replicas, wanted, min_isr, untrusted)
+    elr, last_known_elr = _compute_elr(state, replicas, wanted, min_isr, untrusted)
     leader = state.leader
     elected_from = ""
     recovering = state.recovering and len(wanted) < len(replicas)
@@ -102,10 +102,10 @@ def next_state(
     if preferred != leader and preferred in wanted and rules.can_lead(preferred):
         leader, elected_from = preferred, "preferred"
     elif leader == NO_LEADER and rules.elects:
-        leader, elected_from = _elect(state, assignment, wanted, elr, last_known_elr, rules)
+        leader, elected_from = _elect_leader(state, assignment, wanted, elr, last_known_elr, rules)
         if elected_from == "elr":
             wanted = [leader]
-            elr, last_known_elr = _eligible(state, replicas, wanted, min_isr, untrusted)
+            elr, last_known_elr = _compute_elr(state, replicas, wanted, min_isr, untrusted)
         elif elected_from in ("unclean", "lossy"):
             # The others have to follow the log of the new leader from now on, and truncate what
             # goes beyond it. So none of them is known to be complete.
@@ -138,7 +138,7 @@ def next_state(
     return ElectionResult(after, elected_from, completed is not None)
 
 
-def _eligible(
+def _compute_elr(
     state: PartitionChanged,
     replicas: list[int],
     isr: list[int],
@@ -155,13 +155,13 @@ def _eligible(
     return elr, [id for id in replicas if id in known and id not in isr and id not in elr]
 
 
-def _elect(
+def _elect_leader(
     state: PartitionChanged,
-    assignment: Assignment,
+    assignment: ReplicaAssignment,
     isr: list[int],
     elr: list[int],
     last_known_elr: list[int],
-    rules: Rules,
+    rules: ElectionRules,
 ) -> tuple[int, str]:
     for id in isr:
         if rules.can_lead(id):

@@ -21,7 +21,7 @@ from collections.abc import Sequence
 import msgspec
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.controller.brokers import Brokers, Session
+from kcluster.core.controller.brokers import BrokerSession, BrokerSessions
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.metadata_log import MetadataLog
@@ -59,8 +59,8 @@ class UnappliedResponse(msgspec.Struct):
     deadline_ms: int
 
 
-class Outbox:
-    def __init__(self, log: MetadataLog, image: ClusterImage, brokers: Brokers) -> None:
+class ControllerOutbox:
+    def __init__(self, log: MetadataLog, image: ClusterImage, brokers: BrokerSessions) -> None:
         self.log = log
         self.image = image
         self.brokers = brokers
@@ -90,18 +90,18 @@ class Outbox:
                 if 0 <= session.sent < committed and not session.is_silent:
                     self._send_delta(session, session.sent, turn)
         while self.pending and self.pending[0].offset <= committed:
-            self._release(self.pending.popleft(), turn)
+            self._release_response(self.pending.popleft(), turn)
         self._release_applied(turn)
         return is_more
 
-    def bring_up_to_date(self, session: Session, turn: Turn) -> None:
+    def bring_up_to_date(self, session: BrokerSession, turn: Turn) -> None:
         """Send a broker the changes that it lacks according to its heartbeat."""
         if session.sent < 0 or session.applied >= self.log.committed_offset:
             return
         if turn.now_ms - session.sent_ms >= RESEND_AFTER_MS or session.sent < session.applied:
             self._send_delta(session, session.applied, turn)
 
-    def _release(self, pending: PendingResponse, turn: Turn) -> None:
+    def _release_response(self, pending: PendingResponse, turn: Turn) -> None:
         message = pending.message
         match message:
             case bus.Registered():
@@ -133,14 +133,14 @@ class Outbox:
             self._unapplied.popleft()
             turn.send(response.target, response.message, response.payload)
 
-    def _send_image(self, session: Session, turn: Turn) -> None:
+    def _send_image(self, session: BrokerSession, turn: Turn) -> None:
         committed = self.log.committed_offset
         message = bus.Registered(session.incarnation, session.broker_epoch, committed)
         turn.send(session.broker_id, message, [r.encode_all(self.log.image.records())])
         session.sent, session.sent_ms = committed, turn.now_ms
 
-    def _send_delta(self, session: Session, first_offset: int, turn: Turn) -> None:
-        records = self.log.tail(first_offset)
+    def _send_delta(self, session: BrokerSession, first_offset: int, turn: Turn) -> None:
+        records = self.log.records_since(first_offset)
         if records is None:
             self._send_image(session, turn)
             return

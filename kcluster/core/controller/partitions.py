@@ -29,9 +29,9 @@ from kcluster.config import Settings
 from kcluster.config.releases import STORES_MIN_ISR, is_before
 from kcluster.config.topics import MIN_ISR
 from kcluster.core.controller import unclean_recovery
-from kcluster.core.controller.decision import Decision
-from kcluster.core.controller.election import ElectionResult, Rules, next_state
-from kcluster.core.controller.reassignment import Assignment
+from kcluster.core.controller.decision import MetadataDecision
+from kcluster.core.controller.election import ElectionResult, ElectionRules, next_state
+from kcluster.core.controller.reassignment import ReplicaAssignment
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage, TopicImage
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.traces import (
@@ -52,7 +52,7 @@ PartitionKey = tuple[bytes, int]
 """(topic id, partition)."""
 
 
-class Partitions:
+class PartitionControl:
     def __init__(self, image: ClusterImage, settings: Settings) -> None:
         self.image = image
         self.settings = settings
@@ -64,20 +64,24 @@ class Partitions:
         """For each broker, the ends of its logs, as it reported them when it registered."""
         self.is_expected: Callable[[int], bool] = lambda _: False
         """Whether a broker is running or starting, so that unclean recovery waits for it."""
-        self._lost = {_key(state) for _, state in self._states() if _has_lost_all(state)}
+        self._lost = {
+            _partition_key(state)
+            for _, state in self._partition_states()
+            if _needs_unclean_recovery(state)
+        }
         """Partitions that need unclean recovery. Some of them may have a leader again."""
         self.returned: set[int] = set()
         """Preferred leaders that are in sync again, and whose return is not scheduled yet."""
 
     # --- state of brokers and topics ------------------------------------------------------
 
-    def registered(self, broker_id: int, logs: Iterable[LogEnd]) -> None:
+    def on_broker_registered(self, broker_id: int, logs: Iterable[LogEnd]) -> None:
         """Record the log ends with which a new incarnation of a broker has registered. Logs that
         were offline before are online again, unless `logs` says otherwise."""
         self._offline.pop(broker_id, None)
-        self.reported(broker_id, logs)
+        self.record_log_ends(broker_id, logs)
 
-    def reported(self, broker_id: int, logs: Iterable[LogEnd]) -> None:
+    def record_log_ends(self, broker_id: int, logs: Iterable[LogEnd]) -> None:
         reports = {
             (log.topic_id, log.partition): log for log in logs if not self._is_misplaced(log)
         }
@@ -90,7 +94,7 @@ class Partitions:
         topic = self.image.topic_by_id(log.topic_id)
         return topic is not None and log.topic not in ("", topic.name)
 
-    def forget_reports(self, broker_id: int) -> None:
+    def forget_log_ends(self, broker_id: int) -> None:
         """Discard the log ends that a broker has reported, because they are outdated."""
         self._reports.pop(broker_id, None)
 
@@ -99,16 +103,16 @@ class Partitions:
 
         Like Kafka before 4.1, single brokers can have their own value. The lowest one counts,
         because a leader with that value commits records that an ELR would lack."""
-        overrides = self._overrides(topic)
+        overrides = self._topic_overrides(topic)
         value = int(self.settings.topic_text(MIN_ISR, overrides))
         if MIN_ISR not in overrides and is_before(self.settings.like_kafka, STORES_MIN_ISR):
             for broker_id in self.image.brokers:
-                configs = self.image.overrides(BROKER_RESOURCE, str(broker_id))
+                configs = self.image.config_overrides(BROKER_RESOURCE, str(broker_id))
                 value = min(value, int(configs.get(MIN_ISR, value)))
         return value
 
     def allows_unclean(self, topic: TopicImage) -> bool:
-        overrides = self._overrides(topic)
+        overrides = self._topic_overrides(topic)
         text = self.settings.topic_text("unclean.leader.election.enable", overrides)
         return text.lower() == "true"
 
@@ -121,14 +125,14 @@ class Partitions:
             and key not in self._offline.get(broker_id, ())
         )
 
-    def unreported(self) -> set[int]:
+    def brokers_to_report(self) -> set[int]:
         """Return the brokers that have to report the ends of their logs, which unclean recovery
         needs."""
         unreported: set[int] = set()
         for topic_id, partition in sorted(self._lost):
             topic = self.image.topic_by_id(topic_id)
             state = topic.partitions.get(partition) if topic is not None else None
-            if state is None or not _has_lost_all(state):
+            if state is None or not _needs_unclean_recovery(state):
                 self._lost.discard((topic_id, partition))
             else:
                 unreported.update(id for id in state.replicas if id not in self._reports)
@@ -136,93 +140,101 @@ class Partitions:
 
     # --- events of brokers ----------------------------------------------------------------
 
-    def fenced(self, decision: Decision, brokers: Collection[int], cause: str) -> None:
+    def on_brokers_fenced(
+        self, decision: MetadataDecision, brokers: Collection[int], cause: str
+    ) -> None:
         """Take the leaderships away from fenced brokers and, unless the cluster is starting, remove
         them from the ISRs. All of them are handled in one step."""
-        for topic, state in self._states():
+        for topic, state in self._partition_states():
             if self.is_starting:
                 if state.leader in brokers:
-                    self._step(decision, topic, state, state.isr, cause, resigned=state.leader)
+                    self._update_partition(
+                        decision, topic, state, state.isr, cause, resigned=state.leader
+                    )
             elif state.leader == NO_LEADER or any(id in brokers for id in state.isr):
                 # Where there is no leader, unclean recovery may have waited for one of `brokers`.
                 isr = [id for id in state.isr if id not in brokers]
-                self._step(decision, topic, state, isr, cause)
+                self._update_partition(decision, topic, state, isr, cause)
 
-    def lost_data(self, decision: Decision, broker_id: int, *, is_all: bool) -> None:
+    def on_data_lost(self, decision: MetadataDecision, broker_id: int, *, is_all: bool) -> None:
         """Remove a broker from the ISR and the ELR of partitions whose records it may have lost:
         all of them after a lossy restart (`is_all`, KIP-966), and otherwise those whose logs it
         reports as damaged or does not report."""
         reports = {} if is_all else self._reports[broker_id]
         undamaged = {key for key, log in reports.items() if not log.is_damaged}
-        for topic, state in self._states():
-            if broker_id in (*state.isr, *state.elr) and _key(state) not in undamaged:
-                self._step(
+        for topic, state in self._partition_states():
+            if broker_id in (*state.isr, *state.elr) and _partition_key(state) not in undamaged:
+                self._update_partition(
                     decision, topic, state, state.isr, Cause.RECORDS_LOST, untrusted=(broker_id,)
                 )
 
-    def started(self, decision: Decision) -> None:
+    def finish_startup(self, decision: MetadataDecision) -> None:
         """End the start: remove brokers that have not returned from the ISRs, and elect leaders."""
         self.is_starting = False
-        for topic, state in self._states():
+        for topic, state in self._partition_states():
             isr = [id for id in state.isr if self.image.is_alive(id)]
             if len(isr) < len(state.isr) or state.leader == NO_LEADER or state.is_reassigning:
-                self._step(decision, topic, state, isr, Cause.NOT_BACK_IN_TIME)
+                self._update_partition(decision, topic, state, isr, Cause.NOT_BACK_IN_TIME)
 
-    def elect(self, decision: Decision, topic_id: bytes | None = None) -> None:
+    def elect_leaders(self, decision: MetadataDecision, topic_id: bytes | None = None) -> None:
         """Elect leaders for partitions without one, of one topic or of all. Also complete
         reassignments that can be completed now."""
         if self.is_starting:
             return
-        for topic, state in self._states():
+        for topic, state in self._partition_states():
             needs_election = state.leader == NO_LEADER or state.is_reassigning
             if needs_election and topic_id in (None, topic.id):
-                self._step(decision, topic, state, state.isr, Cause.CANDIDATE_RETURNED)
+                self._update_partition(decision, topic, state, state.isr, Cause.CANDIDATE_RETURNED)
 
-    def move_away(self, decision: Decision, broker_id: int) -> None:
+    def move_leaderships(self, decision: MetadataDecision, broker_id: int) -> None:
         """For a controlled shutdown, remove the broker as leader and from the ISR of each partition
         that another member of the ISR can lead. It keeps the others until it is fenced."""
         if self.is_starting:
             return
-        for topic, state in self._states():
+        for topic, state in self._partition_states():
             others = [id for id in state.isr if id != broker_id]
             if len(others) == len(state.isr) or not any(
                 self.can_lead(id, (topic.id, state.partition)) for id in others
             ):
                 continue
-            self._step(decision, topic, state, others, Cause.SHUTTING_DOWN)
+            self._update_partition(decision, topic, state, others, Cause.SHUTTING_DOWN)
 
     def log_dir_failed(
-        self, decision: Decision, broker_id: int, partitions: Iterable[PartitionKey]
+        self, decision: MetadataDecision, broker_id: int, partitions: Iterable[PartitionKey]
     ) -> None:
         failed = set(partitions)
         self._offline.setdefault(broker_id, set()).update(failed)
-        for topic, state in self._states():
+        for topic, state in self._partition_states():
             if (topic.id, state.partition) in failed:
                 isr = [id for id in state.isr if id != broker_id]
-                self._step(decision, topic, state, isr, Cause.LOG_FAILED)
+                self._update_partition(decision, topic, state, isr, Cause.LOG_FAILED)
 
-    def configs_changed(self, decision: Decision, topics: Collection[str] | None) -> None:
+    def on_configs_changed(
+        self, decision: MetadataDecision, topics: Collection[str] | None
+    ) -> None:
         """Update the partitions of `topics` (None means all) after min.insync.replicas or
         unclean.leader.election.enable may have changed. This can clear an ELR, or allow an
         election."""
-        for topic, state in self._states(topics):
-            self._step(decision, topic, state, state.isr, Cause.CONFIG_CHANGED)
+        for topic, state in self._partition_states(topics):
+            self._update_partition(decision, topic, state, state.isr, Cause.CONFIG_CHANGED)
 
-    def rebalance(self, decision: Decision, *, coordinators_too: bool) -> None:
+    def rebalance_leaders(self, decision: MetadataDecision, *, coordinators_too: bool) -> None:
         """Make preferred leaders that are in sync the leaders again. Group coordinators are moved
         only if `coordinators_too`: a librdkafka consumer that requests its offsets at that moment
         stops reading until the next rebalance."""
         if self.is_starting:
             return
-        for topic, state in self._states():
+        for topic, state in self._partition_states():
             if topic.name == OFFSETS_TOPIC and not coordinators_too:
                 continue
             preferred = state.replicas[0]
             if state.leader not in (preferred, NO_LEADER) and preferred in state.isr:
-                self._step(decision, topic, state, state.isr, Cause.REBALANCED, preferred=preferred)
+                self._update_partition(
+                    decision, topic, state, state.isr, Cause.REBALANCED, preferred=preferred
+                )
 
-    def elect_one(
-        self, decision: Decision, topic_name: str, partition: int, *, is_unclean: bool
+    def elect_on_request(
+        self, decision: MetadataDecision, topic_name: str, partition: int, *, is_unclean: bool
     ) -> None:
         """Hold the election that a client has requested. Raises ApiError when it is not needed, or
         when no replica can be elected."""
@@ -242,7 +254,7 @@ class Partitions:
                 "Leader election not needed for topic partition.",
             )
         if not self.is_starting:
-            self._step(
+            self._update_partition(
                 decision, topic, state, state.isr, Cause.REQUESTED,
                 preferred=preferred, is_unclean=is_unclean,
             )  # fmt: skip
@@ -259,24 +271,28 @@ class Partitions:
 
     def reassign(
         self,
-        decision: Decision,
+        decision: MetadataDecision,
         topic: TopicImage,
         state: PartitionChanged,
-        assignment: Assignment,
+        assignment: ReplicaAssignment,
     ) -> None:
         """Replace the replicas of a partition. Those that are removed also leave the ISR."""
-        self._step(decision, topic, state, state.isr, Cause.REASSIGNED, assignment=assignment)
+        self._update_partition(
+            decision, topic, state, state.isr, Cause.REASSIGNED, assignment=assignment
+        )
 
     # --- ISR changes that leaders propose -------------------------------------------------
 
-    def alter(
-        self, decision: Decision, broker_id: int, changes: Iterable[IsrChange]
+    def alter_isrs(
+        self, decision: MetadataDecision, broker_id: int, changes: Iterable[IsrChange]
     ) -> list[IsrOutcome]:
         """Grant or refuse each of the ISR changes that a leader proposes. The caller must have
         checked the broker epoch."""
-        return [self._alter_one(decision, broker_id, change) for change in changes]
+        return [self._alter_isr(decision, broker_id, change) for change in changes]
 
-    def _alter_one(self, decision: Decision, broker_id: int, change: IsrChange) -> IsrOutcome:
+    def _alter_isr(
+        self, decision: MetadataDecision, broker_id: int, change: IsrChange
+    ) -> IsrOutcome:
         topic = self.image.topic_by_id(change.topic_id)
         state = topic.partitions.get(change.partition) if topic is not None else None
         if topic is None or state is None:
@@ -286,11 +302,11 @@ class Partitions:
                 else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             )
             return IsrOutcome(change.topic_id, change.partition, code)
-        error = self._refusal(state, broker_id, change)
+        error = self._isr_change_error(state, broker_id, change)
         if error != ErrorCode.NONE:
-            decision.trace(IsrRefused(topic.name, change.partition, error.name))
+            decision.add_trace(IsrRefused(topic.name, change.partition, error.name))
         elif change.isr != state.isr:
-            self._step(
+            self._update_partition(
                 decision, topic, state, change.isr, Cause.FELL_BEHIND, leader_min_isr=change.min_isr
             )
             state = topic.partitions[change.partition]
@@ -303,7 +319,9 @@ class Partitions:
             topic.id, state.partition, error, state.leader_epoch, state.partition_epoch, state.isr
         )
 
-    def _refusal(self, state: PartitionChanged, broker_id: int, change: IsrChange) -> ErrorCode:
+    def _isr_change_error(
+        self, state: PartitionChanged, broker_id: int, change: IsrChange
+    ) -> ErrorCode:
         """Return the error with which a proposed ISR change is refused, or NONE. The order of
         checks is Kafka's."""
         if (
@@ -346,7 +364,7 @@ class Partitions:
 
     # --- changing one partition -----------------------------------------------------------
 
-    def _states(
+    def _partition_states(
         self, topics: Collection[str] | None = None
     ) -> Iterator[tuple[TopicImage, PartitionChanged]]:
         """Yield the partitions of these topics, or of all, sorted by topic name and index. The
@@ -356,24 +374,24 @@ class Partitions:
             for _, state in sorted(topic.partitions.items()):
                 yield topic, state
 
-    def _overrides(self, topic: TopicImage) -> dict[str, str]:
-        return self.image.overrides(TOPIC_RESOURCE, topic.name)
+    def _topic_overrides(self, topic: TopicImage) -> dict[str, str]:
+        return self.image.config_overrides(TOPIC_RESOURCE, topic.name)
 
-    def _rules(
+    def _election_rules(
         self,
         topic: TopicImage,
         state: PartitionChanged,
         *,
         is_unclean: bool,
         leader_min_isr: int | None,
-    ) -> Rules:
+    ) -> ElectionRules:
         key = (topic.id, state.partition)
         min_isr = self.min_isr(topic)
         if leader_min_isr is not None:
             # The leader may still have a lower min.insync.replicas than this controller. It then
             # moves the high watermark without the replicas that leave the ISR.
             min_isr = min(min_isr, leader_min_isr)
-        return Rules(
+        return ElectionRules(
             min_isr=min_isr,
             allows_unclean=is_unclean or self.allows_unclean(topic),
             can_lead=lambda broker_id: self.can_lead(broker_id, key),
@@ -381,9 +399,9 @@ class Partitions:
             elects=not self.is_starting,
         )
 
-    def _step(
+    def _update_partition(
         self,
-        decision: Decision,
+        decision: MetadataDecision,
         topic: TopicImage,
         state: PartitionChanged,
         isr: Collection[int],
@@ -394,12 +412,14 @@ class Partitions:
         preferred: int = NO_LEADER,
         is_unclean: bool = False,
         leader_min_isr: int | None = None,
-        assignment: Assignment | None = None,
+        assignment: ReplicaAssignment | None = None,
     ) -> None:
         outcome = next_state(
             state,
             isr,
-            self._rules(topic, state, is_unclean=is_unclean, leader_min_isr=leader_min_isr),
+            self._election_rules(
+                topic, state, is_unclean=is_unclean, leader_min_isr=leader_min_isr
+            ),
             untrusted=untrusted,
             resigned=resigned,
             preferred=preferred,
@@ -408,12 +428,12 @@ class Partitions:
         if outcome is not None:
             decision.add(outcome.state)
             for id in set(state.replicas).difference(outcome.state.replicas):
-                self._moved_away(id, _key(state))
-            if _has_lost_all(outcome.state):
-                self._lost.add(_key(outcome.state))
-            _trace(decision, topic, state, outcome, cause)
+                self._forget_replica(id, _partition_key(state))
+            if _needs_unclean_recovery(outcome.state):
+                self._lost.add(_partition_key(outcome.state))
+            _trace_partition_change(decision, topic, state, outcome, cause)
 
-    def _moved_away(self, broker_id: int, key: PartitionKey) -> None:
+    def _forget_replica(self, broker_id: int, key: PartitionKey) -> None:
         """Forget the log of a removed replica. If the broker gets one again, it has a new log."""
         self._offline.get(broker_id, set()).discard(key)
         self._reports.get(broker_id, {}).pop(key, None)
@@ -426,7 +446,7 @@ class Partitions:
         Returns NO_LEADER as long as another choice may become possible: until all replicas that
         were in sync, and all others whose brokers are running or starting, have reported the ends
         of their logs, and the chosen one can lead."""
-        key = _key(state)
+        key = _partition_key(state)
         for id in state.replicas:
             has_reported = id in self._reports
             if id in distrusted and not (has_reported and self.can_lead(id, key)):
@@ -437,10 +457,10 @@ class Partitions:
         logs = {
             id: self._reports[id].get(key, nothing)
             for id in state.replicas
-            if id in self._reports and self._may_lead(id, key)
+            if id in self._reports and self._can_lead_soon(id, key)
         }
-        flush = self.settings.topic_text("flush.messages", self._overrides(topic))
-        chosen = unclean_recovery.choose(
+        flush = self.settings.topic_text("flush.messages", self._topic_overrides(topic))
+        chosen = unclean_recovery.choose_leader(
             logs,
             able={id for id in logs if self.can_lead(id, key)},
             was_in_sync=distrusted if int(flush) == 1 and not state.recovering else (),
@@ -449,23 +469,23 @@ class Partitions:
         )
         return chosen if self.can_lead(chosen, key) else NO_LEADER
 
-    def _may_lead(self, broker_id: int, key: PartitionKey) -> bool:
+    def _can_lead_soon(self, broker_id: int, key: PartitionKey) -> bool:
         """Whether the replica can lead now, or will be able to when its broker is unfenced."""
         return self.can_lead(broker_id, key) or (
             self.is_expected(broker_id) and key not in self._offline.get(broker_id, ())
         )
 
 
-def _key(state: PartitionChanged) -> PartitionKey:
+def _partition_key(state: PartitionChanged) -> PartitionKey:
     return state.topic_id, state.partition
 
 
-def _has_lost_all(state: PartitionChanged) -> bool:
+def _needs_unclean_recovery(state: PartitionChanged) -> bool:
     return state.leader == NO_LEADER and not state.isr and not state.elr
 
 
-def _trace(
-    decision: Decision,
+def _trace_partition_change(
+    decision: MetadataDecision,
     topic: TopicImage,
     before: PartitionChanged,
     outcome: ElectionResult,
@@ -476,11 +496,11 @@ def _trace(
     if outcome.has_completed:
         cause = Cause.REASSIGNED
     if not set(before.isr) <= set(after.isr):
-        decision.trace(IsrShrunk(topic.name, after.partition, before.isr, after.isr, cause))
+        decision.add_trace(IsrShrunk(topic.name, after.partition, before.isr, after.isr, cause))
     elif len(after.isr) > len(before.isr):
-        decision.trace(IsrExpanded(topic.name, after.partition, before.isr, after.isr))
+        decision.add_trace(IsrExpanded(topic.name, after.partition, before.isr, after.isr))
     if outcome.elected_from:
-        decision.trace(
+        decision.add_trace(
             Elected(
                 topic.name,
                 after.partition,
@@ -493,25 +513,27 @@ def _trace(
         )
     if after.recovering and outcome.elected_from in ("unclean", "lossy"):
         tp = TopicPartition(topic.name, after.partition)
-        decision.trace(Warned(f"{tp}: broker {after.leader} leads although records may be missing"))
+        decision.add_trace(
+            Warned(f"{tp}: broker {after.leader} leads although records may be missing")
+        )
 
 
 def _trace_reassignment(
-    decision: Decision, topic: TopicImage, before: PartitionChanged, outcome: ElectionResult
+    decision: MetadataDecision, topic: TopicImage, before: PartitionChanged, outcome: ElectionResult
 ) -> None:
     after = outcome.state
     place = topic.name, after.partition
     if outcome.has_completed:
         gone = sorted({*before.replicas} - {*after.replicas})
-        decision.trace(
+        decision.add_trace(
             ReassignmentCompleted(*place, after.replicas, gone, after.leader, after.leader_epoch)
         )
     elif after.is_reassigning and (before.target != after.target or not before.is_reassigning):
-        decision.trace(
+        decision.add_trace(
             ReassignmentStarted(*place, before.replicas, after.target, after.adding, after.removing)
         )
     elif before.is_reassigning and not after.is_reassigning:
-        decision.trace(
+        decision.add_trace(
             ReassignmentCancelled(
                 *place, after.replicas, before.adding, after.leader, after.leader_epoch
             )

@@ -33,13 +33,13 @@ from kcluster.core.metadata.image import ClusterImage
 from kcluster.errors import ApiError, ErrorCode
 
 
-def place(
+def place_replicas(
     image: ClusterImage,
     random: Random,
     partitions: int,
     replication_factor: int,
     existing: Sequence[Sequence[int]] = (),
-    load: Load | None = None,
+    load: BrokerLoad | None = None,
 ) -> list[list[int]]:
     """Return the replicas of each new partition, the preferred leader first. `existing` has the
     replicas of the partitions that the topic has already. `load` avoids counting the partitions of
@@ -61,7 +61,9 @@ def place(
             f" replication factor of {replication_factor} cannot be reached because only"
             f" {registered} broker(s) are registered.",
         )
-    ring = _Ring(image, live, fenced, random, existing, load or Load.of_cluster(image))
+    ring = _ReplicaPlacer(
+        image, live, fenced, random, existing, load or BrokerLoad.of_cluster(image)
+    )
     return ring.assignments(partitions, replication_factor)
 
 
@@ -71,7 +73,7 @@ def initial_isr(image: ClusterImage, replicas: Sequence[int]) -> list[int]:
     return [id for id in replicas if image.is_alive(id) and not image.brokers[id].is_shutting_down]
 
 
-class Load:
+class BrokerLoad:
     """Counts the replicas and the preferred leaderships that each broker has in a set of
     partitions."""
 
@@ -81,33 +83,33 @@ class Load:
         """For each broker, the number of partitions whose preferred leader it is."""
         self.replicas: Counter[int] = Counter()
         for replicas in partitions:
-            self.count(replicas)
+            self.add_partition(replicas)
 
     @staticmethod
-    def of_cluster(image: ClusterImage) -> Load:
+    def of_cluster(image: ClusterImage) -> BrokerLoad:
         topics = image.topics.values()
-        return Load(state.target for topic in topics for state in topic.partitions.values())
+        return BrokerLoad(state.target for topic in topics for state in topic.partitions.values())
 
-    def count(self, replicas: Sequence[int]) -> None:
+    def add_partition(self, replicas: Sequence[int]) -> None:
         """Add one partition with these replicas."""
         self.leaders[replicas[0]] += 1
         for id in replicas:
             self.replicas[id] += 1
 
-    def copy(self) -> Load:
-        copy = Load()
+    def copy(self) -> BrokerLoad:
+        copy = BrokerLoad()
         copy.leaders, copy.replicas = self.leaders.copy(), self.replicas.copy()
         return copy
 
 
-class _Move(NamedTuple):
+class _ReplicaMove(NamedTuple):
     """A possible move, in which another broker replaces the follower `source` in `replicas`."""
 
     replicas: list[int]
     source: int
 
 
-class _Ring:
+class _ReplicaPlacer:
     def __init__(
         self,
         image: ClusterImage,
@@ -115,14 +117,14 @@ class _Ring:
         fenced: list[int],
         random: Random,
         existing: Sequence[Sequence[int]],
-        load: Load,
+        load: BrokerLoad,
     ) -> None:
         start = random.randrange(len(live))
         self.live = live[start:] + live[:start]
         self.fenced = fenced
         self.racks = {id: broker.rack for id, broker in image.brokers.items()}
         self.shift = len(existing)
-        self.existing = Load(existing)
+        self.existing = BrokerLoad(existing)
         """The load of the partitions that the topic had before."""
         self.topic = self.existing.copy()
         self.cluster = load.copy()
@@ -132,16 +134,16 @@ class _Ring:
     def assignments(self, partitions: int, replication_factor: int) -> list[list[int]]:
         placed = []
         for index in range(partitions):
-            replicas = self._one(replication_factor, self.shift + index)
-            self.topic.count(replicas)
-            self.cluster.count(replicas)
+            replicas = self._place_partition(replication_factor, self.shift + index)
+            self.topic.add_partition(replicas)
+            self.cluster.add_partition(replicas)
             placed.append(replicas)
         # This ends, because each step lowers the sum of the squares of the topic's counts.
-        while self._even_out(placed):
+        while self._even_out_replicas(placed):
             pass
         return placed
 
-    def _one(self, replication_factor: int, shift: int) -> list[int]:
+    def _place_partition(self, replication_factor: int, shift: int) -> list[int]:
         leader = min(self.live, key=self._rank_as_leader)
         at = self.live.index(leader)
         others = self.live[at + 1 :] + self.live[:at]
@@ -151,7 +153,7 @@ class _Ring:
         # `sorted` is stable: with equal counts, the order of the ring is kept.
         others = sorted(others, key=self._rank_as_follower)
         spare = sorted(self.fenced, key=self._rank_as_follower)
-        return self._spread(leader, [*others, *spare], replication_factor)
+        return self._spread_over_racks(leader, [*others, *spare], replication_factor)
 
     def _rank_as_leader(self, broker: int) -> tuple[int, ...]:
         """Return the sort key that puts the best leader for a new partition first. The replicas of
@@ -162,7 +164,7 @@ class _Ring:
     def _rank_as_follower(self, broker: int) -> tuple[int, ...]:
         return self.topic.replicas[broker], self.cluster.replicas[broker]
 
-    def _even_out(self, placed: list[list[int]]) -> bool:
+    def _even_out_replicas(self, placed: list[list[int]]) -> bool:
         """Take one replica from a running broker, and give one to a broker that has at least two
         fewer of the topic. Returns False when the leaders and the racks do not allow that."""
         counts = self.topic.replicas
@@ -171,7 +173,7 @@ class _Ring:
             targets = [id for id in ranked if counts[id] <= counts[source] - 2]
             if not targets:
                 break
-            moves = self._moves(placed, source)
+            moves = self._find_moves(placed, source)
             target = next((id for id in targets if id in moves), None)
             if target is None:
                 continue
@@ -185,11 +187,11 @@ class _Ring:
             return True
         return False
 
-    def _moves(self, placed: list[list[int]], source: int) -> dict[int, _Move]:
+    def _find_moves(self, placed: list[list[int]], source: int) -> dict[int, _ReplicaMove]:
         """Return, for each broker that can get a replica while `source` loses one, the last move of
         the shortest chain that does so. Each broker in between gets one replica and loses
         another."""
-        moves: dict[int, _Move] = {}
+        moves: dict[int, _ReplicaMove] = {}
         reached = [source]
         unreached = [id for id in self.live if id != source]
         for giver in reached:
@@ -198,7 +200,7 @@ class _Ring:
                     return moves
                 if giver in replicas[1:]:
                     for taker in [id for id in unreached if self._may_replace(replicas, giver, id)]:
-                        moves[taker] = _Move(replicas, giver)
+                        moves[taker] = _ReplicaMove(replicas, giver)
                         unreached.remove(taker)
                         reached.append(taker)
         return moves
@@ -210,7 +212,9 @@ class _Ring:
         others = [self.racks[id] for id in replicas if id != old]
         return others.count(self.racks[new]) <= others.count(self.racks[old])
 
-    def _spread(self, leader: int, candidates: list[int], replication_factor: int) -> list[int]:
+    def _spread_over_racks(
+        self, leader: int, candidates: list[int], replication_factor: int
+    ) -> list[int]:
         """Return a partition's replicas: the leader, then candidates from the racks that have the
         fewest replicas so far."""
         replicas = [leader]

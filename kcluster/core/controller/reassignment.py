@@ -31,7 +31,7 @@ import msgspec
 from kcluster.core.metadata.records import PartitionChanged
 
 
-class Assignment(msgspec.Struct, frozen=True):
+class ReplicaAssignment(msgspec.Struct, frozen=True):
     """The replicas of a partition. `adding` and `removing` are disjoint subsets of `replicas`."""
 
     replicas: list[int]
@@ -49,22 +49,22 @@ class Assignment(msgspec.Struct, frozen=True):
         return [id for id in self.replicas if id not in self.adding]
 
 
-def of(state: PartitionChanged) -> Assignment:
-    return Assignment(state.replicas, state.adding, state.removing)
+def assignment_of(state: PartitionChanged) -> ReplicaAssignment:
+    return ReplicaAssignment(state.replicas, state.adding, state.removing)
 
 
-def towards(state: PartitionChanged, target: Sequence[int]) -> Assignment:
+def begin_move(state: PartitionChanged, target: Sequence[int]) -> ReplicaAssignment:
     """Return the assignment during a reassignment to `target`: the wanted replicas in their order,
     then those to remove."""
-    original = of(state).original
+    original = assignment_of(state).original
     removing = sorted(set(state.replicas) - set(target))
     adding = sorted(set(target) - set(original))
-    return Assignment([*target, *removing], adding, removing)
+    return ReplicaAssignment([*target, *removing], adding, removing)
 
 
-def completed(
-    assignment: Assignment, isr: Sequence[int], min_isr: int
-) -> tuple[Assignment, list[int]] | None:
+def try_complete(
+    assignment: ReplicaAssignment, isr: Sequence[int], min_isr: int
+) -> tuple[ReplicaAssignment, list[int]] | None:
     """Return (assignment, ISR) after the reassignment, or None when it cannot be completed yet or
     there is none. `min_isr` is min.insync.replicas."""
     if not (assignment.adding or assignment.removing):
@@ -76,12 +76,12 @@ def completed(
         awaited = target
     if not set(awaited) <= set(staying) or len(staying) < max(1, min(min_isr, len(target))):
         return None
-    return Assignment(target, [], []), staying
+    return ReplicaAssignment(target, [], []), staying
 
 
-def is_needed(state: PartitionChanged, min_isr: int) -> bool:
+def is_cancel_unsafe(state: PartitionChanged, min_isr: int) -> bool:
     """Whether a cancellation could remove the only complete copy of committed records."""
-    original = of(state).original
+    original = assignment_of(state).original
     trusted = {*state.isr, *state.elr, *state.last_known_elr}
     staying = [id for id in state.isr if id in original]
     return not trusted.isdisjoint(state.adding) and len(staying) < min(min_isr, len(original))

@@ -16,10 +16,10 @@ import msgspec
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import TopicId
 from kcluster.config import Settings
-from kcluster.core.controller.brokers import Brokers
-from kcluster.core.controller.decision import Decision
-from kcluster.core.controller.partitions import Partitions
-from kcluster.core.controller.placement import Load, initial_isr
+from kcluster.core.controller.brokers import BrokerSessions
+from kcluster.core.controller.decision import MetadataDecision
+from kcluster.core.controller.partitions import PartitionControl
+from kcluster.core.controller.placement import BrokerLoad, initial_isr
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import TOPIC_RESOURCE, ClusterImage
 from kcluster.core.metadata.metadata_log import MetadataLog
@@ -33,9 +33,9 @@ METADATA_TOPIC = "__cluster_metadata"
 class DecisionContext(msgspec.Struct, dict=True):
     """Everything that a handler needs for its decision. It adds its records to `decision`."""
 
-    decision: Decision
-    brokers: Brokers
-    partitions: Partitions
+    decision: MetadataDecision
+    brokers: BrokerSessions
+    partitions: PartitionControl
     log: MetadataLog
     settings: Settings
     random: Random
@@ -49,24 +49,24 @@ class DecisionContext(msgspec.Struct, dict=True):
         return self.decision.image
 
     @functools.cached_property
-    def load(self) -> Load:
+    def load(self) -> BrokerLoad:
         """The current load of all brokers. It is counted once for each request, which may create
         thousands of topics."""
-        return Load.of_cluster(self.image)
+        return BrokerLoad.of_cluster(self.image)
 
     @functools.cached_property
-    def flat_names(self) -> dict[str, str]:
+    def names_by_metric_name(self) -> dict[str, str]:
         """The name of each topic, by its form in metrics. It is computed once for each request."""
         return {metric_name(name): name for name in sorted(self.image.topics, reverse=True)}
 
     @functools.cached_property
-    def lower_names(self) -> dict[str, str]:
+    def names_by_lower_case(self) -> dict[str, str]:
         """The name of each topic, by its name in lower case. Internal topics count before they
         exist: another topic with such a name would prevent their creation."""
         return {name.lower(): name for name in (*self.image.topics, *INTERNAL_TOPICS)}
 
 
-def check_name(context: DecisionContext, name: str) -> None:
+def check_new_topic_name(context: DecisionContext, name: str) -> None:
     """Raise ApiError if no topic of this name can be created."""
     if name == METADATA_TOPIC:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"{name} is the metadata log of the controller")
@@ -75,13 +75,16 @@ def check_name(context: DecisionContext, name: str) -> None:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, problem)
     if name in context.image.topics:
         raise ApiError(ErrorCode.TOPIC_ALREADY_EXISTS, f"Topic '{name}' already exists.")
-    other = context.flat_names.get(metric_name(name))
+    other = context.names_by_metric_name.get(metric_name(name))
     if other is not None:
         raise ApiError(
             ErrorCode.INVALID_TOPIC_EXCEPTION,
             f"Topic '{name}' collides with '{other}': '.' and '_' count as the same.",
         )
-    if context.ignores_case and (other := context.lower_names.get(name.lower(), name)) != name:
+    if (
+        context.ignores_case
+        and (other := context.names_by_lower_case.get(name.lower(), name)) != name
+    ):
         raise ApiError(
             ErrorCode.INVALID_TOPIC_EXCEPTION,
             f"Topic '{name}' collides with '{other}': the cluster is on a file system that ignores "
@@ -90,7 +93,7 @@ def check_name(context: DecisionContext, name: str) -> None:
         )
 
 
-def check_case(image: ClusterImage) -> None:
+def check_case_collisions(image: ClusterImage) -> None:
     """Raise UsageError when two topics differ only in case. Call it for a file system that ignores
     case: the cluster was copied from one that does not, and the files of these topics are mixed."""
     seen: dict[str, str] = {}
@@ -145,13 +148,13 @@ def add_topic(
     has_ids = name in INTERNAL_TOPICS
     placement = r.GroupPlacement.ABSOLUTE_HASH if has_ids else r.GroupPlacement.MASKED_HASH
     decision.add(r.TopicCreated(name, topic_id, placement))
-    context.flat_names[metric_name(name)] = name
+    context.names_by_metric_name[metric_name(name)] = name
     if context.ignores_case:
-        context.lower_names[name.lower()] = name
+        context.names_by_lower_case[name.lower()] = name
     for key, value in sorted(configs.items()):
         decision.add(r.ConfigChanged(TOPIC_RESOURCE, name, key, value))
     add_partitions(context, topic_id, assignments)
-    decision.trace(TopicCreated(name, len(assignments), len(assignments[0])))
+    decision.add_trace(TopicCreated(name, len(assignments), len(assignments[0])))
 
 
 def add_partitions(
@@ -161,7 +164,7 @@ def add_partitions(
     for index, replicas in enumerate(assignments, first):
         isr = initial_isr(context.image, replicas)
         assert isr, "placement and check_assignment ensure that a replica is running"
-        load.count(replicas)
+        load.add_partition(replicas)
         context.decision.add(
             r.PartitionChanged(
                 topic_id=topic_id,

@@ -25,7 +25,7 @@ from kcluster.basics.model import NO_LEADER
 from kcluster.wire.bus.servers import LogEnd
 
 
-def choose(
+def choose_leader(
     logs: Mapping[int, LogEnd],
     *,
     able: Collection[int],
@@ -46,7 +46,7 @@ def choose(
     epochs = [log.last_epoch for log in logs.values()]
     last = max((epoch for epoch in epochs if epoch <= leader_epoch), default=-1)
 
-    def rank(id: int) -> tuple[bool, bool, int, int, bool, bool]:
+    def rank_candidate(id: int) -> tuple[bool, bool, int, int, bool, bool]:
         log = logs[id]
         epoch, end = log.last_epoch, log.log_end_offset
         if epoch < 0 < end:
@@ -55,4 +55,4 @@ def choose(
         may_have_all = end > 0 and (has_start or min_isr == 1)
         return epoch <= leader_epoch, may_have_all, epoch, end, has_start, id in able
 
-    return max(logs, key=rank, default=NO_LEADER)
+    return max(logs, key=rank_candidate, default=NO_LEADER)

@@ -21,7 +21,7 @@ REPLAYED_AT_ONCE: Final = 200
 """How many records are applied in one turn. This takes a few milliseconds."""
 
 
-class LoadedLog(Protocol):
+class LoadableLog(Protocol):
     """A log whose records are read from its start to its end."""
 
     @property
@@ -37,8 +37,8 @@ class LoadedLog(Protocol):
         ...
 
 
-class Loading:
-    def __init__(self, log: LoadedLog, replay: Callable[[bytes, bytes, int, int], None]) -> None:
+class ShardLoader:
+    def __init__(self, log: LoadableLog, replay: Callable[[bytes, bytes, int, int], None]) -> None:
         """Prepare to load `log`. `replay` applies one record: see `Shard.replay`."""
         self._log = log
         self._replay = replay
@@ -64,7 +64,7 @@ class Loading:
                     f"there are no records at offset {self._offset}, but the log ends at "
                     f"{self.end_offset}"
                 )
-            self._latest.take(data, self._offset)
+            self._latest.add_batches(data, self._offset)
             self._offset = following
             return True
         if self._replaying is None:

@@ -32,14 +32,14 @@ from typing import TYPE_CHECKING, Final, Protocol, Self
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import TopicPartition
 from kcluster.core import traces
-from kcluster.core.coordinators.loading import LoadedLog, Loading
+from kcluster.core.coordinators.loading import LoadableLog, ShardLoader
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch
 
 if TYPE_CHECKING:
-    from kcluster.core.coordinators.transactions.transaction import Producer
+    from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 
 LOAD_WAIT_MS: Final = 2000
 """How long a request waits while its shard is loaded. This is longer than loading usually takes,
@@ -57,7 +57,7 @@ _ERRORS: Final = {
 """The errors that clients get when an append fails (Kafka's mapping)."""
 
 
-class ShardLog(LoadedLog, Protocol):
+class ShardLog(LoadableLog, Protocol):
     """The log of the shard's partition, led by this broker in one leader epoch."""
 
     @property
@@ -69,7 +69,7 @@ class ShardLog(LoadedLog, Protocol):
     @property
     def high_watermark(self) -> int: ...
 
-    def check_producer(self, producer: Producer) -> None:
+    def check_producer(self, producer: ProducerIdAndEpoch) -> None:
         """Raise ApiError unless this producer may append to its transaction."""
         ...
 
@@ -84,7 +84,7 @@ class ShardLog(LoadedLog, Protocol):
         ...
 
 
-class Phase(enum.Enum):
+class ShardPhase(enum.Enum):
     LOADING = "loading"
     ACTIVE = "active"
     FAILED = "failed"
@@ -108,9 +108,9 @@ class CommitTimeout(Waiter):
     done: Done | None
 
     def expire(self, turn: Turn) -> None:
-        self.end(turn, ErrorCode.COORDINATOR_NOT_AVAILABLE)
+        self.complete(turn, ErrorCode.COORDINATOR_NOT_AVAILABLE)
 
-    def end(self, turn: Turn, error: ErrorCode) -> None:
+    def complete(self, turn: Turn, error: ErrorCode) -> None:
         """Call `done` with `error`, unless it has been called already."""
         done, self.done = self.done, None
         if done is not None:
@@ -121,12 +121,12 @@ class Shard(ABC):
     def __init__(self, log: ShardLog, deadlines: Deadlines) -> None:
         self.log = log
         self.deadlines = deadlines
-        self.phase = Phase.LOADING
+        self.phase = ShardPhase.LOADING
         self.waiting: dict[WaitingForLoad, None] = {}
         self.deletions_end = 0
         """A group coordinator keeps here the end offset (exclusive) of the last records that have
         deleted a group of any type."""
-        self._loading: Loading | None = Loading(log, self.replay)
+        self._loading: ShardLoader | None = ShardLoader(log, self.replay)
         """Reads the log in parts; None when the log has been read."""
         self._started_ms = -1
 
@@ -145,7 +145,7 @@ class Shard(ABC):
         when the record cannot be decoded."""
 
     @abstractmethod
-    def loaded(self, turn: Turn, took_ms: int) -> None:
+    def on_loaded(self, turn: Turn, took_ms: int) -> None:
         """Finish loading, now that the state is complete and committed. The waiting requests are
         served after this."""
 
@@ -159,7 +159,7 @@ class Shard(ABC):
     def load(self, turn: Turn) -> bool:
         """Load the next part. Returns whether there is more. Raises CorruptLogError when the log is
         damaged."""
-        if self.phase is not Phase.LOADING or self._loading is None:
+        if self.phase is not ShardPhase.LOADING or self._loading is None:
             return False
         if self._started_ms < 0:
             self._started_ms = turn.now_ms
@@ -167,23 +167,23 @@ class Shard(ABC):
             if self._loading.load_next_part():
                 return True
         except RemoteProtocolError as error:
-            self._fail(turn, str(error))
+            self._fail_loading(turn, str(error))
             return False
         # This leader epoch begins at the end that was found. All records below it are committed
         # when the high watermark has reached it.
         end_offset, self._loading = self._loading.end_offset, None
-        self.log.when_committed(turn, end_offset, self._committed)
+        self.log.when_committed(turn, end_offset, self._activate)
         return False
 
-    def _committed(self, turn: Turn, error: ErrorCode) -> None:
-        if error or self.phase is not Phase.LOADING:
+    def _activate(self, turn: Turn, error: ErrorCode) -> None:
+        if error or self.phase is not ShardPhase.LOADING:
             return
-        self.phase = Phase.ACTIVE
-        self.loaded(turn, turn.now_ms - self._started_ms)
+        self.phase = ShardPhase.ACTIVE
+        self.on_loaded(turn, turn.now_ms - self._started_ms)
         self._serve_waiting(turn)
 
-    def _fail(self, turn: Turn, problem: str) -> None:
-        self.phase = Phase.FAILED
+    def _fail_loading(self, turn: Turn, problem: str) -> None:
+        self.phase = ShardPhase.FAILED
         self._loading = None
         self.discard(turn)
         turn.trace(
@@ -197,7 +197,7 @@ class Shard(ABC):
     def close(self, turn: Turn) -> None:
         """Close the shard, because this broker no longer leads the partition. Waiting requests get
         NOT_COORDINATOR."""
-        self.phase = Phase.CLOSED
+        self.phase = ShardPhase.CLOSED
         self.discard(turn)
         self._serve_waiting(turn)
 
@@ -212,19 +212,22 @@ class Shard(ABC):
         """Call `act` when the shard is loaded, which may be now. `refuse` is called with the error
         instead when the shard cannot serve, or when `act` raises ApiError."""
 
-        def attempt(later: Turn) -> None:
+        def act_or_refuse(later: Turn) -> None:
             try:
                 self.check_active()
                 act(later, self)
             except ApiError as error:
                 refuse(later, error.code)
 
-        if self.phase is Phase.LOADING and len(self.waiting) < LIMITS.requests_per_loading_shard:
-            waiting = WaitingForLoad(self, attempt)
+        if (
+            self.phase is ShardPhase.LOADING
+            and len(self.waiting) < LIMITS.requests_per_loading_shard
+        ):
+            waiting = WaitingForLoad(self, act_or_refuse)
             self.waiting[waiting] = None
             self.deadlines.add(turn, LOAD_WAIT_MS, waiting)
         else:
-            attempt(turn)
+            act_or_refuse(turn)
 
     def _serve_waiting(self, turn: Turn) -> None:
         waiting, self.waiting = self.waiting, {}
@@ -234,11 +237,11 @@ class Shard(ABC):
 
     def check_active(self) -> None:
         """Raise ApiError unless the shard is loaded and open."""
-        if self.phase is Phase.LOADING:
+        if self.phase is ShardPhase.LOADING:
             raise ApiError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
-        if self.phase is Phase.FAILED:
+        if self.phase is ShardPhase.FAILED:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-        if self.phase is Phase.CLOSED:
+        if self.phase is ShardPhase.CLOSED:
             raise ApiError(ErrorCode.NOT_COORDINATOR)
 
     # --- decisions ------------------------------------------------------------------------
@@ -248,7 +251,7 @@ class Shard(ABC):
         turn: Turn,
         records: Sequence[Record],
         done: Done | None,
-        producer: Producer | None = None,
+        producer: ProducerIdAndEpoch | None = None,
     ) -> int:
         """Append records as one batch. Returns its base offset. `done` is called when the batch is
         committed, or with an error after the commit timeout; the result is then unknown. Raises
@@ -286,8 +289,8 @@ class Shard(ABC):
         waiter = CommitTimeout(done)
         self.deadlines.add(turn, self.commit_timeout_ms, waiter)
 
-        def committed(later: Turn, error: ErrorCode) -> None:
+        def on_committed(later: Turn, error: ErrorCode) -> None:
             self.deadlines.remove(waiter)
-            waiter.end(later, _ERRORS.get(error, error))
+            waiter.complete(later, _ERRORS.get(error, error))
 
-        self.log.when_committed(turn, end_offset, committed)
+        self.log.when_committed(turn, end_offset, on_committed)

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import NO_EPOCH, OFFSETS_TOPIC
-from kcluster.core.coordinators.shard import Phase, Shard, ShardLog
+from kcluster.core.coordinators.shard import Shard, ShardLog, ShardPhase
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.bus.share_commands import (
     Command,
@@ -29,7 +29,7 @@ from kcluster.wire.bus.share_commands import (
     Delete,
     Initialize,
     Read,
-    Result,
+    ShareCommandResult,
     ShareKey,
     Write,
 )
@@ -76,7 +76,7 @@ class ShareStateShard(Shard):
             named = ShareKey(decoded.group_id, decoded.topic_id, decoded.partition)
             self.states[named] = records.decode_value(value)
 
-    def loaded(self, turn: Turn, took_ms: int) -> None:
+    def on_loaded(self, turn: Turn, took_ms: int) -> None:
         """Do nothing, because the states need no timers."""
 
     def discard(self, turn: Turn) -> None:
@@ -84,24 +84,29 @@ class ShareStateShard(Shard):
 
     # --- commands -------------------------------------------------------------------------
 
-    def carry_out(
-        self, turn: Turn, commands: Sequence[Command], done: Callable[[Turn, list[Result]], None]
+    def execute_commands(
+        self,
+        turn: Turn,
+        commands: Sequence[Command],
+        done: Callable[[Turn, list[ShareCommandResult]], None],
     ) -> None:
         """Execute commands on the states of share-partitions. `done` gets their results in the same
         order, once they are committed."""
         results = []
         for command in commands:
             try:
-                results.append(Result(ErrorCode.NONE, self._carry_out(turn, command)))
+                results.append(
+                    ShareCommandResult(ErrorCode.NONE, self._execute_command(turn, command))
+                )
             except ApiError as error:
-                results.append(Result(error.code))
+                results.append(ShareCommandResult(error.code))
 
-        def committed(later: Turn, error: ErrorCode) -> None:
-            done(later, [Result(error)] * len(results) if error else results)
+        def on_committed(later: Turn, error: ErrorCode) -> None:
+            done(later, [ShareCommandResult(error)] * len(results) if error else results)
 
-        self.when_committed(turn, self.log.log_end_offset, committed)
+        self.when_committed(turn, self.log.log_end_offset, on_committed)
 
-    def _carry_out(self, turn: Turn, command: Command) -> ShareSnapshotValue | None:
+    def _execute_command(self, turn: Turn, command: Command) -> ShareSnapshotValue | None:
         key = command.key
         stored = self.states.get(key)
         if isinstance(command, Initialize | Delete):
@@ -109,10 +114,10 @@ class ShareStateShard(Shard):
             if last is not None and last >= command.decision:
                 return None  # the command is repeated, or late
             if isinstance(command, Initialize):
-                self._put(turn, key, self._initial(turn, command, stored))
+                self._store_snapshot(turn, key, self._initial_snapshot(turn, command, stored))
                 return None
             if stored is not None:
-                self._put(turn, key, None)
+                self._store_snapshot(turn, key, None)
             self._deleted[key] = command.decision
             if len(self._deleted) > DELETIONS_MAX:
                 self._deleted.popitem(last=False)
@@ -121,13 +126,13 @@ class ShareStateShard(Shard):
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
         if isinstance(command, Write):
             check_write(stored, command.snapshot)
-            self._put(turn, key, command.snapshot)
+            self._store_snapshot(turn, key, command.snapshot)
             return None
         if isinstance(command, Read):
-            self.fence(turn, key, stored, command.leader_epoch)
+            self.fence_older_leaders(turn, key, stored, command.leader_epoch)
         return self.states[key]
 
-    def _initial(
+    def _initial_snapshot(
         self, turn: Turn, command: Initialize, stored: ShareSnapshotValue | None
     ) -> ShareSnapshotValue:
         if command.key.topic_id not in self._image().topic_names:
@@ -144,14 +149,18 @@ class ShareStateShard(Shard):
         state_epoch, offset = command.decision
         return replace(stored, state_epoch=state_epoch, decision_offset=offset)
 
-    def fence(self, turn: Turn, key: ShareKey, stored: ShareSnapshotValue, epoch: int) -> None:
+    def fence_older_leaders(
+        self, turn: Turn, key: ShareKey, stored: ShareSnapshotValue, epoch: int
+    ) -> None:
         """Store the epoch of a leader that reads a state. This is also written when it is
         unchanged, because only a commit shows that this broker is still the coordinator."""
         if epoch < stored.leader_epoch:
             raise ApiError(ErrorCode.FENCED_LEADER_EPOCH)
-        self._put(turn, key, replace(stored, leader_epoch=epoch))
+        self._store_snapshot(turn, key, replace(stored, leader_epoch=epoch))
 
-    def _put(self, turn: Turn, key: ShareKey, snapshot: ShareSnapshotValue | None) -> None:
+    def _store_snapshot(
+        self, turn: Turn, key: ShareKey, snapshot: ShareSnapshotValue | None
+    ) -> None:
         """Store a snapshot, or delete the state. Raises ApiError when nothing was changed."""
         value = None
         if snapshot is not None:
@@ -168,7 +177,7 @@ class ShareStateShard(Shard):
         """Delete the states of topics that no longer exist, so that the log stays bounded (SHR-12).
         Without `__consumer_offsets` no group exists, and all states are deleted. If that is not
         possible now, a later call does it."""
-        if self.phase is not Phase.ACTIVE:
+        if self.phase is not ShardPhase.ACTIVE:
             return
         image = self._image()
         topics = image.topic_names
@@ -177,7 +186,7 @@ class ShareStateShard(Shard):
             self._deleted.clear()  # The decisions of a new topic begin at 0 again.
         for key in [key for key in self.states if key.topic_id not in topics]:
             try:
-                self._put(turn, key, None)
+                self._store_snapshot(turn, key, None)
             except ApiError:
                 return
 

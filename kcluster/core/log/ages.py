@@ -25,33 +25,33 @@ if TYPE_CHECKING:
 INTERNAL: Final = (OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC)
 
 
-def has_own_times(log: LogState) -> bool:
+def has_broker_timestamps(log: LogState) -> bool:
     """Whether brokers set the timestamps in this log."""
     return log.config.is_log_append_time or log.tp.topic in INTERNAL
 
 
-def present(log: LogState, turn: Turn) -> int:
+def current_timestamp(log: LogState, turn: Turn) -> int:
     """Return the timestamp for a record that a broker writes to this log now."""
-    return turn.wall_ms if has_own_times(log) else turn.real_ms
+    return turn.wall_ms if has_broker_timestamps(log) else turn.real_ms
 
 
-def time_of(log: LogState, turn: Turn, timestamp: int) -> int:
+def write_time_ms(log: LogState, turn: Turn, timestamp: int) -> int:
     """Return the cluster's time at which a record with this timestamp was written."""
-    return timestamp if has_own_times(log) else turn.clock.at(timestamp)
+    return timestamp if has_broker_timestamps(log) else turn.clock.cluster_ms(timestamp)
 
 
 def timestamp_at(log: LogState, turn: Turn, time_ms: int) -> int:
     """Return the smallest timestamp of records that were written at `time_ms` or later."""
-    return time_ms if has_own_times(log) else turn.clock.real_ms(time_ms)
+    return time_ms if has_broker_timestamps(log) else turn.clock.real_ms(time_ms)
 
 
-def latest(log: LogState, turn: Turn, segment: Segment) -> int:
+def last_write_ms(log: LogState, turn: Turn, segment: Segment) -> int:
     """Return the cluster's time at which the latest record of a segment was written."""
     timestamp, last_offset = segment.indexes.largest_timestamp()
     return _time_of_batch(log, turn, segment, last_offset, timestamp)
 
 
-def first(log: LogState, turn: Turn, segment: Segment) -> int:
+def first_write_ms(log: LogState, turn: Turn, segment: Segment) -> int:
     """Return the cluster's time at which the first batch of a segment was written."""
     segment.indexes.largest_timestamp()  # it loads the indexes
     timestamp = segment.indexes.first_timestamp
@@ -62,24 +62,26 @@ def _time_of_batch(log: LogState, turn: Turn, segment: Segment, offset: int, tim
     """Return when the batch with this offset and largest timestamp was written. The batch itself
     says who has set its timestamp, because `message.timestamp.type` may have changed since."""
     if timestamp < 0:
-        return turn.clock.at(segment.created_ms)
+        return turn.clock.cluster_ms(segment.created_ms)
     if not turn.clock.ahead_ms or log.tp.topic in INTERNAL:
         return timestamp
-    position, _ = segment.find(offset)
+    position, _ = segment.find_batch(offset)
     _, header = next(segment.headers(position, segment.written_size), (0, None))
     if header is None or not header[Field.RECORD_COUNT]:
-        return time_of(log, turn, timestamp)  # not written yet, or emptied by compaction
+        return write_time_ms(log, turn, timestamp)  # not written yet, or emptied by compaction
     is_own = header[Field.ATTRIBUTES] & LOG_APPEND_TIME
-    return timestamp if is_own else turn.clock.at(timestamp)
+    return timestamp if is_own else turn.clock.cluster_ms(timestamp)
 
 
-def has_waited(log: LogState, turn: Turn, timestamp: int) -> bool:
+def is_segment_time_over(log: LogState, turn: Turn, timestamp: int) -> bool:
     """Whether `segment.ms` has passed between the first batch of the active segment and a new one
     with this timestamp."""
     segment = log.chain.active
     if not segment.size:
         return False
     began = segment.indexes.first_timestamp
-    began_ms = time_of(log, turn, began) if began >= 0 else turn.clock.at(segment.created_ms)
-    until_ms = time_of(log, turn, timestamp) if timestamp >= 0 else turn.wall_ms
+    began_ms = (
+        write_time_ms(log, turn, began) if began >= 0 else turn.clock.cluster_ms(segment.created_ms)
+    )
+    until_ms = write_time_ms(log, turn, timestamp) if timestamp >= 0 else turn.wall_ms
     return until_ms - began_ms > log.config.segment_ms - segment.jitter_ms(log.config)

@@ -43,11 +43,11 @@ CRC_NAME = "#crc32c"
 
 def format_offsets(offsets: Mapping[TopicPartition, int]) -> bytes:
     lines = [f"{tp.topic} {tp.partition} {offset}" for tp, offset in sorted(offsets.items())]
-    lines.append(f"{CRC_NAME} 0 {_crc(lines)}")
+    lines.append(f"{CRC_NAME} 0 {_checksum_lines(lines)}")
     return "\n".join(["0", str(len(lines)), *lines, ""]).encode()
 
 
-def _crc(lines: list[str]) -> int:
+def _checksum_lines(lines: list[str]) -> int:
     return crc32.iscsi("\n".join(lines).encode())
 
 
@@ -63,7 +63,7 @@ def parse_offsets(data: bytes) -> dict[TopicPartition, int]:
             raise ValueError("no end")
         if lines[0] != "0" or int(lines[1]) != len(lines) - 2:
             raise ValueError("header")
-        if lines[-1] != f"{CRC_NAME} 0 {_crc(lines[2:-1])}":
+        if lines[-1] != f"{CRC_NAME} 0 {_checksum_lines(lines[2:-1])}":
             raise ValueError("its checksum is wrong")
         for line in lines[2:-1]:
             topic, partition, offset = line.split(" ")

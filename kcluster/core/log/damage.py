@@ -33,16 +33,16 @@ OFFSETS_AHEAD: Final = 1 << 31
 CAUSE_BYTES: Final = 1000
 
 
-def mark(turn: Turn, directory: str, cause: str) -> None:
+def mark_damaged(turn: Turn, directory: str, cause: str) -> None:
     data = cause.encode("utf-8", "backslashreplace")[:CAUSE_BYTES]
     turn.disk.append(Replace(f"{directory}/{FILE_NAME}", data, durable=True))
 
 
-def unmark(turn: Turn, directory: str) -> None:
+def clear_damage_mark(turn: Turn, directory: str) -> None:
     turn.disk.append(Delete(f"{directory}/{FILE_NAME}"))
 
 
-def cause_of(files: Files, directory: str) -> str | None:
+def read_damage_cause(files: Files, directory: str) -> str | None:
     """Return the reason in `partition.damage`, or None if the log is not marked as damaged."""
     path = f"{directory}/{FILE_NAME}"
     if files.size(path) < 0:

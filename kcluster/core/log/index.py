@@ -60,7 +60,7 @@ class OffsetIndex:
         there is none."""
         return bisect_right(self.positions, position) - 1
 
-    def from_position(self, position: int) -> list[tuple[int, int]]:
+    def entries_from(self, position: int) -> list[tuple[int, int]]:
         """Return the entries of the batches that begin at or after `position`."""
         first = bisect_left(self.positions, position)
         return list(zip(self.offsets[first:], self.positions[first:], strict=True))
@@ -91,7 +91,7 @@ class OffsetIndex:
         index = cls()
         index.offsets = columns[0::2]
         index.positions = columns[1::2]
-        if not (_rises(index.offsets) and _rises(index.positions)):
+        if not (_is_ascending(index.offsets) and _is_ascending(index.positions)):
             return None
         return index
 
@@ -163,12 +163,12 @@ class TimeIndex:
         if _SWAPS:
             index.timestamps.byteswap()
             index.offsets.byteswap()
-        if not (_rises(index.timestamps) and _rises(index.offsets)):
+        if not (_is_ascending(index.timestamps) and _is_ascending(index.offsets)):
             return None
         return index
 
 
-def _rises(column: array[int]) -> bool:
+def _is_ascending(column: array[int]) -> bool:
     """Whether the values are strictly ascending. Sorting a sorted list takes linear time, and this
     is three times as fast as a loop."""
     values = column.tolist()

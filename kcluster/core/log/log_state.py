@@ -21,17 +21,17 @@ from kcluster.core import traces
 from kcluster.core.log.leader_epochs import FILE_NAME as EPOCHS_FILE
 from kcluster.core.log.leader_epochs import LeaderEpochs
 from kcluster.core.log.producer_snapshots import ProducerSnapshots
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import Segment
 from kcluster.core.log.segments import Segments
-from kcluster.core.log.syncs import Syncs
+from kcluster.core.log.syncs import LogSyncs
 from kcluster.core.turn import Append, Buffer, Files, Replace, Synced, Turn
 from kcluster.wire.records.batch_header import Field, Header
 from kcluster.wire.records.batches import CONTROL
 from kcluster.wire.records.markers import read_marker
 
 
-class Staged(msgspec.Struct):
+class StagedAppend(msgspec.Struct):
     """An append of the current turn, and where the log ends after it."""
 
     append: Append
@@ -48,7 +48,7 @@ class UnfinishedSwap(Protocol):
     def synced(self, event: Synced) -> bool: ...
 
 
-class Watcher(Protocol):
+class LogWatcher(Protocol):
     def wake(self) -> None: ...
 
 
@@ -87,7 +87,7 @@ class LogState:
         self.written_end = 0
         """Exclusive end of the batches for which `write(2)` has returned."""
         self.high_watermark = 0
-        self.watchers: dict[Watcher, None] = {}
+        self.watchers: dict[LogWatcher, None] = {}
         """The partitions of fetch sessions that wait for the next `wake_watchers`."""
         self.last_epoch = -1
         """Leader epoch of the last batch; -1 when the log is empty."""
@@ -97,7 +97,7 @@ class LogState:
         self.has_lost_start = False  # the first segments are missing, and the reason is unknown
         self.repairs: list[str] = []  # what recovery has repaired, for the user
         self.epochs = LeaderEpochs()
-        self.producers = Producers()
+        self.producers = ProducerStates()
         self.chain = Segments(Segment(files, directory, 0, config, 0))
         self.snapshots = ProducerSnapshots(files, directory)
         self.first_dirty_offset = 0  # below it, there is one record for each key
@@ -107,8 +107,8 @@ class LogState:
         self.compacted = (0, 0)  # records before and after the last compaction
         self.losses = 0
         """How often segments were removed or truncated. It invalidates a running compaction."""
-        self._staged: list[Staged] = []  # unfinished appends of this turn, in order
-        self.syncs = Syncs(self, sync_tokens or count(1))
+        self._staged: list[StagedAppend] = []  # unfinished appends of this turn, in order
+        self.syncs = LogSyncs(self, sync_tokens or count(1))
 
     def __repr__(self) -> str:
         return f"PartitionLog({self.tp}, {self.log_start_offset}..{self.log_end_offset})"
@@ -137,14 +137,14 @@ class LogState:
         for watcher in watchers:
             watcher.wake()
 
-    def fail(self, failure: str, *, is_damage: bool = False) -> None:
+    def mark_failed(self, failure: str, *, is_damage: bool = False) -> None:
         """Mark the log as failed, so that it accepts no more appends."""
         self.is_damaged |= is_damage
         if not self.failure:
             self.failure = f"{self.tp}: {failure}"
-        self.syncs.forget_targets()
+        self.syncs.ignore_running_syncs()
 
-    def forget_staged(self, segment: Segment, *, is_emptied: bool = False) -> None:
+    def truncate_staged(self, segment: Segment, *, is_emptied: bool = False) -> None:
         """Let the unfinished appends of this turn end where the log was truncated, in `segment`."""
         for staged in self._staged:
             if staged.end_offset > self.log_end_offset or is_emptied:
@@ -170,7 +170,7 @@ class LogState:
         if is_kept:
             sealed.indexes.write(turn)
             sealed.aborted.write(turn)
-            self.syncs.sync(turn, sealed)
+            self.syncs.sync_segment(turn, sealed)
         self.take_snapshot(turn)
         segment = Segment(
             self.files, self.directory, self.log_end_offset, self.config, turn.real_ms
@@ -197,7 +197,7 @@ class LogState:
         if marker is not None:
             aborted = self.producers.end_transaction(header, marker, self.high_watermark)
             if aborted is not None:
-                self.chain.items[self.chain.locate(aborted.last_offset)].aborted.add(aborted)
+                self.chain.items[self.chain.index_of(aborted.last_offset)].aborted.add(aborted)
 
     def save_epochs(self, turn: Turn, *, durable: bool = False) -> None:
         """Write the leader epoch checkpoint. ¶ The write is usually not `durable`, or a failover of

@@ -17,24 +17,24 @@ import msgspec
 
 from kcluster.core.log import ages, reading, timestamps, truncation
 from kcluster.core.log import retention as retaining
-from kcluster.core.log.log_state import LogState, Staged
-from kcluster.core.log.producers import SEQUENCE_MASK, Producers
-from kcluster.core.log.pushed import check_pushed
+from kcluster.core.log.log_state import LogState, StagedAppend
+from kcluster.core.log.producers import SEQUENCE_MASK, ProducerStates
+from kcluster.core.log.pushed import check_pushed_batches
 from kcluster.core.log.reading import ReadResult
-from kcluster.core.log.recovery.recovery import Recovery
+from kcluster.core.log.recovery.recovery import LogRecovery
 from kcluster.core.log.restart import Restart
 from kcluster.core.log.transaction_index import AbortedTransaction
-from kcluster.core.log.validation import validate
+from kcluster.core.log.validation import validate_batch
 from kcluster.core.turn import Append, Buffer, Turn
 from kcluster.errors import ApiError, ErrorCode, errno_name
 from kcluster.wire.records.batch_header import Field, Header, last_offset_of, size_of
-from kcluster.wire.records.batches import HEADER, TRANSACTIONAL, Record, patch
+from kcluster.wire.records.batches import HEADER, TRANSACTIONAL, Record, patch_header
 from kcluster.wire.records.markers import read_marker
 
-__all__ = ["Appended", "PartitionLog", "ReadResult", "Restart"]
+__all__ = ["LogAppendInfo", "PartitionLog", "ReadResult", "Restart"]
 
 
-class Appended(msgspec.Struct, frozen=True, gc=False):
+class LogAppendInfo(msgspec.Struct, frozen=True, gc=False):
     base_offset: int
     last_offset: int
     """The offset of the batch's last record (inclusive)."""
@@ -65,7 +65,7 @@ class PartitionLog(LogState):
         The offsets come from the checkpoints; a `log_start_offset` of -1 is unknown. Raises
         CorruptLogError when the log is damaged, and leaves the turn unchanged. With `repair`, the
         records before the damage are kept instead."""
-        recovery = Recovery(self, turn, restart, recovery_point, repair)
+        recovery = LogRecovery(self, turn, restart, recovery_point, repair)
         recovery.run(log_start_offset, high_watermark)
 
     def close(self, turn: Turn) -> None:
@@ -95,7 +95,7 @@ class PartitionLog(LogState):
         `flush.messages` records beyond what is synced to disk (C2)."""
         return min(self.written_end, self.syncs.flushed_end + self.config.flush_messages - 1)
 
-    def segments(self) -> list[tuple[int, int]]:
+    def segment_sizes(self) -> list[tuple[int, int]]:
         """Return (base offset, bytes) for each segment, oldest first."""
         return [(segment.base_offset, segment.size) for segment in self.chain]
 
@@ -103,13 +103,15 @@ class PartitionLog(LogState):
 
     def append_as_leader(
         self, turn: Turn, batch: memoryview, leader_epoch: int, may_be_transactional: bool = True
-    ) -> Appended:
+    ) -> LogAppendInfo:
         """Append one produced batch; its header is changed in place. Raises ApiError."""
         if self.failure:
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, self.failure)
         assert leader_epoch >= self.last_epoch, (self, leader_epoch)
         config = self.config
-        header = validate(batch, config, turn, self.tp, may_be_transactional, self.is_like_kafka)
+        header = validate_batch(
+            batch, config, turn, self.tp, may_be_transactional, self.is_like_kafka
+        )
         max_timestamp, producer_id = header[Field.MAX_TIMESTAMP], header[Field.PRODUCER_ID]
         base_offset = self.log_end_offset
         last_offset = base_offset + header[Field.LAST_OFFSET_DELTA]
@@ -117,12 +119,12 @@ class PartitionLog(LogState):
             producers = self.producers
             base_sequence = header[Field.BASE_SEQUENCE]
             last_sequence = (base_sequence + header[Field.LAST_OFFSET_DELTA]) & SEQUENCE_MASK
-            original = producers.check(
+            original = producers.check_sequence(
                 producer_id, header[Field.PRODUCER_EPOCH], base_sequence, last_sequence
             )
             if original is not None:
                 _, _, original_base, original_last, _ = original
-                return Appended(original_base, original_last, -1, self.log_start_offset, True)
+                return LogAppendInfo(original_base, original_last, -1, self.log_start_offset, True)
             if (
                 producer_id in producers.transactions.open
                 and not header[Field.ATTRIBUTES] & TRANSACTIONAL
@@ -134,15 +136,15 @@ class PartitionLog(LogState):
         log_append_time = -1
         if config.is_log_append_time:
             log_append_time = max_timestamp = turn.wall_ms
-            patch(batch, 0, base_offset, leader_epoch, log_append_time)
+            patch_header(batch, 0, base_offset, leader_epoch, log_append_time)
         else:
-            patch(batch, 0, base_offset, leader_epoch)
-        self._stage(turn, batch, last_offset, max_timestamp, leader_epoch)
+            patch_header(batch, 0, base_offset, leader_epoch)
+        self._stage_batch(turn, batch, last_offset, max_timestamp, leader_epoch)
         if producer_id >= 0:
             self.producers.update(header, base_offset, max_timestamp)
-        return Appended(base_offset, last_offset, log_append_time, self.log_start_offset)
+        return LogAppendInfo(base_offset, last_offset, log_append_time, self.log_start_offset)
 
-    def append_own(self, turn: Turn, batch: bytearray, leader_epoch: int) -> Appended:
+    def append_own(self, turn: Turn, batch: bytearray, leader_epoch: int) -> LogAppendInfo:
         """Append a batch that this broker has created. Its header is changed in place. Raises
         ApiError."""
         if self.failure:
@@ -151,17 +153,17 @@ class PartitionLog(LogState):
         # As in Kafka, the topic's timestamp type also applies to the markers of transactions
         # (`LogValidator.assignOffsetsNonCompressed`).
         log_append_time = turn.wall_ms if self.config.is_log_append_time else None
-        patch(batch, 0, base_offset, leader_epoch, log_append_time)
+        patch_header(batch, 0, base_offset, leader_epoch, log_append_time)
         header = HEADER.unpack_from(batch)
         last_offset = last_offset_of(header)
-        self._stage(turn, batch, last_offset, header[Field.MAX_TIMESTAMP], leader_epoch)
+        self._stage_batch(turn, batch, last_offset, header[Field.MAX_TIMESTAMP], leader_epoch)
         if header[Field.PRODUCER_ID] >= 0:
             self.replay_producer(header, batch)
-        return Appended(base_offset, last_offset, -1, self.log_start_offset)
+        return LogAppendInfo(base_offset, last_offset, -1, self.log_start_offset)
 
     def append_marker(
         self, turn: Turn, batch: bytearray, leader_epoch: int, transaction_version: int
-    ) -> Appended:
+    ) -> LogAppendInfo:
         """Append a batch of `build_marker`, which ends a transaction. Raises ApiError, also if the
         marker is older than the state of its producer."""
         header, marker = HEADER.unpack_from(batch), read_marker(batch)
@@ -179,28 +181,28 @@ class PartitionLog(LogState):
         not continue the log; then nothing has changed."""
         if self.failure:
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, self.failure)
-        headers = check_pushed(self.tp, buffer, self.log_end_offset, self.last_epoch)
+        headers = check_pushed_batches(self.tp, buffer, self.log_end_offset, self.last_epoch)
         view = memoryview(buffer)
         position = 0
         for header in headers:
             last_offset, end = last_offset_of(header), position + size_of(header)
             max_timestamp, leader_epoch = header[Field.MAX_TIMESTAMP], header[Field.LEADER_EPOCH]
             batch = view[position:end]
-            self._stage(turn, batch, last_offset, max_timestamp, leader_epoch)
+            self._stage_batch(turn, batch, last_offset, max_timestamp, leader_epoch)
             position = end
             if header[Field.PRODUCER_ID] >= 0:
                 self.replay_producer(header, batch)
             if not header[Field.RECORD_COUNT]:
                 self.chain.active.empties_end = self.chain.active.size
 
-    def _stage(
+    def _stage_batch(
         self, turn: Turn, batch: Buffer, last_offset: int, max_timestamp: int, leader_epoch: int
     ) -> None:
         """Add one checked batch to the end of the log and to the turn."""
         size = len(batch)
         segment = self.chain.active
-        if segment.wants_roll(size, last_offset, max_timestamp, turn, self.config) or (
-            turn.clock.ahead_ms and ages.has_waited(self, turn, max_timestamp)
+        if segment.should_roll(size, last_offset, max_timestamp, turn, self.config) or (
+            turn.clock.ahead_ms and ages.is_segment_time_over(self, turn, max_timestamp)
         ):
             segment = self.roll(turn, creates_file=False)
         if leader_epoch != self.epochs.latest and self.epochs.assign(
@@ -218,7 +220,7 @@ class PartitionLog(LogState):
             staged[-1].end_position = segment.size
             staged[-1].end_offset = last_offset + 1
         else:
-            staged.append(Staged(append, segment, segment.size, last_offset + 1))
+            staged.append(StagedAppend(append, segment, segment.size, last_offset + 1))
 
     # --- the end of an append -------------------------------------------------------------
 
@@ -229,7 +231,7 @@ class PartitionLog(LogState):
             return
         done = staged.pop(0)
         done.segment.written_size = done.end_position
-        done.segment.bound_known()
+        done.segment.trim_position_cache()
         self.written_end = done.end_offset
 
     def write_failed(self, turn: Turn, append: Append, errno: int) -> None:
@@ -241,7 +243,7 @@ class PartitionLog(LogState):
             later.append.buffers.clear()
             later.append.size = later.append.position = 0
         staged.clear()
-        self.fail(f"write to {append.path}: {errno_name(errno)}")
+        self.mark_failed(f"write to {append.path}: {errno_name(errno)}")
         truncation.undo_staged(self, turn)
 
     # --- leader epochs --------------------------------------------------------------------
@@ -270,7 +272,7 @@ class PartitionLog(LogState):
         transactions = self.producers.transactions
         if not (transactions.open or transactions.ended):
             return self.high_watermark
-        return max(transactions.first_unstable(self.high_watermark), self.log_start_offset)
+        return max(transactions.first_unstable_offset(self.high_watermark), self.log_start_offset)
 
     def aborted_transactions(self, offset: int, upto: int) -> list[AbortedTransaction]:
         """Return the aborted transactions that overlap the batches from `offset` to `upto`
@@ -292,7 +294,7 @@ class PartitionLog(LogState):
     def headers(self, offset: int, upto: int) -> Iterator[Header]:
         """Yield the headers of the batches with offsets from `offset` to `upto` (exclusive). Raises
         CorruptLogError, which takes the log offline."""
-        return reading.headers(self, offset, upto)
+        return reading.read_headers(self, offset, upto)
 
     def read_bytes(self, offset: int, max_bytes: int, upto: int) -> tuple[bytes, int]:
         """Read at least one batch from `offset` on, within the limits of `read`. Returns (the
@@ -325,7 +327,9 @@ class PartitionLog(LogState):
         high watermark."""
         truncation.truncate_to(self, turn, offset)
 
-    def truncate_fully(self, turn: Turn, start: int, producers: Producers | None = None) -> None:
+    def truncate_fully(
+        self, turn: Turn, start: int, producers: ProducerStates | None = None
+    ) -> None:
         """Remove everything. The log then begins at `start`, with `producers` from before it."""
         truncation.truncate_fully(self, turn, start, producers)
 

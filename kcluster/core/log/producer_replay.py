@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kcluster.config import LONG_MAX
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.core.turn import Buffer
 from kcluster.wire.records.batch_header import Field, Header, size_of
 from kcluster.wire.records.batches import CONTROL, HEADER
@@ -36,7 +36,7 @@ def rebuild_producers(log: LogState, upto: int = LONG_MAX) -> None:
             log.replay_producer(header, staged)
 
 
-def producers_at(log: LogState, offset: int) -> Producers:
+def producers_at(log: LogState, offset: int) -> ProducerStates:
     """Return the state that the producers had when the log ended at `offset`, which is not above
     the written end. Raises CorruptLogError."""
     producers = _newest_snapshot(log, offset)
@@ -48,11 +48,11 @@ def producers_at(log: LogState, offset: int) -> Producers:
     return producers
 
 
-def _newest_snapshot(log: LogState, upto: int) -> Producers:
+def _newest_snapshot(log: LogState, upto: int) -> ProducerStates:
     """Return the producers' state in the newest readable snapshot up to offset `upto`; its
     `end_offset` is that of the snapshot. Without one, the state is empty and ends where the first
     segment begins."""
-    producers, offset = Producers(), log.chain.bases[0]
+    producers, offset = ProducerStates(), log.chain.bases[0]
     for candidate in reversed(log.snapshots.offsets):
         if not log.chain.bases[0] <= candidate <= upto:
             continue
@@ -72,8 +72,8 @@ def _written_batches(
     bytes are read only for control batches, and are empty for others."""
     if offset >= end_offset:
         return
-    for segment in log.chain.items[log.chain.locate(offset) :]:
-        start, _ = segment.find(max(offset, segment.base_offset))
+    for segment in log.chain.items[log.chain.index_of(offset) :]:
+        start, _ = segment.find_batch(max(offset, segment.base_offset))
         for position, header in segment.headers(start, segment.written_size):
             if header[Field.BASE_OFFSET] >= end_offset:
                 return

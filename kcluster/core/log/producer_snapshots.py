@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import insort
 
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import SNAPSHOT, file_name
 from kcluster.core.turn import Delete, Files, Replace, Turn
 from kcluster.errors import CorruptLogError
@@ -34,23 +34,25 @@ class ProducerSnapshots:
         return f"{self._directory}/{file_name(offset, SNAPSHOT)}"
 
     def write(
-        self, turn: Turn, offset: int, producers: Producers, *, durable: bool = False
+        self, turn: Turn, offset: int, producers: ProducerStates, *, durable: bool = False
     ) -> None:
         turn.disk.append(Replace(self.path(offset), producers.encode(), durable))
         if offset not in self.offsets:
             insort(self.offsets, offset)
 
-    def read(self, offset: int) -> Producers | None:
+    def read(self, offset: int) -> ProducerStates | None:
         """Read the snapshot at `offset`. Returns None if the file is missing, damaged, or has
         batches from `offset` on."""
         path = self.path(offset)
         try:
-            producers = Producers.decode(self._files.read(path, 0, max(self._files.size(path), 0)))
+            producers = ProducerStates.decode(
+                self._files.read(path, 0, max(self._files.size(path), 0))
+            )
         except CorruptLogError:
             return None
         return producers if producers.end_offset <= offset else None
 
-    def find(self, turn: Turn, offset: int) -> Producers | None:
+    def read_even_if_pending(self, turn: Turn, offset: int) -> ProducerStates | None:
         """Return the snapshot at `offset`, also if this turn has yet to write it. Otherwise this is
         like `read`."""
         if offset not in self.offsets:
@@ -58,7 +60,7 @@ class ProducerSnapshots:
         path = self.path(offset)
         for operation in reversed(turn.disk):
             if isinstance(operation, Replace) and operation.path == path:
-                return Producers.decode(bytes(operation.data))
+                return ProducerStates.decode(bytes(operation.data))
         return self.read(offset)
 
     def delete(self, turn: Turn, offset: int) -> None:

@@ -71,7 +71,7 @@ _LAST_OFFSET: Final = 3
 _NO_BATCH: Final = (-1, -1, -1, -1, -1)
 
 
-class Producer:
+class ProducerStateEntry:
     __slots__ = ("batches", "coordinator_epoch", "epoch", "last_timestamp", "may_skip")
 
     def __init__(self, epoch: int) -> None:
@@ -97,18 +97,18 @@ class Producer:
         return self.last_batch[_LAST_SEQUENCE]
 
 
-def _older(producer_id: int, producer_epoch: int, epoch: int) -> ApiError:
+def _stale_epoch_error(producer_id: int, producer_epoch: int, epoch: int) -> ApiError:
     return ApiError(
         ErrorCode.INVALID_PRODUCER_EPOCH,
         f"producer {producer_id}: epoch {producer_epoch} is older than {epoch}",
     )
 
 
-class Producers:
+class ProducerStates:
     __slots__ = ("_limit", "_producers", "end_offset", "transactions")
 
     def __init__(self, limit: int = LIMITS.producers_per_partition) -> None:
-        self._producers: dict[int, Producer] = {}
+        self._producers: dict[int, ProducerStateEntry] = {}
         """The state of each producer by its id, in the order of their last appends."""
         self._limit = limit
         self.transactions = UnfinishedTransactions()
@@ -121,7 +121,7 @@ class Producers:
     def __contains__(self, producer_id: int) -> bool:
         return producer_id in self._producers
 
-    def knows(self, producer_id: int) -> bool:
+    def knows_sequence(self, producer_id: int) -> bool:
         """Whether the next sequence of this producer is known."""
         known = self._producers.get(producer_id)
         return known is not None and not known.may_skip
@@ -135,7 +135,7 @@ class Producers:
     def ids(self) -> list[int]:
         return list(self._producers)
 
-    def items(self) -> Iterator[tuple[int, Producer]]:
+    def items(self) -> Iterator[tuple[int, ProducerStateEntry]]:
         """Iterate over (id, state) of the producers, in the order of their last appends. Do not
         change the states."""
         return iter(self._producers.items())
@@ -144,18 +144,18 @@ class Producers:
         """Return the timestamp of a known producer's last batch or marker, in ms since 1970."""
         return self._producers[producer_id].last_timestamp
 
-    def view(self) -> dict[int, tuple[int, list[Batch]]]:
+    def last_batches(self) -> dict[int, tuple[int, list[Batch]]]:
         """Return a copy of the state as {producer id: (epoch, last batches)}."""
         return {id: (known.epoch, list(known.batches)) for id, known in self._producers.items()}
 
-    def check(
+    def check_sequence(
         self, producer_id: int, producer_epoch: int, base_sequence: int, last_sequence: int
     ) -> Batch | None:
         """Check a batch's producer epoch and sequence. Returns the original if the batch is a
         repeated one, and None if it is the next one of its producer. Otherwise raises ApiError."""
         known = self._producers.get(producer_id)
         if known is None:
-            self._check_room()
+            self._check_producer_limit()
             # The producer's records may have been deleted by retention, so accept any sequence.
             return None
         epoch = known.epoch
@@ -173,7 +173,7 @@ class Producers:
                 f"producer {producer_id}: sequence {base_sequence} after {last}",
             )
         if producer_epoch < epoch:
-            raise _older(producer_id, producer_epoch, epoch)
+            raise _stale_epoch_error(producer_id, producer_epoch, epoch)
         if base_sequence != 0 and not known.may_skip:
             raise ApiError(
                 ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
@@ -181,16 +181,16 @@ class Producers:
             )
         return None
 
-    def check_own(self, producer_id: int, producer_epoch: int) -> None:
+    def check_epoch(self, producer_id: int, producer_epoch: int) -> None:
         """Check the producer epoch of a batch that this broker writes for a producer. Such batches
         are not repeated, so their sequences do not matter. Raises ApiError."""
         known = self._producers.get(producer_id)
         if known is None:
-            self._check_room()
+            self._check_producer_limit()
         elif producer_epoch < known.epoch:
-            raise _older(producer_id, producer_epoch, known.epoch)
+            raise _stale_epoch_error(producer_id, producer_epoch, known.epoch)
 
-    def _check_room(self) -> None:
+    def _check_producer_limit(self) -> None:
         """Raise ApiError when a new producer has to wait until a transaction ends."""
         if len(self.transactions.open) >= self._limit:
             # No other producer may be forgotten to make room. Clients try again after this error,
@@ -210,7 +210,7 @@ class Producers:
         last_sequence = (base_sequence + delta) & SEQUENCE_MASK
         last_offset = base_offset + delta
         producer_id = header[Field.PRODUCER_ID]
-        known = self._appended(producer_id, header[Field.PRODUCER_EPOCH])
+        known = self._touch_producer(producer_id, header[Field.PRODUCER_EPOCH])
         known.may_skip = False
         known.last_timestamp = timestamp
         batches = known.batches
@@ -221,7 +221,7 @@ class Producers:
         if header[Field.ATTRIBUTES] & TRANSACTIONAL:
             self.transactions.open.setdefault(producer_id, base_offset)
 
-    def _appended(self, producer_id: int, producer_epoch: int) -> Producer:
+    def _touch_producer(self, producer_id: int, producer_epoch: int) -> ProducerStateEntry:
         """Return the state of a producer that has appended in `producer_epoch`, known or new, and
         make it the most recent one."""
         producers = self._producers
@@ -230,7 +230,7 @@ class Producers:
         if known is None:
             if len(producers) >= self._limit:
                 self._forget_oldest()
-            known = Producer(producer_epoch)
+            known = ProducerStateEntry(producer_epoch)
         elif known.epoch != producer_epoch:
             known.epoch = producer_epoch
             known.batches.clear()
@@ -245,7 +245,7 @@ class Producers:
         if oldest is not None:
             del self._producers[oldest]
 
-    def reaches(self, offset: int) -> bool:
+    def reaches_offset(self, offset: int) -> bool:
         """Whether a batch or marker in this state contains `offset` or lies after it."""
         return self.end_offset > offset
 
@@ -307,11 +307,13 @@ class Producers:
         it had records and was aborted."""
         producer_id, offset = header[Field.PRODUCER_ID], header[Field.BASE_OFFSET]
         epoch = header[Field.PRODUCER_EPOCH]
-        known = self._appended(producer_id, epoch)
+        known = self._touch_producer(producer_id, epoch)
         known.coordinator_epoch = marker.coordinator_epoch
         known.last_timestamp = header[Field.MAX_TIMESTAMP]
         self.end_offset = offset + 1
-        first_offset, oldest = self.transactions.end(producer_id, epoch, offset, high_watermark)
+        first_offset, oldest = self.transactions.record_marker(
+            producer_id, epoch, offset, high_watermark
+        )
         if first_offset < 0 or marker.is_commit:
             return None
         return AbortedTransaction(
@@ -320,22 +322,22 @@ class Producers:
 
     # --- snapshots ------------------------------------------------------------------------
 
-    def below(self, offset: int) -> Producers:
+    def state_below(self, offset: int) -> ProducerStates:
         """Return the state of the batches that end before `offset`. A log that begins there and
         appends the batches after it comes to the same state as this one."""
-        kept: list[tuple[int, Producer]] = []
+        kept: list[tuple[int, ProducerStateEntry]] = []
         open = {id: first for id, first in self.transactions.open.items() if first < offset}
         for producer_id, known in self._producers.items():
             batches = [batch for batch in known.batches if batch[_LAST_OFFSET] < offset]
             # What markers have said about a producer may not be in the log from `offset` on.
             if batches or known.coordinator_epoch >= 0 or producer_id in open:
-                producer = Producer(known.epoch)
+                producer = ProducerStateEntry(known.epoch)
                 producer.batches = batches
                 producer.coordinator_epoch = known.coordinator_epoch
                 producer.last_timestamp = known.last_timestamp
                 kept.append((producer_id, producer))
         kept.sort(key=lambda entry: entry[1].last_batch[_LAST_OFFSET])
-        below = Producers(self._limit)
+        below = ProducerStates(self._limit)
         below._producers.update(kept)
         below.transactions.open = open
         below.end_offset = min(self.end_offset, offset)
@@ -365,7 +367,7 @@ class Producers:
         return struct.pack(">hI", SNAPSHOT_VERSION, crc32.iscsi(body)) + body
 
     @classmethod
-    def decode(cls, data: bytes, limit: int = LIMITS.producers_per_partition) -> Producers:
+    def decode(cls, data: bytes, limit: int = LIMITS.producers_per_partition) -> ProducerStates:
         """Parse a producer snapshot file. Raises CorruptLogError if it is damaged."""
         if len(data) < _HEAD.size:
             raise CorruptLogError(f"a producer snapshot of {len(data)} bytes")
@@ -386,7 +388,7 @@ class Producers:
             producer_id, epoch, last, end, delta, timestamp, coordinator_epoch, first_offset = entry
             if first_offset >= 0:
                 transactions.open[producer_id] = first_offset
-            known = producers._appended(producer_id, epoch)
+            known = producers._touch_producer(producer_id, epoch)
             known.coordinator_epoch = coordinator_epoch
             known.last_timestamp = timestamp
             if end >= 0:

@@ -11,7 +11,9 @@ from kcluster.wire.records.batch_header import Field, Header
 from kcluster.wire.records.batches import CRC_START, HEADER, HEADER_BYTES, LENGTH_OVERHEAD, MAGIC
 
 
-def check_pushed(tp: TopicPartition, buffer: Buffer, expected: int, epoch: int) -> list[Header]:
+def check_pushed_batches(
+    tp: TopicPartition, buffer: Buffer, expected: int, epoch: int
+) -> list[Header]:
     """Validate the batches that a leader has pushed, and return their headers. Raises
     CorruptLogError unless all of them are complete and undamaged, and continue a log that ends at
     the offset `expected` and whose last batch has the leader epoch `epoch`."""

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from kcluster.core.log.segment import Segment
-from kcluster.core.turn import Span
+from kcluster.core.turn import FileSpan
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.records import batches as wire_records
 from kcluster.wire.records.batch_header import Field, Header
@@ -23,7 +23,7 @@ REPLAY_BYTES = 1 << 20
 
 
 class ReadResult(NamedTuple):
-    spans: list[Span]
+    spans: list[FileSpan]
     """Complete batches, in order."""
     size: int
     """Total size in bytes."""
@@ -50,13 +50,13 @@ def read(
     if offset >= upto:
         return ReadResult([], 0, offset, offset)
     try:
-        return locate(log, offset, max_bytes, upto, at_least_one, skips_empty)
+        return locate_batches(log, offset, max_bytes, upto, at_least_one, skips_empty)
     except CorruptLogError as error:
-        log.fail(str(error), is_damage=True)
+        log.mark_failed(str(error), is_damage=True)
         raise
 
 
-def locate(
+def locate_batches(
     log: LogState,
     offset: int,
     max_bytes: int,
@@ -67,25 +67,25 @@ def locate(
     """Find the file ranges of the batches from `offset` to `upto`. Unlike `read`, this does not
     check `offset`, and the log stays online after an error."""
     chain = log.chain
-    spans: list[Span] = []
+    spans: list[FileSpan] = []
     total = 0
     has_skipped = False
     first_offset = next_offset = offset
-    for number in range(chain.locate(offset), len(chain)):
+    for number in range(chain.index_of(offset), len(chain)):
         segment = chain.items[number]
         if segment.base_offset >= upto:
             break
-        start, base_offset = segment.find(max(offset, segment.base_offset))
-        end, end_offset = _end_of(segment, upto)
+        start, base_offset = segment.find_batch(max(offset, segment.base_offset))
+        end, end_offset = _read_limit(segment, upto)
         if end <= start:
             break
         if skips_empty and not spans and start < segment.empties_end:
             # Check these batches, too, because damage must not make records look like none.
-            behind, behind_offset = _behind_empty(segment, start, end)
+            behind, behind_offset = _skip_empty_batches(segment, start, end)
             if behind > start:
                 has_skipped = True
                 if not segment.is_checked(start, behind):
-                    segment.check(start, behind, base_offset, log.epochs)
+                    segment.check_batches(start, behind, base_offset, log.epochs)
                 start, base_offset = behind, behind_offset
             if start == end:
                 if end_offset < segment.end_offset:
@@ -97,10 +97,10 @@ def locate(
             if end - start > budget and (spans or not at_least_one):
                 break
         if not segment.is_checked(start, end):
-            segment.check(start, end, base_offset, log.epochs)
+            segment.check_batches(start, end, base_offset, log.epochs)
         if not spans:
             first_offset = base_offset
-        spans.append(Span(segment.path, start, end - start))
+        spans.append(FileSpan(segment.path, start, end - start))
         total += end - start
         next_offset = end_offset
         if total >= max_bytes or end_offset < segment.end_offset:
@@ -108,11 +108,11 @@ def locate(
             break
     if has_skipped and not spans:
         # There are only empty batches. Return them, so that the reader gets past them.
-        return locate(log, offset, max_bytes, upto, at_least_one)
+        return locate_batches(log, offset, max_bytes, upto, at_least_one)
     return ReadResult(spans, total, first_offset, next_offset)
 
 
-def _behind_empty(segment: Segment, start: int, end: int) -> tuple[int, int]:
+def _skip_empty_batches(segment: Segment, start: int, end: int) -> tuple[int, int]:
     """Return (position, base offset) of the first batch with records in [`start`, `end`), or
     (`end`, -1) when there is none."""
     for position, header in segment.headers(start, end):
@@ -121,27 +121,27 @@ def _behind_empty(segment: Segment, start: int, end: int) -> tuple[int, int]:
     return end, -1
 
 
-def _end_of(segment: Segment, upto: int) -> tuple[int, int]:
+def _read_limit(segment: Segment, upto: int) -> tuple[int, int]:
     """Return (position, offset) of the last batch boundary at or before the offset `upto`."""
     if upto >= segment.end_offset:
         return segment.written_size, segment.end_offset
-    position, offset = segment.find(upto)
+    position, offset = segment.find_batch(upto)
     if position == segment.written_size:
         # The batches after the written end are not in the file yet.
         return position, upto
     return position, offset
 
 
-def headers(log: LogState, offset: int, upto: int) -> Iterator[Header]:
+def read_headers(log: LogState, offset: int, upto: int) -> Iterator[Header]:
     try:
-        for segment in log.chain.items[log.chain.locate(offset) :]:
-            start, _ = segment.find(max(offset, segment.base_offset))
+        for segment in log.chain.items[log.chain.index_of(offset) :]:
+            start, _ = segment.find_batch(max(offset, segment.base_offset))
             for _, header in segment.headers(start, segment.written_size):
                 if header[Field.BASE_OFFSET] >= upto:
                     return
                 yield header
     except CorruptLogError as error:
-        log.fail(str(error), is_damage=True)
+        log.mark_failed(str(error), is_damage=True)
         raise
 
 
@@ -150,7 +150,7 @@ def read_bytes(log: LogState, offset: int, max_bytes: int, upto: int) -> tuple[b
     parts = [log.files.read(span.path, span.position, span.size) for span in result.spans]
     data = parts[0] if len(parts) == 1 else b"".join(parts)
     if len(data) != result.size:
-        log.fail(f"{result.size} bytes from {offset} on are no longer there", is_damage=True)
+        log.mark_failed(f"{result.size} bytes from {offset} on are no longer there", is_damage=True)
         raise CorruptLogError(log.failure)
     return data, result.next_offset
 
@@ -160,7 +160,7 @@ def read_records(log: LogState, offset: int, upto: int) -> Iterator[Record]:
         data, following = read_bytes(log, offset, REPLAY_BYTES, upto)
         if following <= offset:
             return
-        for position, _ in wire_records.batches(data):
+        for position, _ in wire_records.iter_batches(data):
             for record in wire_records.read_records(data, position):
                 if offset <= record.offset < upto:
                     yield record
@@ -172,7 +172,7 @@ def verify_segment(log: LogState, base_offset: int) -> None:
         if segment.base_offset == base_offset and segment.unchecked_size:
             end = min(segment.unchecked_size, segment.written_size)
             try:
-                segment.check(0, end, base_offset, log.epochs)
+                segment.check_batches(0, end, base_offset, log.epochs)
             except CorruptLogError as error:
-                log.fail(str(error), is_damage=True)
+                log.mark_failed(str(error), is_damage=True)
                 raise

@@ -25,7 +25,7 @@ import msgspec
 from kcluster.core import traces
 from kcluster.core.log import ages
 from kcluster.core.log.producer_replay import producers_at
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import DELETED, Segment
 from kcluster.core.turn import Delete, Timer, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
@@ -35,12 +35,12 @@ if TYPE_CHECKING:
 
 
 class DeletionDue(Timer, msgspec.Struct):
-    """Timer event: delete files that were renamed to `*.deleted`. The receiver calls `carry_out`.
-    It does no harm if some of them have already been deleted."""
+    """Timer event: delete files that were renamed to `*.deleted`. The receiver calls
+    `delete_paths`. It does no harm if some of them have already been deleted."""
 
     paths: tuple[str, ...]
 
-    def carry_out(self, turn: Turn) -> None:
+    def delete_paths(self, turn: Turn) -> None:
         turn.disk.extend(Delete(path) for path in self.paths)
 
 
@@ -51,12 +51,12 @@ def advance_log_start(log: LogState, turn: Turn, offset: int) -> None:
             f"{log.tp}: {offset} is above the high watermark {log.high_watermark}",
         )
     if offset > log.log_start_offset:
-        _begin_at(log, turn, offset)
-        _drop_passed(log, turn)
-        _seal_passed(log, turn)
+        _set_log_start(log, turn, offset)
+        _drop_below_start(log, turn)
+        _roll_if_below_start(log, turn)
 
 
-def accept_start(log: LogState) -> None:
+def accept_log_start(log: LogState) -> None:
     """Stop treating missing first segments as damage, now and after restarts. Called when the
     leader does not have these records either, or when this replica leads."""
     log.has_lost_start = False
@@ -70,15 +70,15 @@ def apply_retention(log: LogState, turn: Turn, *, decides: bool = True) -> list[
     base offsets."""
     if log.failure:
         return []
-    causes = _causes(log, turn) if decides and log.config.applies_retention else []
+    causes = _retention_causes(log, turn) if decides and log.config.applies_retention else []
     if causes:
         end_offset = log.chain.items[len(causes) - 1].end_offset
-        _begin_at(log, turn, max(log.log_start_offset, end_offset))
-    _seal_passed(log, turn)
-    return _drop_passed(log, turn, causes)
+        _set_log_start(log, turn, max(log.log_start_offset, end_offset))
+    _roll_if_below_start(log, turn)
+    return _drop_below_start(log, turn, causes)
 
 
-def _seal_passed(log: LogState, turn: Turn) -> None:
+def _roll_if_below_start(log: LogState, turn: Turn) -> None:
     """Seal the active segment if the log start has passed all its records. Otherwise these would
     stay on disk as long as the next records of that segment."""
     active = log.chain.active
@@ -86,16 +86,16 @@ def _seal_passed(log: LogState, turn: Turn) -> None:
         log.roll(turn, is_kept=False)
 
 
-def _drop_passed(log: LogState, turn: Turn, causes: Sequence[str] = ()) -> list[int]:
+def _drop_below_start(log: LogState, turn: Turn, causes: Sequence[str] = ()) -> list[int]:
     """Remove the segments below the log start from the log. `causes` has the reasons for the oldest
     ones; the others are removed because of the log start."""
-    count = log.chain.locate(log.log_start_offset)
+    count = log.chain.index_of(log.log_start_offset)
     bases = log.chain.bases[:count]
     if bases:
         log.cancel_compaction(turn)
-        _keep_producers(log, turn, log.chain.bases[count])
+        _snapshot_producers(log, turn, log.chain.bases[count])
         for number in range(count):
-            _drop_first(log, turn, causes[number] if number < len(causes) else "log start")
+            _drop_oldest_segment(log, turn, causes[number] if number < len(causes) else "log start")
         if log.note_log_start is not None:
             # Even if the log start has not moved: writing it to disk also deletes the files.
             log.note_log_start(log)
@@ -113,7 +113,7 @@ def delete_files(log: LogState, turn: Turn) -> None:
         turn.after(log.config.file_delete_delay_ms, due)
 
 
-def _causes(log: LogState, turn: Turn) -> list[str]:
+def _retention_causes(log: LogState, turn: Turn) -> list[str]:
     """Return why each of the oldest segments must be deleted: one reason for each, oldest first."""
     causes: list[str] = []
     excess = log.size_bytes - log.config.retention_bytes
@@ -132,10 +132,12 @@ def _causes(log: LogState, turn: Turn) -> list[str]:
 
 def _is_expired(log: LogState, segment: Segment, turn: Turn) -> bool:
     retention_ms = log.config.retention_ms
-    return retention_ms >= 0 and turn.wall_ms - ages.latest(log, turn, segment) > retention_ms
+    return (
+        retention_ms >= 0 and turn.wall_ms - ages.last_write_ms(log, turn, segment) > retention_ms
+    )
 
 
-def _begin_at(log: LogState, turn: Turn, offset: int) -> None:
+def _set_log_start(log: LogState, turn: Turn, offset: int) -> None:
     log.log_start_offset = offset
     log.wake_watchers()
     if log.epochs.truncate_from_start(offset):
@@ -144,12 +146,12 @@ def _begin_at(log: LogState, turn: Turn, offset: int) -> None:
         log.note_log_start(log)
 
 
-def _drop_first(log: LogState, turn: Turn, cause: str) -> None:
+def _drop_oldest_segment(log: LogState, turn: Turn, cause: str) -> None:
     segment = log.chain.drop_first()
     # The snapshots go last: if a crash or a power failure leaves the segment, it still needs them.
     log.dropped_files += [*segment.paths(), *log.snapshots.drop_below(segment.end_offset)]
     # Later segments may be synced already, and no further sync would raise `flushed_end`.
-    log.syncs.count_from(max(log.syncs.flushed_end, segment.end_offset))
+    log.syncs.update_flushed_end(max(log.syncs.flushed_end, segment.end_offset))
     turn.trace(
         traces.SegmentDeleted(
             log.tp.topic, log.tp.partition, segment.base_offset, segment.size, cause
@@ -157,7 +159,7 @@ def _drop_first(log: LogState, turn: Turn, cause: str) -> None:
     )
 
 
-def _keep_producers(log: LogState, turn: Turn, offset: int) -> None:
+def _snapshot_producers(log: LogState, turn: Turn, offset: int) -> None:
     """Write a snapshot of the producers whose batches are deleted, as nothing else on disk has
     their state. `roll` has written one, too, but a power failure may have damaged it, as in Kafka.
     """
@@ -166,18 +168,18 @@ def _keep_producers(log: LogState, turn: Turn, offset: int) -> None:
         log.snapshots.write(turn, offset, producers, durable=True)
 
 
-def _producers_below(log: LogState, turn: Turn, offset: int) -> Producers:
+def _producers_below(log: LogState, turn: Turn, offset: int) -> ProducerStates:
     """Return the producers' state of the batches below `offset`. It must not depend on uncommitted
     batches, which a truncation may remove again. `log.producers` does depend on them: they end
     transactions, raise epochs and replace earlier batches."""
     # Compaction deletes the snapshots of the segments that it has cleaned, but leaves a later one.
     for candidate in log.snapshots.offsets:
         if offset <= candidate <= max(offset, log.high_watermark):
-            snapshot = log.snapshots.find(turn, candidate)
+            snapshot = log.snapshots.read_even_if_pending(turn, candidate)
             if snapshot is not None:
-                return snapshot if candidate == offset else snapshot.below(offset)
+                return snapshot if candidate == offset else snapshot.state_below(offset)
     try:
         return producers_at(log, offset)
     except CorruptLogError:
         # Damage in a segment must not prevent its deletion.
-        return log.producers.below(offset)
+        return log.producers.state_below(offset)

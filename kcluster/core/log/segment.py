@@ -119,11 +119,11 @@ class Segment:
         self.end_offset = end_offset = last_offset + 1
         self.known[end_offset] = position
 
-    def wants_roll(
+    def should_roll(
         self, size: int, last_offset: int, max_timestamp: int, turn: Turn, config: LogConfig
     ) -> bool:
         """Whether a batch of `size` bytes belongs in a new segment (`shouldRoll` in Kafka). Moves
-        of the cluster's clock do not count here: see `ages.has_waited`."""
+        of the cluster's clock do not count here: see `ages.is_segment_time_over`."""
         if not self.size:
             return False
         if (
@@ -165,18 +165,18 @@ class Segment:
         self.empties_end = min(self.empties_end, size)
         if indexes.max_timestamp_offset >= end_offset:
             # The time index has the largest timestamp up to its last entry. Read the later batches.
-            indexes.find_latest(from_end=min(size, self.written_size))
+            indexes.restore_append_state(from_end=min(size, self.written_size))
             for last_offset, timestamp in self._staged_timestamps:
                 if last_offset < end_offset and timestamp > indexes.max_timestamp:
                     indexes.max_timestamp, indexes.max_timestamp_offset = timestamp, last_offset
 
-    def adopt(self, size: int, end_offset: int) -> None:
+    def use_compacted_files(self, size: int, end_offset: int) -> None:
         """Use files that the compactor has written and synced, including the indexes."""
         self.size = self.written_size = self.unchecked_size = self.empties_end = size
         self.end_offset = self.synced_end = end_offset
         self.known[end_offset] = size
         self.indexes.has_files = True
-        self.indexes.forget()
+        self.indexes.unload()
 
     def paths(self) -> list[str]:
         """Return the paths of this segment's existing files. The log is the first."""
@@ -220,7 +220,7 @@ class Segment:
             want = HEADER_BYTES if size > WALK_BYTES else WALK_BYTES
             position += size
 
-    def find(self, offset: int) -> tuple[int, int]:
+    def find_batch(self, offset: int) -> tuple[int, int]:
         """Return (position, base offset) of the batch that contains `offset`, or of the next one;
         the end of the file if there is none. Raises CorruptLogError."""
         position = self.known.get(offset)
@@ -229,7 +229,7 @@ class Segment:
         end = self.written_size
         for position, header in self.headers(self.indexes.position_for(offset), end):
             if last_offset_of(header) >= offset:
-                self.remember(header[Field.BASE_OFFSET], position)
+                self.cache_position(header[Field.BASE_OFFSET], position)
                 return position, header[Field.BASE_OFFSET]
         return end, self.end_offset
 
@@ -240,25 +240,25 @@ class Segment:
         for position, header in self.headers(walk, self.written_size):
             if position + size_of(header) > end:
                 if position > start:
-                    self.remember(header[Field.BASE_OFFSET], position)
+                    self.cache_position(header[Field.BASE_OFFSET], position)
                     return position, header[Field.BASE_OFFSET]
                 following = last_offset_of(header) + 1
-                self.remember(following, position + size_of(header))
+                self.cache_position(following, position + size_of(header))
                 return position + size_of(header), following
         return self.written_size, self.end_offset
 
-    def staged_find(self, offset: int) -> tuple[int, int] | None:
+    def find_staged_batch(self, offset: int) -> tuple[int, int] | None:
         """Return (position, base offset) of the batch that contains `offset` and is not written
         yet."""
         written = self.written_size
         staged = [start for start, at in self.known.items() if start <= offset and at >= written]
         return (self.known[max(staged)], max(staged)) if staged else None
 
-    def remember(self, offset: int, position: int) -> None:
+    def cache_position(self, offset: int, position: int) -> None:
         self.known[offset] = position
-        self.bound_known()
+        self.trim_position_cache()
 
-    def bound_known(self) -> None:
+    def trim_position_cache(self) -> None:
         if len(self.known) > KNOWN_POSITIONS:
             # Batches that are not written yet can only be found here.
             written = self.written_size
@@ -274,7 +274,7 @@ class Segment:
         number = bisect_right(self._checked, (start, self.unchecked_size)) - 1
         return number >= 0 and self._checked[number][1] >= end
 
-    def check(self, start: int, end: int, base_offset: int, epochs: LeaderEpochs) -> None:
+    def check_batches(self, start: int, end: int, base_offset: int, epochs: LeaderEpochs) -> None:
         """Check the batches in the bytes [start, end); the first has `base_offset`. Raises
         CorruptLogError."""
         for _ in checked_batches(self.files, self.path, (start, end), base_offset, epochs):

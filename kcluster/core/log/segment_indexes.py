@@ -126,7 +126,7 @@ class SegmentIndexes:
 
     def truncate(self, size: int, end_offset: int) -> None:
         """Remove the entries of the batches from position `size` on. Call this before the segment
-        is truncated, and then `find_latest` if `max_timestamp_offset` was removed."""
+        is truncated, and then `restore_append_state` if `max_timestamp_offset` was removed."""
         self.offsets.truncate(size)
         self.times.truncate(end_offset - self._segment.base_offset)
 
@@ -150,7 +150,11 @@ class SegmentIndexes:
         )
         if number < 0:
             return 0
-        return index.positions[number] if self._fits(number) else self.position_for(offset)
+        return (
+            index.positions[number]
+            if self._verify_offset_entry(number)
+            else self.position_for(offset)
+        )
 
     def position_before(self, end: int, start: int) -> int:
         """Return the position of the last indexed batch that begins in (`start`, `end`], which are
@@ -160,22 +164,22 @@ class SegmentIndexes:
         if number < 0 or index.positions[number] <= start:
             return start
         position = index.positions[number]
-        if position >= self._segment.unchecked_size or self._fits(number):
+        if position >= self._segment.unchecked_size or self._verify_offset_entry(number):
             # This process has written the batch, or the entry matches it. The caller reads its
             # header in any case.
             return position
         return self.position_before(end, start)
 
-    def older_below(self, timestamp: int) -> int:
+    def search_start_for(self, timestamp: int) -> int:
         """Return an offset below which all records are older than `timestamp`."""
         number = self.times.floor(timestamp)
         if number < 0:
             return self._segment.base_offset
-        if not self._fits_time(number):
-            return self.older_below(timestamp)
+        if not self._verify_time_entry(number):
+            return self.search_start_for(timestamp)
         return self._segment.base_offset + self.times.offsets[number]
 
-    def _fits(self, number: int) -> bool:
+    def _verify_offset_entry(self, number: int) -> bool:
         """Return whether an entry of the offset index matches the log. If not, rebuild both
         indexes."""
         segment, index = self._segment, self.offsets
@@ -193,12 +197,12 @@ class SegmentIndexes:
         self.rebuild()
         return False
 
-    def _fits_time(self, number: int) -> bool:
+    def _verify_time_entry(self, number: int) -> bool:
         """Return whether an entry of the time index matches the log. If not, rebuild both indexes.
         Retention relies on these entries, and damage must not delete records."""
         segment, index = self._segment, self.times
         timestamp, offset = index.timestamps[number], segment.base_offset + index.offsets[number]
-        position, _ = segment.find(offset)
+        position, _ = segment.find_batch(offset)
         if position >= segment.unchecked_size:
             # The batch was appended by this process, and may not be written yet.
             return True
@@ -214,7 +218,7 @@ class SegmentIndexes:
 
     # --- files ----------------------------------------------------------------------------
 
-    def forget(self) -> None:
+    def unload(self) -> None:
         """Drop the indexes from memory. They are loaded from disk when they are next needed."""
         self._offsets = self._times = None
 
@@ -236,14 +240,14 @@ class SegmentIndexes:
             return
         self._offsets = offsets
         self._times = times
-        if not times or self._fits_time(len(times) - 1):
-            self.find_latest(segment.written_size)
+        if not times or self._verify_time_entry(len(times) - 1):
+            self.restore_append_state(segment.written_size)
 
     def rebuild(self) -> None:
         """Rebuild the indexes from the headers in the file. Entries of batches that are not written
         yet are kept. Raises CorruptLogError."""
         segment, old = self._segment, self._offsets
-        staged = old.from_position(segment.written_size) if old is not None else ()
+        staged = old.entries_from(segment.written_size) if old is not None else ()
         latest, latest_offset = self.max_timestamp, self.max_timestamp_offset
         self.clear()
         self.is_stale = True
@@ -259,7 +263,7 @@ class SegmentIndexes:
             self._bytes_since_entry = segment.size - position
         self._update_is_full(self.offsets, self.times)
 
-    def find_latest(self, from_end: int) -> None:
+    def restore_append_state(self, from_end: int) -> None:
         """Compute what `add` needs from the indexes, and from the batches after their last entries:
         the bytes since then, and the timestamps. Batches from position `from_end` on are not read.
         """
@@ -272,7 +276,7 @@ class SegmentIndexes:
         self._bytes_since_entry = segment.size - start
         if times and self.max_timestamp_offset < segment.end_offset:
             # If the time index has lost its last entries, the segment would look too old.
-            start = min(start, segment.find(self.max_timestamp_offset)[0])
+            start = min(start, segment.find_batch(self.max_timestamp_offset)[0])
         elif not times:
             start = 0
         for _, header in segment.headers(start, from_end):

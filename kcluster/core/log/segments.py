@@ -32,7 +32,7 @@ class Segments:
         self.bases.append(segment.base_offset)
         self.active = segment
 
-    def locate(self, offset: int) -> int:
+    def index_of(self, offset: int) -> int:
         """Return the index of the segment that contains `offset`, or 0 if the offset lies before
         them all."""
         return max(bisect_right(self.bases, offset) - 1, 0)
@@ -41,17 +41,17 @@ class Segments:
         """Return the aborted transactions that began before `upto`, and whose marker is at or above
         `offset`."""
         aborted: list[AbortedTransaction] = []
-        for segment in self.items[self.locate(offset) :]:
-            more, is_complete = segment.aborted.find(offset, upto)
+        for segment in self.items[self.index_of(offset) :]:
+            more, is_complete = segment.aborted.find_overlapping(offset, upto)
             aborted += more
             if is_complete:
                 break
         return aborted
 
-    def synced_from(self, offset: int) -> int:
+    def durable_end(self, offset: int) -> int:
         """Return the exclusive end of the durable records, if all records below `offset` are
         durable."""
-        for segment in self.items[self.locate(offset) :]:
+        for segment in self.items[self.index_of(offset) :]:
             offset = max(offset, segment.synced_end)
             if segment.synced_end < segment.end_offset:
                 break

@@ -21,14 +21,14 @@ if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState
 
 
-class Target(NamedTuple):
+class FlushPoint(NamedTuple):
     """A segment and the offset up to which it is durable when a sync has ended."""
 
     segment: Segment
     end_offset: int
 
 
-class Syncs:
+class LogSyncs:
     """Starts the fsyncs of one log, and tracks how far it is durable. `flushed_end` is never above
     the log's `written_end`."""
 
@@ -55,7 +55,7 @@ class Syncs:
         """Exclusive end of the batches that are synced to disk."""
         self.under_way: dict[int, str] = {}
         """The path of each running sync, by its token."""
-        self._targets: dict[int, Target] = {}
+        self._targets: dict[int, FlushPoint] = {}
         """What each running sync makes durable, by its token. A truncation removes them, because
         they may lie above the new log end."""
         self.of_truncation = 0
@@ -64,7 +64,7 @@ class Syncs:
         """Another file of the log that the next sync must make durable; empty for none."""
         self._last_flush_ms = 0
 
-    def begin(self, flushed_end: int, now_ms: int) -> None:
+    def on_log_opened(self, flushed_end: int, now_ms: int) -> None:
         """Record that the log was opened, and that its records below `flushed_end` are durable."""
         self.flushed_end = flushed_end
         self._last_flush_ms = now_ms
@@ -81,15 +81,15 @@ class Syncs:
         )
 
     def flush(self, turn: Turn) -> None:
-        """Start to sync everything that was appended. `ended` is called for each file."""
+        """Start to sync everything that was appended. `on_synced` is called for each file."""
         if self._log.failure:
             return
         self._last_flush_ms = turn.now_ms
         chain = self._log.chain
-        for segment in chain.items[chain.locate(self.flushed_end) :]:
-            self.sync(turn, segment)
+        for segment in chain.items[chain.index_of(self.flushed_end) :]:
+            self.sync_segment(turn, segment)
 
-    def sync(self, turn: Turn, segment: Segment) -> None:
+    def sync_segment(self, turn: Turn, segment: Segment) -> None:
         """Start to sync a segment, unless it is durable or a running sync covers it."""
         end_offset = segment.end_offset
         if segment.synced_end >= end_offset:
@@ -98,13 +98,13 @@ class Syncs:
             if target.segment is segment and target.end_offset >= end_offset:
                 return
         self._log.save_epochs_if_dirty(turn)
-        self._targets[self.start(turn, segment.path)] = Target(segment, end_offset)
+        self._targets[self.sync_file(turn, segment.path)] = FlushPoint(segment, end_offset)
 
     def sync_truncation(self, turn: Turn) -> None:
         """Start to sync the truncated file and the deletions in its directory."""
-        self.of_truncation = self.start(turn, self._log.chain.active.path)
+        self.of_truncation = self.sync_file(turn, self._log.chain.active.path)
 
-    def start(self, turn: Turn, path: str) -> int:
+    def sync_file(self, turn: Turn, path: str) -> int:
         """Start to sync a file. Returns the token of the `Synced` event that will follow."""
         token = next(self._tokens)
         self.under_way[token] = path
@@ -112,7 +112,7 @@ class Syncs:
         self.unsynced_path = ""
         return token
 
-    def ended(self, event: Synced) -> None:
+    def on_synced(self, event: Synced) -> None:
         """Handle the end of a sync: raise `flushed_end`, or fail the log after an error."""
         log = self._log
         self.under_way.pop(event.token, None)
@@ -125,21 +125,21 @@ class Syncs:
         is_own = event.token > self._first_token
         if event.errno and is_own and any(segment.path == event.path for segment in log.chain):
             why = f"sync of {event.path}: {errno_name(event.errno)}"
-            log.fail(why, is_damage=True)
+            log.mark_failed(why, is_damage=True)
         if target is not None and not event.errno:
             target.segment.synced_end = max(target.segment.synced_end, target.end_offset)
-            self.count_from(self.flushed_end)
+            self.update_flushed_end(self.flushed_end)
 
-    def count_from(self, offset: int) -> None:
+    def update_flushed_end(self, offset: int) -> None:
         """Compute `flushed_end`, if all records below `offset` are durable or deleted."""
-        self.flushed_end = self._log.chain.synced_from(offset)
+        self.flushed_end = self._log.chain.durable_end(offset)
 
-    def truncated(self, flushed_end: int) -> None:
+    def on_truncated(self, flushed_end: int) -> None:
         """Record that the log was truncated, and that its remaining records below `flushed_end` are
         durable. Running syncs no longer raise it."""
         self.flushed_end = flushed_end
-        self.forget_targets()
+        self.ignore_running_syncs()
 
-    def forget_targets(self) -> None:
+    def ignore_running_syncs(self) -> None:
         """Let no running sync raise `flushed_end`, because the log was truncated or has failed."""
         self._targets.clear()

@@ -26,11 +26,13 @@ def offset_for_timestamp(log: LogState, timestamp: int) -> tuple[int, int, int] 
             continue
         if segment.indexes.largest_timestamp()[0] < timestamp:
             continue
-        start, _ = segment.find(max(segment.indexes.older_below(timestamp), log.log_start_offset))
+        start, _ = segment.find_batch(
+            max(segment.indexes.search_start_for(timestamp), log.log_start_offset)
+        )
         for position, header in segment.headers(start, segment.written_size):
             if header[Field.MAX_TIMESTAMP] < timestamp or not header[Field.RECORD_COUNT]:
                 continue
-            for offset, record_ms in _times(log, segment, position, header):
+            for offset, record_ms in _record_timestamps(log, segment, position, header):
                 if record_ms >= timestamp and offset >= log.log_start_offset:
                     return offset, record_ms, header[Field.LEADER_EPOCH]
     return None
@@ -46,17 +48,17 @@ def max_timestamp(log: LogState) -> tuple[int, int]:
     for bound, _, segment in bounds:
         if bound >= 0 or -bound < best:
             break
-        timestamp, offset = _largest_of(log, segment)
+        timestamp, offset = _max_timestamp_in(log, segment)
         if timestamp > best or (timestamp == best >= 0 and offset < first):
             best, first = timestamp, offset
     return first, best
 
 
-def _largest_of(log: LogState, segment: Segment) -> tuple[int, int]:
+def _max_timestamp_in(log: LogState, segment: Segment) -> tuple[int, int]:
     """Return (timestamp, offset) of the first record with the largest timestamp in a segment.
     Records below the log start do not count."""
     timestamp, offset = segment.indexes.largest_timestamp()
-    at, _ = segment.find(offset)
+    at, _ = segment.find_batch(offset)
     _, header = next(segment.headers(at, segment.written_size))
     if not header[Field.RECORD_COUNT] or header[Field.BASE_OFFSET] < log.log_start_offset:
         # The largest timestamp belongs to records that compaction or the log start has removed.
@@ -64,7 +66,7 @@ def _largest_of(log: LogState, segment: Segment) -> tuple[int, int]:
         if batch is None:
             return -1, -1
         at, header, timestamp = batch
-    for record_offset, record_ms in _times(log, segment, at, header):
+    for record_offset, record_ms in _record_timestamps(log, segment, at, header):
         if record_ms == timestamp and record_offset >= log.log_start_offset:
             return timestamp, record_offset
     # No record has the timestamp that the header claims: return the end of the batch.
@@ -75,11 +77,11 @@ def _latest_batch(log: LogState, segment: Segment) -> tuple[int, Header, int] | 
     """Return (position, header, largest timestamp) of the batch with the latest remaining
     record."""
     latest: tuple[int, Header, int] | None = None
-    start, _ = segment.find(max(log.log_start_offset, segment.base_offset))
+    start, _ = segment.find_batch(max(log.log_start_offset, segment.base_offset))
     for at, header in segment.headers(start, segment.written_size):
         timestamp = header[Field.MAX_TIMESTAMP] if header[Field.RECORD_COUNT] else -1
         if header[Field.RECORD_COUNT] and header[Field.BASE_OFFSET] < log.log_start_offset:
-            times = _times(log, segment, at, header)
+            times = _record_timestamps(log, segment, at, header)
             timestamp = max(
                 (ms for offset, ms in times if offset >= log.log_start_offset), default=-1
             )
@@ -88,7 +90,7 @@ def _latest_batch(log: LogState, segment: Segment) -> tuple[int, Header, int] | 
     return latest
 
 
-def _times(
+def _record_timestamps(
     log: LogState, segment: Segment, position: int, header: Header
 ) -> Iterator[tuple[int, int]]:
     """Yield (offset, timestamp) of each record in a batch.
@@ -100,13 +102,13 @@ def _times(
     end = position + size
     if not segment.is_checked(position, end):
         try:
-            segment.check(position, end, header[Field.BASE_OFFSET], log.epochs)
+            segment.check_batches(position, end, header[Field.BASE_OFFSET], log.epochs)
         except CorruptLogError as error:
-            log.fail(str(error), is_damage=True)
+            log.mark_failed(str(error), is_damage=True)
             raise
     data = log.files.read(segment.path, position, size)
     with suppress(RemoteProtocolError):
         try:
-            yield from skim.times(header, data)
+            yield from skim.record_timestamps(header, data)
         except TooLargeError:
             yield max(header[Field.BASE_OFFSET], log.log_start_offset), header[Field.MAX_TIMESTAMP]

@@ -60,20 +60,20 @@ class TransactionIndex:
             _, *fields = _ENTRY.unpack_from(self._data, at)
             yield AbortedTransaction(*fields)
 
-    def _marker(self, number: int) -> int:
+    def _marker_offset(self, number: int) -> int:
         _, _, _, offset, _ = _ENTRY.unpack_from(self._data, number * TXN_ENTRY_BYTES)
         return int(offset)
 
-    def _number(self, offset: int) -> int:
+    def _first_entry_from(self, offset: int) -> int:
         """Return the number of the first entry whose marker is at or above `offset`."""
-        return bisect_left(range(len(self)), offset, key=self._marker)
+        return bisect_left(range(len(self)), offset, key=self._marker_offset)
 
-    def find(self, offset: int, upto: int) -> tuple[list[AbortedTransaction], bool]:
+    def find_overlapping(self, offset: int, upto: int) -> tuple[list[AbortedTransaction], bool]:
         """Return the aborted transactions that began before `upto`, and whose marker is at or above
         `offset`. The second value says whether the indexes of later segments have no more of
         them."""
         overlapping: list[AbortedTransaction] = []
-        for aborted in self._entries(self._number(offset)):
+        for aborted in self._entries(self._first_entry_from(offset)):
             if aborted.first_offset < upto:
                 overlapping.append(aborted)
             if aborted.last_stable_offset >= upto:
@@ -83,12 +83,12 @@ class TransactionIndex:
     def add(self, aborted: AbortedTransaction) -> None:
         """Add a transaction, unless the index has it already. That is the case when the state of
         the producers is computed again from the log: its marker is not above all others."""
-        if not self._data or self._marker(len(self) - 1) < aborted.last_offset:
+        if not self._data or self._marker_offset(len(self) - 1) < aborted.last_offset:
             self._data += _ENTRY.pack(VERSION, *aborted)
 
     def truncate(self, end_offset: int) -> None:
         """Remove the transactions whose markers are at or above `end_offset`."""
-        del self._data[self._number(end_offset) * TXN_ENTRY_BYTES :]
+        del self._data[self._first_entry_from(end_offset) * TXN_ENTRY_BYTES :]
 
     def load(self, data: bytes, base_offset: int) -> None:
         """Load the index from the content of its file. Raises CorruptLogError if that is

@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.log.producer_replay import rebuild_producers
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import Segment
 from kcluster.core.turn import Delete, Replace, Truncate, Turn
 
@@ -29,27 +29,27 @@ def truncate_to(log: LogState, turn: Turn, offset: int) -> None:
     if offset < log.log_start_offset:
         truncate_fully(log, turn, offset)
         return
-    number = log.chain.locate(offset)
+    number = log.chain.index_of(offset)
     segment = log.chain.items[number]
     # This may find damage and raise, so it comes before anything is changed.
-    position, end_offset = _find_cut(log, segment, offset)
+    position, end_offset = _find_truncation_point(log, segment, offset)
     log.cancel_compaction(turn)
     _lower_recovery_point(log, turn, end_offset)
     while len(log.chain) > number + 1:
         _delete_files(turn, log.chain.drop_last())
-    _cut_active(turn, segment, position, end_offset)
+    _truncate_segment(turn, segment, position, end_offset)
     log.log_end_offset = end_offset
     # The log start may lie within the batch that was removed.
     log.log_start_offset = min(log.log_start_offset, end_offset)
     log.written_end = min(log.written_end, end_offset)
-    log.syncs.truncated(min(log.syncs.flushed_end, end_offset))
-    log.forget_staged(segment)
-    _follow_cut(log, turn)
+    log.syncs.on_truncated(min(log.syncs.flushed_end, end_offset))
+    log.truncate_staged(segment)
+    _adjust_to_log_end(log, turn)
     log.syncs.sync_truncation(turn)
 
 
 def truncate_fully(
-    log: LogState, turn: Turn, start_offset: int, producers: Producers | None = None
+    log: LogState, turn: Turn, start_offset: int, producers: ProducerStates | None = None
 ) -> None:
     log.cancel_compaction(turn)
     _lower_recovery_point(log, turn, start_offset)
@@ -63,16 +63,16 @@ def truncate_fully(
     log.chain = type(log.chain)(segment)
     log.log_start_offset = log.log_end_offset = log.first_dirty_offset = start_offset
     log.written_end = start_offset
-    log.syncs.truncated(start_offset)
+    log.syncs.on_truncated(start_offset)
     log.has_lost_start = False
-    log.forget_staged(segment, is_emptied=True)
+    log.truncate_staged(segment, is_emptied=True)
     if log.epochs.clear():
         log.save_epochs(turn)
     log.last_epoch = -1
     if log.note_log_start is not None:
         log.note_log_start(log)
     log.snapshots.delete_above(turn, -1)
-    log.producers = producers or Producers()
+    log.producers = producers or ProducerStates()
     if len(log.producers):
         # This snapshot is the only place on disk that has their state.
         log.snapshots.write(turn, start_offset, log.producers, durable=True)
@@ -86,22 +86,22 @@ def undo_staged(log: LogState, turn: Turn) -> None:
     while len(log.chain) > 1 and log.chain.active.base_offset >= end_offset:
         _delete_files(turn, log.chain.drop_last())
     active = log.chain.active
-    _cut_active(turn, active, active.written_size, end_offset)
+    _truncate_segment(turn, active, active.written_size, end_offset)
     log.log_end_offset = end_offset
     log.high_watermark = min(log.high_watermark, end_offset)
-    _follow_cut(log, turn)
+    _adjust_to_log_end(log, turn)
 
 
-def _find_cut(log: LogState, segment: Segment, offset: int) -> tuple[int, int]:
+def _find_truncation_point(log: LogState, segment: Segment, offset: int) -> tuple[int, int]:
     """Return (position, base offset) of the batch that contains `offset`, written or not."""
     if offset > log.written_end:
-        staged = segment.staged_find(offset)
+        staged = segment.find_staged_batch(offset)
         if staged is not None:
             return staged
-    return segment.find(offset)
+    return segment.find_batch(offset)
 
 
-def _cut_active(turn: Turn, segment: Segment, position: int, end_offset: int) -> None:
+def _truncate_segment(turn: Turn, segment: Segment, position: int, end_offset: int) -> None:
     # This may load the indexes from their files, so it comes before these are deleted.
     segment.truncate(position, end_offset)
     if segment.indexes.has_files:
@@ -111,7 +111,7 @@ def _cut_active(turn: Turn, segment: Segment, position: int, end_offset: int) ->
     turn.disk.append(Truncate(segment.path, position) if position else Replace(segment.path, b""))
 
 
-def _follow_cut(log: LogState, turn: Turn) -> None:
+def _adjust_to_log_end(log: LogState, turn: Turn) -> None:
     """Adjust epochs, snapshots and producers to the new log end."""
     end_offset = log.log_end_offset
     log.first_dirty_offset = min(log.first_dirty_offset, end_offset)
@@ -121,7 +121,7 @@ def _follow_cut(log: LogState, turn: Turn) -> None:
         log.epochs.epoch_of(end_offset - 1) if end_offset > log.log_start_offset else -1
     )
     log.snapshots.delete_above(turn, end_offset)
-    if log.producers.reaches(end_offset):
+    if log.producers.reaches_offset(end_offset):
         rebuild_producers(log)
 
 

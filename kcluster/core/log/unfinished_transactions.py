@@ -3,7 +3,7 @@
     first batch of a producer --> open --> marker --> ended --> the marker is committed --> over
 
 Before the first batch, the leader asks the transaction coordinator whether this partition is in the
-transaction. Meanwhile a `Guard` is kept here, which the marker removes (TXN-6).
+transaction. Meanwhile a `VerificationGuard` is kept here, which the marker removes (TXN-6).
 
 A consumer with the isolation level read_committed reads up to the last stable offset: the first
 offset of a transaction that is not over, or the high watermark (TXN-3). A marker above the high
@@ -23,7 +23,7 @@ ENDED_BYTES: Final = 16
 _ENDED: Final = struct.Struct(">qq")
 
 
-class Guard:
+class VerificationGuard:
     """Tracks whether the transaction coordinator has confirmed that this partition is in a
     producer's transaction."""
 
@@ -48,17 +48,19 @@ class UnfinishedTransactions:
         """(first offset, offset of the marker) of transactions whose markers may not be committed;
         both are ascending. A transaction is missing if one that ended later had begun before it,
         because only the smallest first offset matters."""
-        self.guards: dict[int, Guard] = {}
+        self.guards: dict[int, VerificationGuard] = {}
         """The verification guards by producer id. They are not stored, because a new leader asks
         again."""
 
-    def guard(self, producer_id: int, epoch: int, end_epoch: int) -> Guard:
+    def get_or_create_guard(
+        self, producer_id: int, epoch: int, end_epoch: int
+    ) -> VerificationGuard:
         guard = self.guards.get(producer_id)
         if guard is None or guard.epoch != epoch:
-            guard = self.guards[producer_id] = Guard(epoch, end_epoch)
+            guard = self.guards[producer_id] = VerificationGuard(epoch, end_epoch)
         return guard
 
-    def end(
+    def record_marker(
         self, producer_id: int, producer_epoch: int, marker_offset: int, high_watermark: int
     ) -> tuple[int, int]:
         """Record that a marker with this epoch has ended the producer's transaction. Returns (its
@@ -78,7 +80,7 @@ class UnfinishedTransactions:
             self._forget_committed(high_watermark)
         return first_offset, next(iter(self.open.values()), -1)
 
-    def first_unstable(self, high_watermark: int) -> int:
+    def first_unstable_offset(self, high_watermark: int) -> int:
         """Return the first offset of all transactions that are not over, but at most
         `high_watermark`."""
         self._forget_committed(high_watermark)

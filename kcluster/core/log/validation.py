@@ -48,10 +48,10 @@ from kcluster.wire.records.batches import (
     LOG_APPEND_TIME,
     MAGIC,
     TRANSACTIONAL,
-    stamp,
+    set_max_timestamp,
 )
 from kcluster.wire.records.compression import DecompressionError, TooLargeError
-from kcluster.wire.records.skim import skim
+from kcluster.wire.records.skim import skim_records
 
 ZSTD: Final = 4
 NO_PRODUCER: Final = -1
@@ -60,7 +60,7 @@ _PLAIN: Final = COMPRESSION_MASK | LOG_APPEND_TIME | TRANSACTIONAL | CONTROL | D
 """Most batches have none of these attributes: they are uncompressed and contain plain records."""
 
 
-def validate(
+def validate_batch(
     batch: memoryview,
     config: LogConfig,
     turn: Turn,
@@ -155,7 +155,7 @@ def _check_records(
     largest = NO_TIMESTAMP
     refused: list[tuple[int, str]] = []
     code = ErrorCode.INVALID_RECORD
-    records = skim(header, batch, checks_fields=is_like_kafka)
+    records = skim_records(header, batch, checks_fields=is_like_kafka)
     try:
         for index, (delta, timestamp, has_key) in enumerate(records):
             if delta != index:
@@ -198,7 +198,7 @@ def _check_records(
         largest != header[Field.MAX_TIMESTAMP]
         or header[Field.ATTRIBUTES] & (LOG_APPEND_TIME | DELETE_HORIZON)
     ):
-        stamp(batch, 0, largest, is_log_append_time=False)
+        set_max_timestamp(batch, 0, largest, is_log_append_time=False)
         return HEADER.unpack_from(batch)
     return header
 

@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import java_address
+from kcluster.basics.model import format_ip_like_java
 from kcluster.wire.acl import (
     EVERYBODY,
     EVERYTHING,
@@ -47,14 +47,14 @@ _IMPLIED_BY: Final = {
 """The operations that also allow another one."""
 
 
-class Client(msgspec.Struct, frozen=True):
+class AclSubject(msgspec.Struct, frozen=True):
     """The user and the host of a client whose request is authorized."""
 
     user: str
     host: str
     """The client's IP address, as Python writes it."""
 
-    def is_named_by(self, acl: Acl) -> bool:
+    def matches_acl(self, acl: Acl) -> bool:
         """Whether an ACL's principal and host apply to this client.
 
         Kafka compares hosts as strings, with Java's notation of the address. Here Python's notation
@@ -62,11 +62,11 @@ class Client(msgspec.Struct, frozen=True):
         """
         if acl.principal not in (EVERYBODY, USER_PREFIX + self.user):
             return False
-        host = java_address(acl.host) if acl.permission == Permission.DENY else acl.host
-        return host in (EVERYTHING, self.host, java_address(self.host))
+        host = format_ip_like_java(acl.host) if acl.permission == Permission.DENY else acl.host
+        return host in (EVERYTHING, self.host, format_ip_like_java(self.host))
 
 
-class Verdict(msgspec.Struct, frozen=True):
+class AuthorizationResult(msgspec.Struct, frozen=True):
     is_allowed: bool
     acl: Acl | None = None
     """The ACL that decides. None when none does."""
@@ -133,7 +133,7 @@ class Acls:
             candidates = self._by_name.get((asked.resource, asked.pattern, asked.name), ())
         return sorted(acl for acl in candidates if asked.matches(acl))
 
-    def about(self, resource: Resource, name: str) -> list[Acl]:
+    def for_resource(self, resource: Resource, name: str) -> list[Acl]:
         """Return the ACLs that apply to one resource, those with its whole name first."""
         by_name = self._by_name
         acls = [*by_name.get((resource, Pattern.LITERAL, name), ())]
@@ -161,14 +161,14 @@ class Authorizer:
         }
         self._super_users.add(ADMIN)
         self._allows_without_acls = allows_without_acls
-        self._decided: dict[tuple[Client, Operation, Resource, str], bool] = {}
+        self._decided: dict[tuple[AclSubject, Operation, Resource, str], bool] = {}
         self._decided_with: tuple[Acls | None, int] = None, 0
 
     def is_super_user(self, user: str) -> bool:
         return user in self._super_users
 
     def allows(
-        self, acls: Acls, client: Client, operation: Operation, resource: Resource, name: str
+        self, acls: Acls, client: AclSubject, operation: Operation, resource: Resource, name: str
     ) -> bool:
         """Whether a client may perform an operation on a resource. Decisions are cached until the
         ACLs change."""
@@ -180,27 +180,29 @@ class Authorizer:
         if decided is None:
             if len(self._decided) >= DECISIONS_MAX:
                 self._decided.clear()
-            decided = self.decide(acls, client, operation, resource, name).is_allowed
+            decided = self.authorize(acls, client, operation, resource, name).is_allowed
             self._decided[key] = decided
         return decided
 
-    def decide(
-        self, acls: Acls, client: Client, operation: Operation, resource: Resource, name: str
-    ) -> Verdict:
+    def authorize(
+        self, acls: Acls, client: AclSubject, operation: Operation, resource: Resource, name: str
+    ) -> AuthorizationResult:
         if self.is_super_user(client.user):
-            return Verdict(True, is_super_user=True)
-        about = acls.about(resource, name)
-        matching = [acl for acl in about if client.is_named_by(acl) and _covers(acl, operation)]
+            return AuthorizationResult(True, is_super_user=True)
+        about = acls.for_resource(resource, name)
+        matching = [
+            acl for acl in about if client.matches_acl(acl) and _covers_operation(acl, operation)
+        ]
         for permission in (Permission.DENY, Permission.ALLOW):
             for acl in matching:
                 if acl.permission == permission:
-                    return Verdict(permission == Permission.ALLOW, acl)
+                    return AuthorizationResult(permission == Permission.ALLOW, acl)
         if not about:
-            return Verdict(self._allows_without_acls, has_acls=False)
-        return Verdict(False)
+            return AuthorizationResult(self._allows_without_acls, has_acls=False)
+        return AuthorizationResult(False)
 
     def allows_any(
-        self, acls: Acls, client: Client, operation: Operation, resource: Resource
+        self, acls: Acls, client: AclSubject, operation: Operation, resource: Resource
     ) -> bool:
         """Whether a client may perform an operation on at least one resource of a type, which need
         not exist.
@@ -213,16 +215,17 @@ class Authorizer:
             acl
             for acl in acls
             if acl.resource == resource
-            and client.is_named_by(acl)
+            and client.matches_acl(acl)
             and acl.operation in (operation, Operation.ALL)
         ]
         denied = [acl for acl in matching if acl.permission == Permission.DENY]
         return any(
-            acl.permission == Permission.ALLOW and not _is_denied(acl, denied) for acl in matching
+            acl.permission == Permission.ALLOW and not _is_fully_denied(acl, denied)
+            for acl in matching
         )
 
 
-def _is_denied(allowed: Acl, denied: Iterable[Acl]) -> bool:
+def _is_fully_denied(allowed: Acl, denied: Iterable[Acl]) -> bool:
     """Whether one of the denying ACLs applies to everything that the other one allows."""
     if allowed.is_about_all:
         return any(acl.is_about_all for acl in denied)
@@ -235,7 +238,7 @@ def _is_denied(allowed: Acl, denied: Iterable[Acl]) -> bool:
     return False
 
 
-def _covers(acl: Acl, operation: Operation) -> bool:
+def _covers_operation(acl: Acl, operation: Operation) -> bool:
     if acl.operation in (operation, Operation.ALL):
         return True
     return acl.permission == Permission.ALLOW and acl.operation in _IMPLIED_BY.get(operation, ())

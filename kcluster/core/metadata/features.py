@@ -24,7 +24,7 @@ _METADATA_VERSIONS: Final = {
 """The level of `metadata.version` in a new cluster of each release (`MetadataVersion`)."""
 
 
-def supported(release: Release | None) -> dict[str, tuple[int, int]]:
+def supported_features(release: Release | None) -> dict[str, tuple[int, int]]:
     """Return {feature: (lowest, highest) level} for a release. Level 0 means that the feature is
     not used."""
     release = release or RELEASES[-1]
@@ -40,7 +40,7 @@ def supported(release: Release | None) -> dict[str, tuple[int, int]]:
     return features
 
 
-def levels(changed: dict[str, int], release: Release | None) -> dict[str, int]:
+def feature_levels(changed: dict[str, int], release: Release | None) -> dict[str, int]:
     """Return the levels of all features in a cluster whose metadata log contains the levels
     `changed`.
 
@@ -48,4 +48,6 @@ def levels(changed: dict[str, int], release: Release | None) -> dict[str, int]:
     kcluster. All processes of a cluster run the same kcluster, so all brokers know that level."""
     if release == (4, 1):  # Share groups are a preview there, which an administrator turns on.
         changed = {SHARE_VERSION: 0} | changed
-    return {name: changed.get(name, high) for name, (_, high) in supported(release).items()}
+    return {
+        name: changed.get(name, high) for name, (_, high) in supported_features(release).items()
+    }

@@ -2,7 +2,7 @@
 
     records --replay--> ClusterImage --records()--> the shortest list that gives the same image
 
-The controller and the brokers use the same class. Only `replay` changes an image. `Changes` also
+The controller and the brokers use the same class. Only `replay` changes an image. `ImageDelta` also
 replays records, and notes what they have changed (Kafka's image and delta, KIP-500).
 """
 
@@ -18,7 +18,7 @@ from kcluster.core.metadata import records as r
 from kcluster.core.metadata.acls import Acls
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.metadata.quotas import Entity
-from kcluster.core.metadata.responses import KeptResponses
+from kcluster.core.metadata.responses import ResponseCache
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -75,7 +75,7 @@ class ClusterImage:
         self.fenced_producer_ids_end = 0
         """Transactional producers with a lower id are fenced (`ProducersFenced`)."""
         self.clock = REAL_TIME
-        self.responses: dict[int, KeptResponses] = {}
+        self.responses: dict[int, ResponseCache] = {}
         """The responses to forwarded requests that have changed the metadata, by broker id. Only
         the controller needs them, so brokers have none."""
         self.next_offset = 0
@@ -94,10 +94,10 @@ class ClusterImage:
         broker = self.brokers.get(broker_id)
         return broker is not None and not broker.is_fenced
 
-    def alive(self) -> list[BrokerImage]:
+    def alive_brokers(self) -> list[BrokerImage]:
         return [broker for _, broker in sorted(self.brokers.items()) if not broker.is_fenced]
 
-    def overrides(self, resource: int, name: str) -> dict[str, str]:
+    def config_overrides(self, resource: int, name: str) -> dict[str, str]:
         return self.configs.get((resource, name), {})
 
     def replay(self, record: r.Record) -> None:
@@ -143,11 +143,13 @@ class ClusterImage:
                     self.partition_count -= len(self.topics.pop(name).partitions)
                     self.configs.pop((TOPIC_RESOURCE, name), None)
             case r.ConfigChanged():
-                _put(self.configs, (record.resource, record.name), record.key, record.value)
+                _set_or_delete(
+                    self.configs, (record.resource, record.name), record.key, record.value
+                )
             case r.QuotaChanged():
-                _put(self.quotas, record.entity, record.key, record.value)
+                _set_or_delete(self.quotas, record.entity, record.key, record.value)
             case r.ScramCredentialChanged():
-                _put(self.credentials, record.user, record.mechanism, record.credential)
+                _set_or_delete(self.credentials, record.user, record.mechanism, record.credential)
             case r.AclCreated():
                 self.acls.add(record.acl)
             case r.AclDeleted():
@@ -164,8 +166,8 @@ class ClusterImage:
                 # Level 0 is kept too: without an entry, a feature has its default level.
                 self.features[record.name] = record.level
             case r.RequestAnswered():
-                responses = self.responses.setdefault(record.broker_id, KeptResponses())
-                responses.keep(
+                responses = self.responses.setdefault(record.broker_id, ResponseCache())
+                responses.add_response(
                     record.incarnation, record.number, record.first_open, record.response
                 )
 
@@ -203,7 +205,7 @@ class ClusterImage:
             out += [state for _, state in sorted(topic.partitions.items())]
         for (resource, name), overrides in sorted(self.configs.items()):
             out += [r.ConfigChanged(resource, name, k, v) for k, v in sorted(overrides.items())]
-        for entity, quotas in sorted(self.quotas.items(), key=_by_entity):
+        for entity, quotas in sorted(self.quotas.items(), key=_entity_sort_key):
             out += [r.QuotaChanged(entity, key, value) for key, value in sorted(quotas.items())]
         for user, credentials in sorted(self.credentials.items()):
             out += [r.ScramCredentialChanged(user, *item) for item in sorted(credentials.items())]
@@ -216,7 +218,7 @@ class ClusterImage:
         return out
 
 
-def _put(tables: dict[Any, dict[K, V]], owner: object, key: K, value: V | None) -> None:
+def _set_or_delete(tables: dict[Any, dict[K, V]], owner: object, key: K, value: V | None) -> None:
     """Set a value in the table of `owner`. None deletes the value, and then an empty table."""
     table = tables.setdefault(owner, {})
     if value is None:
@@ -227,11 +229,11 @@ def _put(tables: dict[Any, dict[K, V]], owner: object, key: K, value: V | None) 
         del tables[owner]
 
 
-def _by_entity(quotas: tuple[Entity, dict[str, float]]) -> list[tuple[str, bool, str]]:
+def _entity_sort_key(quotas: tuple[Entity, dict[str, float]]) -> list[tuple[str, bool, str]]:
     return [(kind, name is None, name or "") for kind, name in quotas[0]]
 
 
-class Changes(msgspec.Struct):
+class ImageDelta(msgspec.Struct):
     """What a batch of records has changed in an image: names and ids, without values."""
 
     brokers: set[int] = msgspec.field(default_factory=set)

@@ -97,7 +97,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         batch = segments.encode_batch(
             records, self.end_offset, self.leader_epoch, self.committed_offset, turn.wall_ms
         )
-        turn.append(self._path(self._segments[-1]), self._size, self, batch)
+        turn.append(self._segment_path(self._segments[-1]), self._size, self, batch)
         self._size += len(batch)
         self.end_offset += len(records)
         self._tail.extend(records)
@@ -139,7 +139,7 @@ class MetadataLog(msgspec.Struct, eq=False):
             self._tail.popleft()
             self._tail_offset += 1
 
-    def tail(self, first_offset: int) -> list[r.Record] | None:
+    def records_since(self, first_offset: int) -> list[r.Record] | None:
         """Return the committed records from `first_offset` on, or None if they are no longer in
         memory."""
         if not self._tail_offset <= first_offset <= self.committed_offset:
@@ -165,7 +165,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         self.snapshot_offset = self.committed_offset
         self._rolls = True
         while len(self._segments) > 1 and self._segments[1] <= self._previous_snapshot:
-            turn.disk.append(Delete(self._path(self._segments.pop(0))))
+            turn.disk.append(Delete(self._segment_path(self._segments.pop(0))))
 
     # --- load -------------------------------------------------------------------------------
 
@@ -175,7 +175,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         Returns the image with all records found. `self.image` gets them after the first sync.
         Raises CorruptLogError when committed records are missing or damaged.
         """
-        data = self._newest_snapshot(turn)
+        data = self._read_newest_snapshot(turn)
         start = self.snapshot_offset
         committed = self._read_committed(turn)
         self.end_offset = self.committed_offset = self._tail_offset = start
@@ -210,7 +210,7 @@ class MetadataLog(msgspec.Struct, eq=False):
         image.next_offset = self.end_offset
         return image
 
-    def _newest_snapshot(self, turn: Turn) -> bytes:
+    def _read_newest_snapshot(self, turn: Turn) -> bytes:
         """Return the content of the newest undamaged snapshot, or b"" without one. Sets
         `snapshot_offset`, and `_previous_snapshot` to the offset of the undamaged one before it."""
         names = [name for name in self.files.list(self.directory) if name.endswith(snapshot.SUFFIX)]
@@ -246,7 +246,7 @@ class MetadataLog(msgspec.Struct, eq=False):
     def _load_segment(self, turn: Turn, base_offset: int, committed: int) -> int:
         """Load the records of a segment that are not in the snapshot. Returns the number of all
         its records."""
-        path = self._path(base_offset)
+        path = self._segment_path(base_offset)
         is_last = base_offset == self._segments[-1]
         records, size = segments.read_segment(
             self.files, path, base_offset, committed, is_last=is_last
@@ -262,5 +262,5 @@ class MetadataLog(msgspec.Struct, eq=False):
                 turn.trace(Warned(f"{path}: cut {cut} bytes that were never committed"))
         return len(records)
 
-    def _path(self, base_offset: int) -> str:
+    def _segment_path(self, base_offset: int) -> str:
         return f"{self.directory}/{segments.file_name(base_offset)}"

@@ -42,7 +42,7 @@ def entity_of(user: str | None = "", client_id: str | None = "") -> Entity:
     return tuple((kind, name) for kind, name in parts if name != "")
 
 
-def levels(user: str, client_id: str) -> list[tuple[Entity, str, str]]:
+def quota_precedence(user: str, client_id: str) -> list[tuple[Entity, str, str]]:
     """Return the entities whose quota may apply to a client, in Kafka's order. The first that has a
     quota applies.
 

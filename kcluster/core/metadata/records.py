@@ -238,7 +238,7 @@ def encode(record: Record) -> bytes:
 
 def decode(value: bytes | memoryview) -> Record:
     """Decode one metadata record. Raises msgspec.DecodeError if `value` is not one."""
-    return _decoded(_record_decoder, value)
+    return _decode_checked(_record_decoder, value)
 
 
 def encode_all(records: list[Record]) -> bytes:
@@ -248,10 +248,10 @@ def encode_all(records: list[Record]) -> bytes:
 
 def decode_all(payload: bytes | bytearray | memoryview) -> list[Record]:
     """Decode a list of metadata records. Raises msgspec.DecodeError if `payload` is not one."""
-    return _decoded(_records_decoder, payload)
+    return _decode_checked(_records_decoder, payload)
 
 
-def _decoded(decoder: msgspec.msgpack.Decoder[T], data: bytes | bytearray | memoryview) -> T:
+def _decode_checked(decoder: msgspec.msgpack.Decoder[T], data: bytes | bytearray | memoryview) -> T:
     try:
         return decoder.decode(data)
     except (UnicodeDecodeError, RecursionError) as error:

@@ -20,7 +20,7 @@ RESPONSES_KEPT: Final = 1000
 requests are ignored if they arrive again."""
 
 
-class KeptResponses(msgspec.Struct):
+class ResponseCache(msgspec.Struct):
     """The controller's responses to the forwarded requests of one broker, kept in case it repeats
     them."""
 
@@ -39,7 +39,7 @@ class KeptResponses(msgspec.Struct):
         """Return the stored response to a request, or None if it has none yet."""
         return self.responses.get(number) if incarnation == self.incarnation else None
 
-    def keep(self, incarnation: int, number: int, first_open: int, response: bytes) -> None:
+    def add_response(self, incarnation: int, number: int, first_open: int, response: bytes) -> None:
         """Add a response. The broker has said that it waits for none to a request below
         `first_open`."""
         if self.has_ended(incarnation, number):

@@ -87,7 +87,7 @@ def read_segment(
                     f"{position}), in records that were committed"
                 )
             break
-        records += _decode(path, data, position)
+        records += _decode_batch(path, data, position)
         if base_offset + len(records) != batch.last_offset + 1:
             raise CorruptLogError(
                 f"{path}: the batch at byte {position} was not written by kcluster: its offsets do "
@@ -97,7 +97,7 @@ def read_segment(
     return records, position
 
 
-def _decode(path: str, data: bytes, position: int) -> list[r.Record]:
+def _decode_batch(path: str, data: bytes, position: int) -> list[r.Record]:
     try:
         return [r.decode(record.value or b"") for record in read_records(data, position)]
     except (RemoteProtocolError, msgspec.DecodeError) as error:
@@ -121,7 +121,7 @@ def _batch_at(data: bytes, position: int) -> BatchHeader | None:
 def _is_committed(data: bytes, position: int, offset: int) -> bool:
     """Whether a batch after `position` says that `offset` was committed when it was written. Also
     true if a later batch has a correct CRC but cannot be read, because it might say so."""
-    for later in _batches_behind(data, position):
+    for later in _batches_after(data, position):
         try:
             first = read_records(data, later)[0]
         except RemoteProtocolError:
@@ -134,7 +134,7 @@ def _is_committed(data: bytes, position: int, offset: int) -> bool:
     return False
 
 
-def _batches_behind(data: bytes, position: int) -> Iterator[int]:
+def _batches_after(data: bytes, position: int) -> Iterator[int]:
     """Yield the positions of all valid batches after `position`. Every byte that could be the magic
     byte of a batch is tried, and the CRC decides."""
     magic = data.find(b"\x02", position + 17)

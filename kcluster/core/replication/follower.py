@@ -24,8 +24,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from kcluster.core.log.producers import Producers
-from kcluster.core.replication.follower_state import Phase
+from kcluster.core.log.producers import ProducerStates
+from kcluster.core.replication.follower_state import FollowerPhase
 from kcluster.core.turn import Buffer, Timer, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.bus.servers import (
@@ -110,7 +110,7 @@ class IncomingStreams:
         if state is not None:
             self._replicas.pop(state.stream, None)
             state.stream = 0
-            state.phase = Phase.IDLE
+            state.phase = FollowerPhase.IDLE
         self._unsettled.pop(replica, None)
         self.to_open.pop(replica, None)
         self.to_ack.pop(replica, None)
@@ -123,14 +123,14 @@ class IncomingStreams:
         state.needs_ack = False
         self.to_ack.pop(replica, None)
         if delay_ms:
-            state.phase = Phase.WAITING
+            state.phase = FollowerPhase.WAITING
             state.due_ms = turn.now_ms + delay_ms
             self._unsettled[replica] = None
-            self._arm(turn)
+            self._start_retry_timer(turn)
         else:
             self.to_open[replica] = None
 
-    def leader_died(self, broker_id: int, turn: Turn) -> None:
+    def on_leader_died(self, broker_id: int, turn: Turn) -> None:
         """Open the streams from a leader again after its process has exited, in case the same
         broker leads after a restart."""
         for replica in [
@@ -142,7 +142,7 @@ class IncomingStreams:
 
     # --- messages from leaders ------------------------------------------------------------
 
-    def pushed(
+    def on_push(
         self, source: int, entries: Sequence[PushEntry], payload: Sequence[Buffer], turn: Turn
     ) -> None:
         frame_index = position = 0
@@ -164,9 +164,9 @@ class IncomingStreams:
             # REP-3: messages of other streams are ignored.
             if replica is None or replica.follower is None or replica.follower.leader != source:
                 continue
-            self._pushed(replica, entry, data, turn)
+            self._apply_push_entry(replica, entry, data, turn)
 
-    def _pushed(
+    def _apply_push_entry(
         self, replica: Replica, entry: PushEntry, data: memoryview | None, turn: Turn
     ) -> None:
         state = replica.follower
@@ -179,14 +179,14 @@ class IncomingStreams:
             # An earlier push was lost, or this one has overtaken it (REP-3).
             self._reopen(replica, turn)
             return
-        if state.phase is not Phase.STREAMING:
-            state.phase = Phase.STREAMING
+        if state.phase is not FollowerPhase.STREAMING:
+            state.phase = FollowerPhase.STREAMING
             self._unsettled.pop(replica, None)
         state.last_push_ms = turn.now_ms
         if data is not None and entry.base_offset == log.log_end_offset:
             try:
                 if log.log_end_offset == log.log_start_offset:
-                    replica.begin_before(turn, data)
+                    replica.align_empty_log(turn, data)
                 log.append_as_follower(turn, data)
                 self._taken(replica)
             except CorruptLogError as error:
@@ -200,7 +200,7 @@ class IncomingStreams:
         state.needs_ack = True
         self.to_ack[replica] = None
 
-    def diverged(self, source: int, entries: Sequence[DivergeEntry], turn: Turn) -> None:
+    def on_diverge(self, source: int, entries: Sequence[DivergeEntry], turn: Turn) -> None:
         for entry in entries:
             replica = self._replicas.get(entry.stream)
             if replica is None or replica.follower is None or replica.follower.leader != source:
@@ -208,39 +208,40 @@ class IncomingStreams:
             if replica.offline or replica.log.failure:
                 continue
             try:
-                producers = Producers.decode(entry.producers) if entry.producers else None
+                producers = ProducerStates.decode(entry.producers) if entry.producers else None
             except CorruptLogError:
                 self._reopen(replica, turn, self._backoff_ms)
                 continue
             try:
-                was_cut = replica.truncate_towards(turn, entry.epoch, entry.end_offset, producers)
+                was_cut = replica.truncate_to_leader(turn, entry.epoch, entry.end_offset, producers)
             except CorruptLogError as error:
-                replica.log.fail(str(error), is_damage=True)
+                replica.log.mark_failed(str(error), is_damage=True)
                 self._taken(replica)
                 continue
-            # `send` opens the stream after the disk operations of this turn, so after the truncate.
+            # `send_pending` opens the stream after the disk operations of this turn, so after the
+            # truncate.
             self._reopen(replica, turn, 0 if was_cut else self._backoff_ms)
 
-    def refused(self, source: int, entries: Sequence[RefuseEntry], turn: Turn) -> None:
+    def on_refuse(self, source: int, entries: Sequence[RefuseEntry], turn: Turn) -> None:
         for entry in entries:
             replica = self._replicas.get(entry.stream)
             if replica is None or replica.follower is None or replica.follower.leader != source:
                 continue
-            was_streaming = replica.follower.phase is Phase.STREAMING
+            was_streaming = replica.follower.phase is FollowerPhase.STREAMING
             # If the stream was open, the leader has closed it or has restarted: open it at once.
             self._reopen(replica, turn, 0 if was_streaming else self._backoff_ms)
 
     # --- messages to leaders --------------------------------------------------------------
 
-    def written(self, replica: Replica) -> None:
+    def queue_ack(self, replica: Replica) -> None:
         """Queue an acknowledgement for a replica that has stored more records safely than it has
         acknowledged."""
         state = replica.follower
-        if state is not None and state.phase is Phase.STREAMING:
+        if state is not None and state.phase is FollowerPhase.STREAMING:
             state.needs_ack = True
             self.to_ack[replica] = None
 
-    def send(self, turn: Turn) -> None:
+    def send_pending(self, turn: Turn) -> None:
         """Send all due acknowledgements and `Open` messages, after the writes of this turn."""
         if self.to_ack:
             self._send_acks(turn)
@@ -279,7 +280,7 @@ class IncomingStreams:
             self._replicas.pop(state.stream, None)
             state.stream = self._next_stream
             self._next_stream += 1
-            state.phase = Phase.OPENING
+            state.phase = FollowerPhase.OPENING
             state.due_ms = turn.now_ms + OPEN_RETRY_MS
             state.last_push_ms = turn.now_ms
             state.leader_high_watermark = state.leader_log_start = -1
@@ -300,7 +301,7 @@ class IncomingStreams:
         for leader, entries in opens.items():
             for first in range(0, len(entries), ENTRIES_PER_OPEN):
                 turn.send(leader, Open(entries[first : first + ENTRIES_PER_OPEN]))
-        self._arm(turn)
+        self._start_retry_timer(turn)
 
     # --- timers ---------------------------------------------------------------------------
 
@@ -313,7 +314,7 @@ class IncomingStreams:
             elif turn.now_ms >= state.due_ms:
                 self.to_open[replica] = None
         if self._unsettled:
-            self._arm(turn)
+            self._start_retry_timer(turn)
 
     def acknowledge_idle_streams(self, turn: Turn) -> None:
         """Send the position again on streams without pushes, in case the leader has closed them."""
@@ -323,7 +324,7 @@ class IncomingStreams:
             (replica, state)
             for replica in self._replicas.values()
             if (state := replica.follower) is not None
-            and state.phase is Phase.STREAMING
+            and state.phase is FollowerPhase.STREAMING
             and turn.now_ms - state.last_push_ms >= IDLE_MS // 2
         ]
         oldest_ms = min((state.last_push_ms for _, state in idle), default=turn.now_ms)
@@ -335,7 +336,7 @@ class IncomingStreams:
             state.needs_ack = True
             self.to_ack[replica] = None
 
-    def _arm(self, turn: Turn) -> None:
+    def _start_retry_timer(self, turn: Turn) -> None:
         if self._unsettled and not self._is_armed:
             self._is_armed = True
             turn.after(min(self._backoff_ms, OPEN_RETRY_MS) // 2 + 1, OpenRetryDue())

@@ -7,7 +7,7 @@ import enum
 from kcluster.core.replication.leader import FetchWaiter
 
 
-class Phase(enum.Enum):
+class FollowerPhase(enum.Enum):
     IDLE = "idle"
     """The partition has no leader."""
     WAITING = "waiting"
@@ -35,7 +35,7 @@ class FollowerState:
     def __init__(self, leader: int) -> None:
         self.leader = leader
         """Broker id, or -1 for none."""
-        self.phase = Phase.IDLE
+        self.phase = FollowerPhase.IDLE
         self.stream = 0
         """Id of the stream that is open or being opened; 0 for none."""
         self.due_ms = 0

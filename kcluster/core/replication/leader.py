@@ -56,10 +56,10 @@ REFUSED_PAUSE_MS: Final = 500
 """How long the leader proposes no other change after a refusal."""
 
 
-class Membership(Protocol):
+class BrokerMembership(Protocol):
     """What a leader needs to know about other brokers. All values come from one image."""
 
-    def epoch_of(self, broker_id: int, incarnation: int) -> int:
+    def eligible_epoch(self, broker_id: int, incarnation: int) -> int:
         """The broker epoch, if this incarnation is registered, unfenced and not shutting down;
         otherwise -1 (KIP-841, KIP-903)."""
         ...
@@ -76,7 +76,7 @@ class FetchWaiter(Protocol):
         ...
 
 
-class Proposal(msgspec.Struct):
+class IsrProposal(msgspec.Struct):
     """A change of the ISR that the leader has requested, or is about to request."""
 
     isr: tuple[int, ...]
@@ -104,7 +104,7 @@ class LeaderState:
         self.partition_epoch = state.partition_epoch
         self.replicas = tuple(state.replicas)
         self.isr = tuple(state.isr)
-        self.proposal: Proposal | None = None
+        self.proposal: IsrProposal | None = None
         self.epoch_start_offset = log.log_end_offset
         self.position = log.acknowledgeable_end
         """Exclusive end of the records that this leader counts for itself and pushes.
@@ -160,7 +160,7 @@ class LeaderState:
 
     # --- this turn's batches --------------------------------------------------------------
 
-    def staged(self, base_offset: int, end_offset: int, batch: Buffer) -> None:
+    def add_to_tail(self, base_offset: int, end_offset: int, batch: Buffer) -> None:
         """Keep a batch that the log has accepted and will write at the end of the turn, so that it
         can be pushed to followers from memory."""
         if not self.tail:
@@ -173,7 +173,7 @@ class LeaderState:
         if not tail or tail[-1][0] > self.position:
             return []
         if len(tail) > 1 and not self._is_tail_joined:
-            tail = self.tail = _join_small(tail)
+            tail = self.tail = _join_small_buffers(tail)
             self._is_tail_joined = True
         return tail
 
@@ -185,7 +185,7 @@ class LeaderState:
 
     # --- positions and the high watermark -------------------------------------------------
 
-    def moved(self, position: int, now_ms: int) -> None:
+    def update_position(self, position: int, now_ms: int) -> None:
         """Set the leader's own position after it has risen. Followers at the old position count as
         caught up until now."""
         before = self.position
@@ -193,10 +193,12 @@ class LeaderState:
             return
         for follower in self.followers.values():
             if follower.log_end == before:
-                follower.caught_up_until(now_ms)
+                follower.mark_caught_up(now_ms)
         self.position = position
 
-    def advance(self, now_ms: int, lag_max_ms: int, members: Membership) -> bool:
+    def advance_high_watermark(
+        self, now_ms: int, lag_max_ms: int, members: BrokerMembership
+    ) -> bool:
         """Raise the high watermark as far as possible. Returns whether it has changed."""
         if not self.has_enough_replicas:
             # INV-6.
@@ -211,7 +213,7 @@ class LeaderState:
                 or (
                     follower.stream is not None
                     and follower.is_caught_up(self.position, now_ms, lag_max_ms)
-                    and members.epoch_of(id, follower.incarnation) >= 0
+                    and members.eligible_epoch(id, follower.incarnation) >= 0
                 )
             ):
                 high_watermark = follower.log_end
@@ -221,7 +223,7 @@ class LeaderState:
         self.log.set_high_watermark(high_watermark)
         return True
 
-    def is_held_back(self, acknowledged: FollowerProgress) -> bool:
+    def is_held_back_by_others(self, acknowledged: FollowerProgress) -> bool:
         """Whether another member of the ISR lacks the next records too, so that the position that a
         follower has acknowledged changes nothing else."""
         if self.deletions.entries or len(self.maximal_isr) < len(self.replicas):
@@ -253,7 +255,7 @@ class LeaderState:
             and follower.log_end >= self.epoch_start_offset
         )
 
-    def lagging(self, now_ms: int, lag_max_ms: int) -> list[int]:
+    def lagging_followers(self, now_ms: int, lag_max_ms: int) -> list[int]:
         """Members of the ISR that have not been caught up for more than `lag_max_ms`."""
         return [
             id
@@ -263,32 +265,32 @@ class LeaderState:
         ]
 
     def propose_expansion(
-        self, follower: FollowerProgress, now_ms: int, members: Membership
+        self, follower: FollowerProgress, now_ms: int, members: BrokerMembership
     ) -> bool:
         if self.proposal is not None or now_ms < self.pause_until_ms:
             return False
-        epoch = members.epoch_of(follower.broker_id, follower.incarnation)
+        epoch = members.eligible_epoch(follower.broker_id, follower.incarnation)
         if epoch < 0:
             # INV-10: the position must come from the incarnation that is registered.
             return False
         isr = (*self.isr, follower.broker_id)
-        return self._propose(isr, {follower.broker_id: epoch}, "caught up", members)
+        return self._propose_isr(isr, {follower.broker_id: epoch}, "caught up", members)
 
-    def propose_shrink(self, gone: Iterable[int], now_ms: int, members: Membership) -> bool:
+    def propose_shrink(self, gone: Iterable[int], now_ms: int, members: BrokerMembership) -> bool:
         if self.proposal is not None or now_ms < self.pause_until_ms:
             return False
         isr = tuple(id for id in self.isr if id not in gone)
-        return self._propose(isr, {}, "lags behind", members)
+        return self._propose_isr(isr, {}, "lags behind", members)
 
-    def _propose(
-        self, isr: tuple[int, ...], known: dict[int, int], cause: str, members: Membership
+    def _propose_isr(
+        self, isr: tuple[int, ...], known: dict[int, int], cause: str, members: BrokerMembership
     ) -> bool:
         epochs = tuple(known.get(id, members.registered_epoch(id)) for id in isr)
-        self.proposal = Proposal(isr, epochs, cause)
+        self.proposal = IsrProposal(isr, epochs, cause)
         self.maximal_isr = frozenset((*self.isr, *isr))
         return True
 
-    def change_to_send(self, now_ms: int) -> IsrChange | None:
+    def isr_change_to_send(self, now_ms: int) -> IsrChange | None:
         """The request for the proposed ISR, if it is new or its response is overdue."""
         proposal = self.proposal
         if proposal is None or now_ms < proposal.due_ms:
@@ -304,13 +306,13 @@ class LeaderState:
             self.log.config.min_insync_replicas,
         )
 
-    def decided(self, proposal: Proposal, outcome: IsrOutcome, now_ms: int) -> bool:
+    def on_isr_outcome(self, proposal: IsrProposal, outcome: IsrOutcome, now_ms: int) -> bool:
         """Process the controller's response to `proposal`. Returns whether the committed ISR has
         changed."""
         if outcome.error == ErrorCode.NONE:
             if outcome.leader_epoch != self.leader_epoch:
                 return False
-            return self.committed(tuple(outcome.isr), outcome.partition_epoch)
+            return self.commit_isr(tuple(outcome.isr), outcome.partition_epoch)
         if self.proposal is not proposal:
             # The metadata has already decided about this proposal.
             return False
@@ -336,7 +338,7 @@ class LeaderState:
                 pass
         return False
 
-    def committed(self, isr: tuple[int, ...], partition_epoch: int) -> bool:
+    def commit_isr(self, isr: tuple[int, ...], partition_epoch: int) -> bool:
         """Apply an ISR change that the controller has made, and return whether it is new. This is
         called for its response and for the metadata; the later of the two has no effect."""
         if partition_epoch <= self.partition_epoch:
@@ -347,7 +349,7 @@ class LeaderState:
         self.pause_until_ms = 0
         return True
 
-    def reassigned(self, replicas: Iterable[int], now_ms: int) -> None:
+    def update_replicas(self, replicas: Iterable[int], now_ms: int) -> None:
         """Use the partition's new list of replicas. It may have additional ones, but lacks none:
         when a replica is removed, a new leader epoch begins, with a new `LeaderState`."""
         self.replicas = tuple(replicas)
@@ -368,7 +370,7 @@ class LeaderState:
         return waiters
 
 
-def _join_small(tail: list[tuple[int, Buffer]]) -> list[tuple[int, Buffer]]:
+def _join_small_buffers(tail: list[tuple[int, Buffer]]) -> list[tuple[int, Buffer]]:
     """Join small buffers, so that each group becomes one entry of a push."""
     joined: list[tuple[int, Buffer]] = []
     group: list[Buffer] = []

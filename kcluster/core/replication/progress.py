@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from kcluster.core.replication.stream import Stream
+    from kcluster.core.replication.stream import PushStream
 
 NEVER: Final = -(1 << 62)
 """A time in ms that is earlier than all others."""
@@ -51,13 +51,13 @@ class FollowerProgress:
         self.target_ms = NEVER
         self.newest_stream = (0, 0)
         """(incarnation, stream id) of the last `Open` message that was processed."""
-        self.stream: Stream | None = None
+        self.stream: PushStream | None = None
         """The open stream, if any. It shows that the follower has connected in this epoch."""
 
     def is_caught_up(self, leader_end: int, now_ms: int, lag_max_ms: int) -> bool:
         return self.log_end == leader_end or now_ms - self.caught_up_ms <= lag_max_ms
 
-    def opened(self, incarnation: int, log_end: int, leader_end: int, now_ms: int) -> None:
+    def on_stream_open(self, incarnation: int, log_end: int, leader_end: int, now_ms: int) -> None:
         """Record that the follower has opened a stream at `log_end`. Up to there, both logs are
         equal."""
         self.incarnation = incarnation
@@ -68,7 +68,7 @@ class FollowerProgress:
         else:
             self.target_end, self.target_ms = leader_end, now_ms
 
-    def moved(self, log_end: int, leader_end: int, now_ms: int) -> None:
+    def on_ack(self, log_end: int, leader_end: int, now_ms: int) -> None:
         """Record that the follower has acknowledged `log_end`. The leader's own position is
         `leader_end`."""
         self.log_end = log_end
@@ -81,7 +81,7 @@ class FollowerProgress:
             self.caught_up_ms = max(self.caught_up_ms, self.target_ms)
             self.target_end, self.target_ms = leader_end, now_ms
 
-    def caught_up_until(self, now_ms: int) -> None:
+    def mark_caught_up(self, now_ms: int) -> None:
         """Record that the follower had all records until now, when the leader appends more.
 
         An idle follower sends nothing. Without this, `caught_up_ms` would be old after an idle

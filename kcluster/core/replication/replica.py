@@ -20,9 +20,9 @@ import msgspec
 from kcluster.basics.model import NO_EPOCH, NO_LEADER, TopicPartition
 from kcluster.core import traces
 from kcluster.core.log.partition_log import PartitionLog
-from kcluster.core.log.producers import Producers
-from kcluster.core.log.pushed import check_pushed
-from kcluster.core.log.retention import accept_start
+from kcluster.core.log.producers import ProducerStates
+from kcluster.core.log.pushed import check_pushed_batches
+from kcluster.core.log.retention import accept_log_start
 from kcluster.core.replication.follower_state import FollowerState
 from kcluster.core.replication.leader import LeaderState
 from kcluster.core.turn import Buffer, Turn
@@ -36,7 +36,7 @@ BASE_OFFSET_BYTES: Final = 8
 """The size of the base offset, with which a batch begins."""
 
 
-class Incoming(Protocol):
+class IncomingStreamControl(Protocol):
     """What a replica uses of `IncomingStreams`."""
 
     def follow(self, replica: Replica) -> None: ...
@@ -46,7 +46,7 @@ class Incoming(Protocol):
     def abandon(self, replica: Replica, turn: Turn) -> None: ...
 
 
-class Outgoing(Protocol):
+class OutgoingStreamControl(Protocol):
     """What a replica uses of `OutgoingStreams`."""
 
     def close_all(self, leader: LeaderState) -> None: ...
@@ -89,13 +89,13 @@ class Replica(msgspec.Struct, eq=False):
 
     # --- roles ----------------------------------------------------------------------------
 
-    def apply(
+    def apply_partition_state(
         self,
         turn: Turn,
         me: int,
         state: PartitionChanged,
-        incoming: Incoming,
-        outgoing: Outgoing,
+        incoming: IncomingStreamControl,
+        outgoing: OutgoingStreamControl,
     ) -> bool:
         """Take the role that the metadata assigns. Returns whether the replica must be settled."""
         self.state = state
@@ -107,18 +107,18 @@ class Replica(msgspec.Struct, eq=False):
             self.stand_down(turn, incoming, outgoing, ErrorCode.NOT_LEADER_OR_FOLLOWER)
             self.leader_epoch = state.leader_epoch
             if state.leader == me:
-                self._lead(turn, me, state)
+                self._become_leader(turn, me, state)
             else:
-                self._follow(turn, state, incoming)
+                self._become_follower(turn, state, incoming)
             return True
         if state.leader_epoch == self.leader_epoch and self.leader is not None:
             # Only the ISR may have changed, or replicas may have been added. The high watermark is
             # computed again after any such change (KAFKA-13091).
-            self.leader.reassigned(state.replicas, turn.now_ms)
-            return self._isr_changed(turn, state)
+            self.leader.update_replicas(state.replicas, turn.now_ms)
+            return self._apply_isr(turn, state)
         return False
 
-    def _lead(self, turn: Turn, me: int, state: PartitionChanged) -> None:
+    def _become_leader(self, turn: Turn, me: int, state: PartitionChanged) -> None:
         log = self.log
         if log.epochs.latest >= state.leader_epoch:
             # INV-13: this log already has this epoch, so an earlier incarnation of this broker led
@@ -131,7 +131,7 @@ class Replica(msgspec.Struct, eq=False):
             )
             return
         if log.has_lost_start:
-            accept_start(log)
+            accept_log_start(log)
         # The epoch starts at this offset, even if no record is ever written in it (INV-8).
         log.assign_epoch(turn, state.leader_epoch, log.log_end_offset)
         self.leader = LeaderState(me, state, log, turn.now_ms)
@@ -145,7 +145,9 @@ class Replica(msgspec.Struct, eq=False):
             )
         )
 
-    def _follow(self, turn: Turn, state: PartitionChanged, incoming: Incoming) -> None:
+    def _become_follower(
+        self, turn: Turn, state: PartitionChanged, incoming: IncomingStreamControl
+    ) -> None:
         self.follower = FollowerState(state.leader)
         if state.leader != NO_LEADER:
             incoming.follow(self)
@@ -155,11 +157,11 @@ class Replica(msgspec.Struct, eq=False):
             )
         )
 
-    def _isr_changed(self, turn: Turn, state: PartitionChanged) -> bool:
+    def _apply_isr(self, turn: Turn, state: PartitionChanged) -> bool:
         leader = self.leader
         assert leader is not None
         before = leader.isr
-        if not leader.committed(tuple(state.isr), state.partition_epoch):
+        if not leader.commit_isr(tuple(state.isr), state.partition_epoch):
             return False
         self.trace_isr(turn, before)
         return True
@@ -175,7 +177,11 @@ class Replica(msgspec.Struct, eq=False):
             turn.trace(traces.IsrShrunk(topic, partition, old, isr, "granted by the controller"))
 
     def stand_down(
-        self, turn: Turn, incoming: Incoming, outgoing: Outgoing, error: ErrorCode
+        self,
+        turn: Turn,
+        incoming: IncomingStreamControl,
+        outgoing: OutgoingStreamControl,
+        error: ErrorCode,
     ) -> None:
         """Give up the current role. Its waiting requests end with `error`."""
         self.log.wake_watchers()
@@ -188,13 +194,19 @@ class Replica(msgspec.Struct, eq=False):
         if leader is not None:
             self.leader = None
             outgoing.close_all(leader)
-            leader.waiting_for_write.fail(turn, error)
-            leader.waiting_for_commit.fail(turn, error)
-            leader.deletions.fail(turn, error)
+            leader.waiting_for_write.fail_all(turn, error)
+            leader.waiting_for_commit.fail_all(turn, error)
+            leader.deletions.fail_all(turn, error)
             for waiter in leader.resign():
                 waiter.wake()
 
-    def go_offline(self, turn: Turn, incoming: Incoming, outgoing: Outgoing, cause: str) -> None:
+    def go_offline(
+        self,
+        turn: Turn,
+        incoming: IncomingStreamControl,
+        outgoing: OutgoingStreamControl,
+        cause: str,
+    ) -> None:
         """After a disk error: append and serve nothing, until the broker restarts (INV-15)."""
         if self.offline:
             return
@@ -205,13 +217,13 @@ class Replica(msgspec.Struct, eq=False):
 
     # --- as a leader ----------------------------------------------------------------------
 
-    def lacks_beginning(self, log_start_offset: int) -> bool:
+    def follower_lacks_log_start(self, log_start_offset: int) -> bool:
         """For a leader: whether a follower's log, which begins at `log_start_offset`, lacks earlier
         records that this log has. A power failure may destroy a log's first segment and leave the
         second, which looks the same as if retention had deleted the first."""
         return self.log.log_start_offset < log_start_offset
 
-    def counts_on(self, follower: int) -> bool:
+    def is_in_isr_or_elr(self, follower: int) -> bool:
         """For a leader: whether the follower is in the ISR or ELR, so that it is expected to have
         all committed records."""
         assert self.leader is not None and self.state is not None
@@ -219,8 +231,8 @@ class Replica(msgspec.Struct, eq=False):
 
     # --- as a follower --------------------------------------------------------------------
 
-    def truncate_towards(
-        self, turn: Turn, epoch: int, end_offset: int, producers: Producers | None = None
+    def truncate_to_leader(
+        self, turn: Turn, epoch: int, end_offset: int, producers: ProducerStates | None = None
     ) -> bool:
         """Truncate after a `Diverge` message from the leader (REP-2).
 
@@ -252,7 +264,7 @@ class Replica(msgspec.Struct, eq=False):
         log.set_high_watermark(bounded)
         return True
 
-    def begin_before(self, turn: Turn, pushed: Buffer) -> None:
+    def align_empty_log(self, turn: Turn, pushed: Buffer) -> None:
         """Let the log, which is empty, begin at the batch that contains the leader's log start
         offset. That offset may lie within a batch, because DeleteRecords deletes single records
         (KIP-107), but only whole batches are pushed.
@@ -263,8 +275,8 @@ class Replica(msgspec.Struct, eq=False):
         if base_offset < log.log_end_offset:
             # INV-4: the leader takes the log's end for this follower's position. The end may only
             # fall if the batches that raise it again will be accepted.
-            check_pushed(self.tp, pushed, base_offset, NO_EPOCH)
-            log.truncate_fully(turn, base_offset, log.producers.below(base_offset))
+            check_pushed_batches(self.tp, pushed, base_offset, NO_EPOCH)
+            log.truncate_fully(turn, base_offset, log.producers.state_below(base_offset))
             log.set_high_watermark(base_offset)
 
     def update_watermarks(self, turn: Turn) -> int:
@@ -283,5 +295,5 @@ class Replica(msgspec.Struct, eq=False):
         if log_start > log.log_start_offset:
             log.advance_log_start(turn, log_start)
         if log.has_lost_start and state.leader_log_start >= log.log_start_offset:
-            accept_start(log)
+            accept_log_start(log)
         return position

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from kcluster.core.replication.replica import Replica
 
 
-class Stream:
+class PushStream:
     """An open stream: the leader's pushes of one partition to one follower."""
 
     __slots__ = (
@@ -32,7 +32,12 @@ class Stream:
     )
 
     def __init__(
-        self, id: int, peer: Peer, replica: Replica, leader: LeaderState, progress: FollowerProgress
+        self,
+        id: int,
+        peer: FollowerBroker,
+        replica: Replica,
+        leader: LeaderState,
+        progress: FollowerProgress,
     ) -> None:
         self.id = id
         self.peer = peer
@@ -71,7 +76,7 @@ class Stream:
         return min(self.acked_log_start, self.acked_high_watermark, self.progress.log_end)
 
     @property
-    def is_confirmed(self) -> bool:
+    def is_fully_acknowledged(self) -> bool:
         """Whether the follower has acknowledged everything that was pushed."""
         return (
             not self.in_flight
@@ -80,7 +85,7 @@ class Stream:
         )
 
 
-class Peer:
+class FollowerBroker:
     """One incarnation of a follower broker."""
 
     __slots__ = ("broker_id", "incarnation", "queue", "streams", "unacknowledged_bytes")
@@ -88,8 +93,8 @@ class Peer:
     def __init__(self, broker_id: int, incarnation: int) -> None:
         self.broker_id = broker_id
         self.incarnation = incarnation
-        self.streams: dict[int, Stream] = {}
-        self.queue: deque[Stream] = deque()
+        self.streams: dict[int, PushStream] = {}
+        self.queue: deque[PushStream] = deque()
         """The streams with something to push, each at most once."""
         self.unacknowledged_bytes = 0
         """Invariant: the sum of `in_flight` over all streams."""

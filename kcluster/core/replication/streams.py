@@ -32,7 +32,7 @@ import msgspec
 
 from kcluster.basics.limits import LIMITS
 from kcluster.core.replication.leader import JOINED_BYTES, LeaderState
-from kcluster.core.replication.stream import Peer, Stream
+from kcluster.core.replication.stream import FollowerBroker, PushStream
 from kcluster.core.replication.throttle import Throttles
 from kcluster.core.turn import Buffer, Timer, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
@@ -86,8 +86,8 @@ class OutgoingStreams:
         self._max_read_bytes = max(1, max_read_bytes)
         self.throttles = Throttles()
         self._is_throttle_armed = False
-        self.peers: dict[int, Peer] = {}
-        self._unsent_watermarks: dict[Stream, None] = {}
+        self.peers: dict[int, FollowerBroker] = {}
+        self._unsent_watermarks: dict[PushStream, None] = {}
         """Streams whose watermarks have changed, and that had no records to push."""
         self._is_armed = False
 
@@ -113,50 +113,52 @@ class OutgoingStreams:
         progress.newest_stream = (incarnation, entry.stream)
         if progress.stream is not None:
             self.close(progress.stream)
-        peer = self._peer(source, incarnation)
-        diverges = self._divergence(replica, entry)
-        if replica.lacks_beginning(entry.log_start_offset) and not replica.counts_on(source):
+        peer = self._get_or_create_peer(source, incarnation)
+        diverges = self._find_divergence(replica, entry)
+        if replica.follower_lacks_log_start(
+            entry.log_start_offset
+        ) and not replica.is_in_isr_or_elr(source):
             # It lacks earlier records, and is in neither the ISR nor the ELR: let it start over.
-            diverges = _start_over(entry.stream, replica.log)
+            diverges = _restart_at_log_start(entry.stream, replica.log)
         if diverges is not None:
             turn.send(source, Diverge([diverges]))
             return
-        progress.opened(incarnation, entry.log_end_offset, leader.position, turn.now_ms)
-        stream = Stream(entry.stream, peer, replica, leader, progress)
+        progress.on_stream_open(incarnation, entry.log_end_offset, leader.position, turn.now_ms)
+        stream = PushStream(entry.stream, peer, replica, leader, progress)
         progress.stream = stream
         peer.streams[entry.stream] = stream
         self._enqueue(stream)
 
-    def _divergence(self, replica: Replica, entry: OpenEntry) -> DivergeEntry | None:
+    def _find_divergence(self, replica: Replica, entry: OpenEntry) -> DivergeEntry | None:
         """Where the follower must truncate; None when its log is a prefix of this one."""
         log = replica.log
         log_end = entry.log_end_offset
         if log_end < log.log_start_offset:
             # REP-4: the records after its end were deleted here, so it begins at our log start.
-            return _start_over(entry.stream, log)
+            return _restart_at_log_start(entry.stream, log)
         if entry.last_epoch < 0:
             # An empty log differs from ours only if it lies beyond our end.
             if log_end > log.log_end_offset:
-                return _start_over(entry.stream, log)
+                return _restart_at_log_start(entry.stream, log)
             return None
         # REP-2 (KIP-279): find the largest epoch not above the follower's last, and its end here.
         epoch, end_offset = log.end_offset_for_epoch(entry.last_epoch)
         if epoch < 0:
-            return _start_over(entry.stream, log)
+            return _restart_at_log_start(entry.stream, log)
         if epoch < entry.last_epoch or end_offset < log_end:
             return DivergeEntry(entry.stream, epoch, end_offset)
         return None
 
-    def _peer(self, broker_id: int, incarnation: int) -> Peer:
+    def _get_or_create_peer(self, broker_id: int, incarnation: int) -> FollowerBroker:
         peer = self.peers.get(broker_id)
         if peer is not None and peer.incarnation < incarnation:
             self.drop_peer(broker_id)
             peer = None
         if peer is None:
-            peer = self.peers[broker_id] = Peer(broker_id, incarnation)
+            peer = self.peers[broker_id] = FollowerBroker(broker_id, incarnation)
         return peer
 
-    def close(self, stream: Stream) -> None:
+    def close(self, stream: PushStream) -> None:
         """Stop pushing on this stream. The acknowledged position of the follower is kept."""
         peer = stream.peer
         if peer.streams.get(stream.id) is stream:
@@ -185,7 +187,7 @@ class OutgoingStreams:
 
     # --- acknowledgements -----------------------------------------------------------------
 
-    def acknowledged(
+    def on_ack(
         self, source: int, incarnation: int, entries: Iterable[AckEntry], turn: Turn
     ) -> list[Replica]:
         """Process a follower's positions. Returns the replicas that must be settled as a result."""
@@ -213,11 +215,11 @@ class OutgoingStreams:
                 # Late or repeated: within one stream, positions only rise.
                 continue
             leader = stream.leader
-            progress.moved(entry.log_end_offset, leader.position, turn.now_ms)
+            progress.on_ack(entry.log_end_offset, leader.position, turn.now_ms)
             in_flight = stream.in_flight
             while in_flight and in_flight[0][0] <= entry.log_end_offset:
                 stream.peer.unacknowledged_bytes -= in_flight.popleft()[1]
-            if not leader.is_held_back(progress):
+            if not leader.is_held_back_by_others(progress):
                 moved.append(stream.replica)
         if unknown:
             turn.send(source, Refuse(unknown))
@@ -225,7 +227,7 @@ class OutgoingStreams:
 
     # --- pushing --------------------------------------------------------------------------
 
-    def offer(self, leader: LeaderState, turn: Turn) -> None:
+    def queue_pushes(self, leader: LeaderState, turn: Turn) -> None:
         """Queue the streams of a partition whose position or watermarks may have changed."""
         position, log = leader.position, leader.log
         high_watermark, log_start = log.high_watermark, log.log_start_offset
@@ -244,7 +246,7 @@ class OutgoingStreams:
                     self._is_armed = True
                     turn.after(URGENT_MS, PushWatermarks())
 
-    def urgent_watermarks_due(self) -> None:
+    def on_watermarks_due(self) -> None:
         self._is_armed = False
         self._push_watermarks()
 
@@ -255,22 +257,22 @@ class OutgoingStreams:
                 self._enqueue(stream)
         self._unsent_watermarks.clear()
 
-    def probe(self, now_ms: int) -> None:
+    def send_probes(self, now_ms: int) -> None:
         """Send watermarks that no records have carried, and a probe to followers that have not
         acknowledged their last push."""
         self._push_watermarks()
         for peer in self.peers.values():
             for stream in peer.streams.values():
-                if now_ms - stream.pushed_ms >= PROBE_MS and not stream.is_confirmed:
+                if now_ms - stream.pushed_ms >= PROBE_MS and not stream.is_fully_acknowledged:
                     stream.needs_push = True
                     self._enqueue(stream)
 
-    def _enqueue(self, stream: Stream) -> None:
+    def _enqueue(self, stream: PushStream) -> None:
         if not stream.is_queued:
             stream.is_queued = True
             stream.peer.queue.append(stream)
 
-    def push(self, peer: Peer, turn: Turn) -> None:
+    def push(self, peer: FollowerBroker, turn: Turn) -> None:
         """Send a follower broker what is due, in at most one message. Called at the end of each
         turn for each peer with a queue."""
         entries: list[PushEntry] = []
@@ -280,9 +282,9 @@ class OutgoingStreams:
         for _ in range(len(queue)):
             credit = LIMITS.follower_credit_bytes - peer.unacknowledged_bytes
             stream = queue[0]
-            limits = throttles.of(stream.leader, peer.broker_id) if throttles.is_on else ()
+            limits = throttles.buckets_for(stream.leader, peer.broker_id) if throttles.is_on else ()
             for limit in limits:
-                credit = min(credit, limit.room(turn.now_ms))
+                credit = min(credit, limit.available_bytes(turn.now_ms))
                 if credit <= 0:
                     self._wait_for_throttle(turn, limit.wait_ms())
             if credit <= 0 and not stream.needs_push:
@@ -292,7 +294,7 @@ class OutgoingStreams:
             stream.is_queued = False
             before = len(frames)
             try:
-                taken = self._take(stream, credit, entries, frames)
+                taken = self._collect_batches(stream, credit, entries, frames)
                 size += taken
                 for limit in limits:
                     limit.take(taken)
@@ -304,10 +306,12 @@ class OutgoingStreams:
             except ApiError:
                 # Its position is below the log start now: it begins there (REP-4).
                 self.close(stream)
-                turn.send(peer.broker_id, Diverge([_start_over(stream.id, stream.replica.log)]))
+                turn.send(
+                    peer.broker_id, Diverge([_restart_at_log_start(stream.id, stream.replica.log)])
+                )
                 continue
             if len(frames) == before and stream.needs_push:
-                entries.append(self._entry(stream, stream.pushed_end, 0))
+                entries.append(self._push_entry(stream, stream.pushed_end, 0))
             stream.needs_push = False
             stream.pushed_ms = turn.now_ms
             if stream.pushed_end < stream.leader.position:
@@ -322,19 +326,19 @@ class OutgoingStreams:
             self._is_throttle_armed = True
             turn.after(wait_ms, ThrottleDue())
 
-    def throttle_due(self) -> None:
+    def on_throttle_due(self) -> None:
         """Allow the next timer. Pushing is left to the end of this turn, as in every turn."""
         self._is_throttle_armed = False
 
-    def _entry(self, stream: Stream, base_offset: int, size: int) -> PushEntry:
+    def _push_entry(self, stream: PushStream, base_offset: int, size: int) -> PushEntry:
         log = stream.replica.log
         high_watermark, log_start = log.high_watermark, log.log_start_offset
         stream.sent_high_watermark = high_watermark
         stream.sent_log_start = log_start
         return PushEntry(stream.id, base_offset, size, high_watermark, log_start)
 
-    def _take(
-        self, stream: Stream, credit: int, entries: list[PushEntry], frames: list[Buffer]
+    def _collect_batches(
+        self, stream: PushStream, credit: int, entries: list[PushEntry], frames: list[Buffer]
     ) -> int:
         """Add the batches that may be pushed on this stream now. Returns their size in bytes."""
         leader = stream.leader
@@ -347,7 +351,7 @@ class OutgoingStreams:
                 # A batch that is larger than the whole credit is pushed alone.
                 if size > credit - taken and (taken or stream.peer.unacknowledged_bytes):
                     break
-                self._pushed(stream, end, buffer, entries, frames)
+                self._add_to_push(stream, end, buffer, entries, frames)
                 taken += size
             if taken or stream.pushed_end >= leader.position:
                 return taken
@@ -358,27 +362,27 @@ class OutgoingStreams:
             if starts_empty_before(data, stream.pushed_end):
                 # Compaction has merged batches, and the follower has the first part of this one.
                 data = start_empty_at(data, stream.pushed_end)
-            self._pushed(stream, end, data, entries, frames)
+            self._add_to_push(stream, end, data, entries, frames)
         return len(data)
 
-    def _pushed(
+    def _add_to_push(
         self,
-        stream: Stream,
+        stream: PushStream,
         end: int,
         buffer: Buffer,
         entries: list[PushEntry],
         frames: list[Buffer],
     ) -> None:
         size = len(buffer)
-        entries.append(self._entry(stream, stream.pushed_end, size))
+        entries.append(self._push_entry(stream, stream.pushed_end, size))
         frames.append(buffer)
         stream.pushed_end = end
         stream.in_flight.append((end, size))
         stream.peer.unacknowledged_bytes += size
 
 
-def _start_over(stream: int, log: PartitionLog) -> DivergeEntry:
+def _restart_at_log_start(stream: int, log: PartitionLog) -> DivergeEntry:
     """Tell a follower to begin at this log's start. It also gets the state of the producers, which
     it cannot derive from the batches before that."""
     start_offset = log.log_start_offset
-    return DivergeEntry(stream, -1, start_offset, log.producers.below(start_offset).encode())
+    return DivergeEntry(stream, -1, start_offset, log.producers.state_below(start_offset).encode())

@@ -29,7 +29,7 @@ SHORTEST_WAIT_MS: Final = 20
 LONGEST_WAIT_MS: Final = 1000
 
 
-class Bucket:
+class TokenBucket:
     """A token bucket that limits bytes per second."""
 
     __slots__ = ("_at_ms", "_room", "rate")
@@ -41,7 +41,7 @@ class Bucket:
         """Bytes that may be sent; negative after a batch that took more than there was."""
         self._at_ms = 0
 
-    def room(self, now_ms: int) -> int:
+    def available_bytes(self, now_ms: int) -> int:
         """Bytes that may be sent now. 0 or less means none."""
         earned = self.rate * max(now_ms - self._at_ms, 0) / 1000
         self._room = min(self._room + earned, max(self.rate * BURST_MS / 1000, 1.0))
@@ -52,7 +52,7 @@ class Bucket:
         self._room -= size
 
     def wait_ms(self) -> int:
-        """Time until `room` is positive again, counted from its last call."""
+        """Time until `available_bytes` is positive again, counted from its last call."""
         lacking = 1 - self._room
         wait_ms = lacking * 1000 / self.rate if self.rate else LONGEST_WAIT_MS
         return int(min(max(wait_ms, SHORTEST_WAIT_MS), LONGEST_WAIT_MS))
@@ -63,21 +63,21 @@ class Throttles:
 
     def __init__(self) -> None:
         self.is_on = False
-        self._leader: Bucket | None = None
-        self._followers: dict[int, Bucket] = {}
+        self._leader: TokenBucket | None = None
+        self._followers: dict[int, TokenBucket] = {}
 
     def configure(self, leader_rate: int, follower_rates: Mapping[int, int]) -> None:
         """Set the limits in bytes per second. `follower_rates` has this broker's share of each
         follower's rate, by broker id. A follower that is missing has no limit."""
-        self._leader = _bucket(self._leader, leader_rate)
+        self._leader = _bucket_with_rate(self._leader, leader_rate)
         self._followers = {
             id: bucket
             for id, rate in follower_rates.items()
-            if (bucket := _bucket(self._followers.get(id), rate)) is not None
+            if (bucket := _bucket_with_rate(self._followers.get(id), rate)) is not None
         }
         self.is_on = self._leader is not None or bool(self._followers)
 
-    def of(self, leader: LeaderState, follower: int) -> list[Bucket]:
+    def buckets_for(self, leader: LeaderState, follower: int) -> list[TokenBucket]:
         """The limits that apply to what a leader pushes to this follower."""
         if follower in leader.isr:
             return []
@@ -91,11 +91,11 @@ class Throttles:
         return buckets
 
 
-def _bucket(known: Bucket | None, rate: int) -> Bucket | None:
+def _bucket_with_rate(known: TokenBucket | None, rate: int) -> TokenBucket | None:
     if rate >= LONG_MAX:
         return None
     if known is None:
-        return Bucket(rate)
+        return TokenBucket(rate)
     known.rate = rate
     return known
 

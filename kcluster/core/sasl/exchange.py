@@ -35,7 +35,7 @@ class Rejected(msgspec.Struct, frozen=True):
     """What the client is told; empty for what Kafka says in most cases."""
 
 
-class Check(Protocol):
+class SlowCheck(Protocol):
     """A check of credentials that takes long, so that it has to run outside the broker's event
     loop."""
 
@@ -43,10 +43,10 @@ class Check(Protocol):
         """Returns the result. It may be called in any thread."""
 
 
-StepResult = Challenge | Accepted | Rejected | Check
+StepResult = Challenge | Accepted | Rejected | SlowCheck
 
 
-class Exchange(Protocol):
+class SaslServer(Protocol):
     """The server's side of one authentication attempt with a SASL mechanism."""
 
     def evaluate(self, token: bytes) -> StepResult: ...

@@ -29,7 +29,7 @@ COORDINATE_BYTES: Final = {"P-256": 32, "P-384": 48, "P-521": 66}
 """The size of one coordinate of a public key, by elliptic curve."""
 
 
-class Algorithm(msgspec.Struct, frozen=True):
+class SignatureAlgorithm(msgspec.Struct, frozen=True):
     kind: str
     """The kind of key that it needs: see `JsonWebKey.kind`."""
     hash: str
@@ -37,12 +37,12 @@ class Algorithm(msgspec.Struct, frozen=True):
 
 
 ALGORITHMS: Final = {
-    "RS256": Algorithm(RSA, "SHA256"),
-    "RS384": Algorithm(RSA, "SHA384"),
-    "RS512": Algorithm(RSA, "SHA512"),
-    "ES256": Algorithm("P-256", "SHA256"),
-    "ES384": Algorithm("P-384", "SHA384"),
-    "ES512": Algorithm("P-521", "SHA512"),
+    "RS256": SignatureAlgorithm(RSA, "SHA256"),
+    "RS384": SignatureAlgorithm(RSA, "SHA384"),
+    "RS512": SignatureAlgorithm(RSA, "SHA512"),
+    "ES256": SignatureAlgorithm("P-256", "SHA256"),
+    "ES384": SignatureAlgorithm("P-384", "SHA384"),
+    "ES512": SignatureAlgorithm("P-521", "SHA512"),
 }
 
 
@@ -50,7 +50,7 @@ class InvalidToken(Exception):
     """A JSON web token is malformed or not acceptable. The message says why."""
 
 
-class Key(msgspec.Struct, frozen=True):
+class JsonWebKey(msgspec.Struct, frozen=True):
     """A public key."""
 
     kind: str
@@ -68,7 +68,7 @@ class Key(msgspec.Struct, frozen=True):
         return 2 * COORDINATE_BYTES[self.kind]
 
 
-def read_keys(data: bytes) -> list[Key]:
+def read_keys(data: bytes) -> list[JsonWebKey]:
     """The keys of a JSON web key set that can check signatures. Keys of other kinds are left out.
     Raises ValueError when it is no key set."""
     try:
@@ -87,7 +87,7 @@ def read_keys(data: bytes) -> list[Key]:
     return keys
 
 
-def _read_key(key: dict[str, Any]) -> list[Key]:
+def _read_key(key: dict[str, Any]) -> list[JsonWebKey]:
     """Parse one JSON web key into a list of one key. The list is empty if the key is of an
     unsupported kind, or not for signatures."""
     curve = key.get("crv")
@@ -100,7 +100,7 @@ def _read_key(key: dict[str, Any]) -> list[Key]:
     if key.get("use", "sig") != "sig":
         return []
     first, second = (int.from_bytes(from_base64(key[name]), "big") for name in names)
-    return [Key(kind, (first, second), key.get("kid"), key.get("alg"))]
+    return [JsonWebKey(kind, (first, second), key.get("kid"), key.get("alg"))]
 
 
 def from_base64(text: str) -> bytes:
@@ -112,7 +112,7 @@ def from_base64(text: str) -> bytes:
 
 
 def check_signature(
-    content: bytes, signature: bytes, name: str, id: object, keys: Sequence[Key]
+    content: bytes, signature: bytes, name: str, id: object, keys: Sequence[JsonWebKey]
 ) -> None:
     """Checks that one of the keys has signed the content. `name` is the algorithm, and `id` the id
     of the key, or None, both as the token says. Raises InvalidToken."""
@@ -139,7 +139,9 @@ def check_signature(
         raise InvalidToken("no key of the broker fits its signature")
 
 
-def _is_signed_by(content: bytes, signature: bytes, algorithm: Algorithm, key: Key) -> bool:
+def _is_signed_by(
+    content: bytes, signature: bytes, algorithm: SignatureAlgorithm, key: JsonWebKey
+) -> bool:
     from cryptography.exceptions import InvalidSignature  # noqa: PLC0415 - slow to import
     from cryptography.hazmat.primitives import hashes  # noqa: PLC0415
     from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa, utils  # noqa: PLC0415

@@ -18,7 +18,7 @@ import msgspec
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.refusals import NAME_CHARACTERS
 from kcluster.core.sasl.exchange import Accepted, Rejected
-from kcluster.core.sasl.scram import HASHES, credential_of, pretended
+from kcluster.core.sasl.scram import HASHES, derive_credential, fake_credential
 
 INVALID: Final = "Authentication failed: Invalid username or password"
 """What Kafka tells the client. Programs may look for it."""
@@ -49,7 +49,7 @@ class PasswordCheck:
     def run(self) -> Accepted | Rejected:
         salt, iterations = self._credential.salt, self._credential.iterations
         salted = hashlib.pbkdf2_hmac(HASHES[self._mechanism], self._key, salt, iterations)
-        derived = credential_of(salted, salt, iterations, self._mechanism)
+        derived = derive_credential(salted, salt, iterations, self._mechanism)
         is_right = hmac.compare_digest(derived.stored_key, self._credential.stored_key)
         if not self._is_known:
             return Rejected("there is no such user", self._user, INVALID)
@@ -75,7 +75,7 @@ class PlainExchange(msgspec.Struct, eq=False):
         known = self._credentials.get(user)
         if known is None:
             mechanism = ScramMechanism.SHA_256
-            credential = pretended(user, self._secret, mechanism)
+            credential = fake_credential(user, self._secret, mechanism)
         else:
             mechanism, credential = min(known.items())
         return PasswordCheck(user, password, mechanism, credential, known is not None)

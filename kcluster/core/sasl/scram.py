@@ -51,7 +51,7 @@ def salted_password(
     return hashlib.pbkdf2_hmac(HASHES[mechanism], password.encode(), salt, iterations)
 
 
-def credential_of(
+def derive_credential(
     salted: bytes, salt: bytes, iterations: int, mechanism: ScramMechanism
 ) -> ScramCredential:
     """Derive the SCRAM credential that the metadata stores from a salted password."""
@@ -65,7 +65,7 @@ def credential_of(
     )
 
 
-def pretended(user: str, secret: str, mechanism: ScramMechanism) -> ScramCredential:
+def fake_credential(user: str, secret: str, mechanism: ScramMechanism) -> ScramCredential:
     """A credential for a user that does not exist. It is always the same, like a real one, and no
     password fits it."""
     key = hmac.digest(secret.encode(), user.encode(), HASHES[mechanism])
@@ -103,19 +103,19 @@ class ScramExchange:
         except UnicodeDecodeError:
             return Rejected("the token is not text", self._user)
         if self._credential is None:
-            return self._begin(text)
-        return self._end(text, self._credential)
+            return self._handle_first_message(text)
+        return self._handle_final_message(text, self._credential)
 
-    def _begin(self, text: str) -> StepResult:
+    def _handle_first_message(self, text: str) -> StepResult:
         match = _FIRST.fullmatch(text)
-        user = None if match is None else _name(match["user"])
+        user = None if match is None else _unescape_user(match["user"])
         if match is None or user is None:
             return Rejected("the first message is not one of SCRAM without channel binding")
         if not user.isascii():
             return Rejected("Kafka's SCRAM accepts only user names in ASCII", user)
         if not text.isascii() or "\0" in text:
             return Rejected("the first message has a character that Kafka does not accept", user)
-        if match["authorized"] and _name(match["authorized"]) != user:
+        if match["authorized"] and _unescape_user(match["authorized"]) != user:
             return Rejected("the authorization id names another user", user)
         if ",tokenauth=true" in match["extensions"].lower():
             return Rejected("delegation tokens are not supported", user)
@@ -123,7 +123,7 @@ class ScramExchange:
         self._is_known = credential is not None
         self._user = user if self._is_known else user[:NAME_CHARACTERS]
         if credential is None:
-            credential = pretended(user, self._secret, self._mechanism)
+            credential = fake_credential(user, self._secret, self._mechanism)
         self._credential = credential
         nonces = match["nonce"] + self._nonce
         self._nonces_hash = hashlib.sha256(nonces.encode()).digest()
@@ -135,7 +135,7 @@ class ScramExchange:
         ]
         return Challenge(reply.encode())
 
-    def _end(self, text: str, credential: ScramCredential) -> StepResult:
+    def _handle_final_message(self, text: str, credential: ScramCredential) -> StepResult:
         match = _LAST.fullmatch(text)
         if match is None:
             return Rejected("the last message is not one of SCRAM", self._user)
@@ -160,7 +160,7 @@ class ScramExchange:
         return Accepted(self._user, b"v=" + base64.b64encode(own_signature))
 
 
-def _name(escaped: str) -> str | None:
+def _unescape_user(escaped: str) -> str | None:
     """The user in a message, where `,` and `=` are escaped; None when another `=` is in it."""
     name = re.sub("=2C|=3D", lambda match: _UNESCAPED[match[0]], escaped)
     return None if "=" in re.sub("=2C|=3D", "", escaped) else name

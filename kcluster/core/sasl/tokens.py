@@ -17,7 +17,7 @@ from typing import Any, Final
 import msgspec
 
 from kcluster.config.values import BLANKS, LONG_MAX
-from kcluster.core.sasl.keys import InvalidToken, Key, check_signature, from_base64
+from kcluster.core.sasl.keys import InvalidToken, JsonWebKey, check_signature, from_base64
 
 LATEST_END_MS: Final = 1 << 42
 """A time in the year 2109. Later ends are moved to it, because Java's clients count the length of
@@ -27,7 +27,7 @@ a session in nanoseconds, with 64 bits."""
 class TokenRules(msgspec.Struct, frozen=True):
     """Which tokens are accepted. Only `accepts_unsigned` and `user_claim` concern unsigned ones."""
 
-    keys: Sequence[Key] = ()
+    keys: Sequence[JsonWebKey] = ()
     accepts_unsigned: bool = False
     issuer: str = ""
     """The issuer that a token must have; empty for any."""
@@ -47,7 +47,7 @@ def read_token(token: str, rules: TokenRules, now_ms: int) -> tuple[str, int]:
     parts = token.split(".")
     if len(parts) != 3:
         raise InvalidToken("it is not a JSON web token")
-    header, claims = _json(parts[0]), _json(parts[1])
+    header, claims = _decode_json_part(parts[0]), _decode_json_part(parts[1])
     algorithm = header.get("alg")
     if algorithm == "none":
         if not rules.accepts_unsigned:
@@ -64,20 +64,20 @@ def read_token(token: str, rules: TokenRules, now_ms: int) -> tuple[str, int]:
         signature = from_base64(parts[2])
         check_signature(content, signature, str(algorithm), header.get("kid"), rules.keys)
         for part in parts[:2]:
-            _json(part, has_unique_names=True)
+            _decode_json_part(part, has_unique_names=True)
         user, ends_ms = _read_signed(claims, rules, now_ms)
     return user, min(ends_ms, LATEST_END_MS)
 
 
-def user_in(token: str, user_claim: str) -> str:
+def user_of_token(token: str, user_claim: str) -> str:
     """The user in a token that a broker has accepted."""
-    return str(_json(token.split(".")[1])[user_claim]).strip(BLANKS)
+    return str(_decode_json_part(token.split(".")[1])[user_claim]).strip(BLANKS)
 
 
 def _read_unsigned(claims: dict[str, Any], user_claim: str, now_ms: int) -> tuple[str, int]:
     """Validate the claims of an unsigned token, and return its user and its expiry time in ms.
     Kafka allows no clock skew here, and ignores `nbf`, `iss` and `aud`."""
-    ends_ms, issued_ms = _time_ms(claims, "exp"), _time_ms(claims, "iat")
+    ends_ms, issued_ms = _claim_time_ms(claims, "exp"), _claim_time_ms(claims, "iat")
     if ends_ms is None:
         raise InvalidToken("it has no end (exp)")
     if ends_ms <= now_ms:
@@ -114,7 +114,7 @@ def _check_times(claims: dict[str, Any], skew_ms: int, now_ms: int) -> int:
     """Check the `exp`, `iat` and `nbf` claims of a signed token, and return its expiry time in ms.
     Fractions of seconds are dropped, as in jose4j."""
     ends_ms, issued_ms, begins_ms = (
-        None if (ms := _time_ms(claims, name)) is None else ms - ms % 1000
+        None if (ms := _claim_time_ms(claims, name)) is None else ms - ms % 1000
         for name in ("exp", "iat", "nbf")
     )
     if ends_ms is None:
@@ -156,12 +156,12 @@ def _check_scopes(claim: object, name: str) -> None:
         raise InvalidToken(f"it has the same scope twice ({name})")
 
 
-def _check_names(members: list[tuple[str, object]]) -> None:
+def _check_unique_names(members: list[tuple[str, object]]) -> None:
     if len(dict(members)) < len(members):
         raise InvalidToken("its JSON has the same name twice in one object")
 
 
-def _time_ms(claims: dict[str, Any], name: str) -> int | None:
+def _claim_time_ms(claims: dict[str, Any], name: str) -> int | None:
     seconds = claims.get(name)
     if seconds is None:
         return None
@@ -170,11 +170,11 @@ def _time_ms(claims: dict[str, Any], name: str) -> int | None:
     return int(seconds * 1000)
 
 
-def _json(part: str, *, has_unique_names: bool = False) -> dict[str, Any]:
+def _decode_json_part(part: str, *, has_unique_names: bool = False) -> dict[str, Any]:
     data = from_base64(part)
     try:
         if has_unique_names:  # msgspec does not notice a repeated name
-            json.loads(data, object_pairs_hook=_check_names)
+            json.loads(data, object_pairs_hook=_check_unique_names)
         return msgspec.json.decode(data, type=dict[str, Any])
     except (msgspec.MsgspecError, ValueError, RecursionError):
         raise InvalidToken("it is not a JSON web token") from None

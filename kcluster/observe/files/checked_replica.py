@@ -109,7 +109,7 @@ class CheckedReplica(msgspec.Struct):
     was_compacted: bool = False
     """Whether compaction has rewritten one of the checked batches."""
 
-    def unchecked(self) -> CheckedReplica:
+    def copy_without_findings(self) -> CheckedReplica:
         """A copy for reading the log again, so that nothing is counted or reported twice."""
         return CheckedReplica(
             self.tp, self.broker, self.data_dir, self.name, self.topic_id, self.is_in_sync,
@@ -121,7 +121,7 @@ class CheckedReplica(msgspec.Struct):
         """Whether a broker may be writing to the files."""
         return self.end >= 0
 
-    def add(self, file: str, what: str, offset: int = -1, position: int = -1) -> None:
+    def report_damage(self, file: str, what: str, offset: int = -1, position: int = -1) -> None:
         topic, partition = self.tp
         path = f"{self.name}/{file}"
         self.found.append(Damage(topic, partition, self.broker, path, what, offset, position))

@@ -25,7 +25,7 @@ from fastcrc import crc32
 from kcluster.basics.model import topic_id_text
 from kcluster.core.log import checkpoints, damage, leader_epochs, partition_metadata
 from kcluster.core.log.index import OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, TXN_INDEX
 from kcluster.core.log.transaction_index import TransactionIndex
 from kcluster.core.metadata import snapshot
@@ -33,12 +33,12 @@ from kcluster.core.metadata.metadata_log import COMMITTED_FILE
 from kcluster.errors import CorruptLogError
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.observe.files.dump_log import (
-    Batch,
+    DumpedBatch,
     Flaw,
     Remark,
     dump_log,
     file_offset,
-    show_metadata,
+    metadata_to_json,
 )
 from kcluster.wire.records.batch_header import last_offset_of
 from kcluster.wire.records.batches import HEADER, HEADER_BYTES
@@ -99,7 +99,7 @@ class CheckpointedOffset(msgspec.Struct, frozen=True):
     offset: int
 
 
-class Fact(msgspec.Struct, frozen=True):
+class NamedValue(msgspec.Struct, frozen=True):
     """A named value, from a small file or a metadata snapshot."""
 
     name: str
@@ -107,8 +107,8 @@ class Fact(msgspec.Struct, frozen=True):
 
 
 Entry = (
-    Batch | IndexEntry | TimeEntry | AbortedEntry | EpochStart | ProducerBatch
-    | TransactionalProducer | CheckpointedOffset | Fact | Flaw | Remark
+    DumpedBatch | IndexEntry | TimeEntry | AbortedEntry | EpochStart | ProducerBatch
+    | TransactionalProducer | CheckpointedOffset | NamedValue | Flaw | Remark
 )  # fmt: skip
 
 _OFFSET_ENTRY: Final = struct.Struct(">II")
@@ -119,7 +119,7 @@ _NEXT_OFFSET: Final = 20
 _ADDED_SUFFIX: Final = re.compile(r"\.(deleted|cleaned|swap|tmp)$")
 
 
-def kind_of(name: str) -> str:
+def file_kind(name: str) -> str:
     """The kind of a file with this name, such as "offset index"; "" if it is not known."""
     name = _ADDED_SUFFIX.sub("", name)
     if name in _BY_NAME:
@@ -127,7 +127,7 @@ def kind_of(name: str) -> str:
     return next((kind for suffix, (kind, _) in _BY_SUFFIX.items() if name.endswith(suffix)), "")
 
 
-def dump(path: Path, *, with_records: bool = False) -> Iterator[Entry]:
+def dump_file(path: Path, *, with_records: bool = False) -> Iterator[Entry]:
     """Yield the entries of a file. `file_kind` must know its name."""
     name = _ADDED_SUFFIX.sub("", path.name)
     if name in _BY_NAME:
@@ -137,7 +137,7 @@ def dump(path: Path, *, with_records: bool = False) -> Iterator[Entry]:
         except CorruptLogError as error:
             # The checksum of a text file is wrong, so any of its lines may be damaged.
             for number, line in enumerate(data.decode("utf-8", "backslashreplace").splitlines(), 1):
-                yield Fact(f"line {number}", line)
+                yield NamedValue(f"line {number}", line)
             yield Flaw(0, str(error))
     elif name.endswith(LOG):
         yield from dump_log(path, with_records=with_records)
@@ -152,7 +152,7 @@ def dump(path: Path, *, with_records: bool = False) -> Iterator[Entry]:
 # --- indexes --------------------------------------------------------------------------------
 
 
-def _index(path: Path) -> Iterator[Entry]:
+def _dump_offset_index(path: Path) -> Iterator[Entry]:
     data = path.read_bytes()
     base_offset = max(file_offset(path), 0)
     files = ReadOnlyFiles(path.parent)
@@ -166,7 +166,7 @@ def _index(path: Path) -> Iterator[Entry]:
         yield IndexEntry(base_offset + relative, position)
         if relative <= before[0] or position <= before[1]:
             yield Flaw(at, f"{_ORDER}: offset {base_offset + relative}")
-        elif has_log and not _ends_at(files, log, position, base_offset + relative):
+        elif has_log and not _batch_ends_at(files, log, position, base_offset + relative):
             yield Flaw(
                 at,
                 f"{log} has no batch at byte {position} that ends at offset"
@@ -180,12 +180,12 @@ def _index(path: Path) -> Iterator[Entry]:
 _ORDER: Final = "the entries are not in ascending order"
 
 
-def _ends_at(files: ReadOnlyFiles, log: str, position: int, offset: int) -> bool:
+def _batch_ends_at(files: ReadOnlyFiles, log: str, position: int, offset: int) -> bool:
     head = files.read(log, position, HEADER_BYTES)
     return len(head) == HEADER_BYTES and last_offset_of(HEADER.unpack(head)) == offset
 
 
-def _time_index(path: Path) -> Iterator[Entry]:
+def _dump_time_index(path: Path) -> Iterator[Entry]:
     data = path.read_bytes()
     base_offset = max(file_offset(path), 0)
     before = (-1, -1)
@@ -200,7 +200,7 @@ def _time_index(path: Path) -> Iterator[Entry]:
         yield Flaw(whole, f"{len(data) - whole} extra bytes after the last entry")
 
 
-def _transaction_index(path: Path) -> Iterator[Entry]:
+def _dump_transaction_index(path: Path) -> Iterator[Entry]:
     index = TransactionIndex(path.name)
     index.load(path.read_bytes(), max(file_offset(path), 0))
     for aborted in index:
@@ -210,9 +210,9 @@ def _transaction_index(path: Path) -> Iterator[Entry]:
 # --- snapshots ------------------------------------------------------------------------------
 
 
-def _producers(path: Path) -> Iterator[Entry]:
-    producers = Producers.decode(path.read_bytes())
-    for id, (epoch, batches) in producers.view().items():
+def _dump_producer_snapshot(path: Path) -> Iterator[Entry]:
+    producers = ProducerStates.decode(path.read_bytes())
+    for id, (epoch, batches) in producers.last_batches().items():
         for first, last, base, end, timestamp in batches:
             yield ProducerBatch(id, epoch, first, last, base, end, timestamp)
     for id, producer in producers.items():
@@ -221,9 +221,9 @@ def _producers(path: Path) -> Iterator[Entry]:
             yield TransactionalProducer(id, producer.epoch, producer.coordinator_epoch, open_since)
 
 
-def _metadata_snapshot(path: Path) -> Iterator[Entry]:
+def _dump_metadata_snapshot(path: Path) -> Iterator[Entry]:
     image = snapshot.decode_snapshot(path.read_bytes())
-    yield Fact("next_offset", image.next_offset)
+    yield NamedValue("next_offset", image.next_offset)
     if image.next_offset != file_offset(path) >= 0:
         yield Flaw(
             _NEXT_OFFSET,
@@ -231,57 +231,57 @@ def _metadata_snapshot(path: Path) -> Iterator[Entry]:
             " these bytes",
         )
     for record in image.records():
-        yield Fact(type(record).__name__, show_metadata(record))
+        yield NamedValue(type(record).__name__, metadata_to_json(record))
 
 
 # --- small files ----------------------------------------------------------------------------
 
 
-def _epochs(data: bytes) -> Iterator[Entry]:
+def _dump_leader_epochs(data: bytes) -> Iterator[Entry]:
     for epoch, start_offset in leader_epochs.LeaderEpochs.decode(data).entries():
         yield EpochStart(epoch, start_offset)
 
 
-def _offsets(data: bytes) -> Iterator[Entry]:
+def _dump_offset_checkpoint(data: bytes) -> Iterator[Entry]:
     for tp, offset in checkpoints.parse_offsets(data).items():
         yield CheckpointedOffset(tp.topic, tp.partition, offset)
 
 
-def _partition_metadata(data: bytes) -> Iterator[Entry]:
-    yield Fact("topic_id", topic_id_text(partition_metadata.parse_metadata(data)))
+def _dump_partition_metadata(data: bytes) -> Iterator[Entry]:
+    yield NamedValue("topic_id", topic_id_text(partition_metadata.parse_metadata(data)))
 
 
-def _damage_mark(data: bytes) -> Iterator[Entry]:
-    yield Fact("cause", data.decode("utf-8", "backslashreplace"))
+def _dump_damage_marker(data: bytes) -> Iterator[Entry]:
+    yield NamedValue("cause", data.decode("utf-8", "backslashreplace"))
     yield Remark("the log in this directory is damaged; the broker checks it at its next start")
 
 
-def _committed_offset(data: bytes) -> Iterator[Entry]:
+def _dump_committed_offset(data: bytes) -> Iterator[Entry]:
     if len(data) != _COMMITTED.size:
         yield Flaw(0, f"the file has {len(data)} bytes instead of {_COMMITTED.size}")
         return
     offset, crc = _COMMITTED.unpack(data)
-    yield Fact("committed_offset", offset)
+    yield NamedValue("committed_offset", offset)
     if crc32.iscsi(data[:8]) != crc:
         yield Flaw(8, "the checksum is wrong")
 
 
 _BY_NAME: Final[dict[str, tuple[str, Callable[[bytes], Iterator[Entry]]]]] = {
-    leader_epochs.FILE_NAME: ("leader epochs", _epochs),
-    checkpoints.RECOVERY_POINTS: ("recovery points", _offsets),
-    checkpoints.HIGH_WATERMARKS: ("high watermarks", _offsets),
-    checkpoints.LOG_STARTS: ("log starts", _offsets),
-    checkpoints.FIRST_DIRTY: ("first dirty offsets", _offsets),
-    partition_metadata.FILE_NAME: ("topic id", _partition_metadata),
-    damage.FILE_NAME: ("a mark of damage", _damage_mark),
-    COMMITTED_FILE: ("committed offset", _committed_offset),
+    leader_epochs.FILE_NAME: ("leader epochs", _dump_leader_epochs),
+    checkpoints.RECOVERY_POINTS: ("recovery points", _dump_offset_checkpoint),
+    checkpoints.HIGH_WATERMARKS: ("high watermarks", _dump_offset_checkpoint),
+    checkpoints.LOG_STARTS: ("log starts", _dump_offset_checkpoint),
+    checkpoints.FIRST_DIRTY: ("first dirty offsets", _dump_offset_checkpoint),
+    partition_metadata.FILE_NAME: ("topic id", _dump_partition_metadata),
+    damage.FILE_NAME: ("a mark of damage", _dump_damage_marker),
+    COMMITTED_FILE: ("committed offset", _dump_committed_offset),
 }
 _BY_SUFFIX: Final[dict[str, tuple[str, Callable[[Path], Iterator[Entry]]]]] = {
     LOG: ("log", dump_log),
-    INDEX: ("offset index", _index),
-    TIME_INDEX: ("time index", _time_index),
-    TXN_INDEX: ("aborted transactions", _transaction_index),
-    SNAPSHOT: ("producers", _producers),
-    snapshot.SUFFIX: ("metadata snapshot", _metadata_snapshot),
+    INDEX: ("offset index", _dump_offset_index),
+    TIME_INDEX: ("time index", _dump_time_index),
+    TXN_INDEX: ("aborted transactions", _dump_transaction_index),
+    SNAPSHOT: ("producers", _dump_producer_snapshot),
+    snapshot.SUFFIX: ("metadata snapshot", _dump_metadata_snapshot),
 }
 NAMES: Final = (*(f"*{suffix}" for suffix in _BY_SUFFIX), *_BY_NAME)

@@ -61,7 +61,7 @@ class Remark(msgspec.Struct, frozen=True):
     remark: str
 
 
-class Batch(msgspec.Struct, frozen=True, omit_defaults=True):
+class DumpedBatch(msgspec.Struct, frozen=True, omit_defaults=True):
     position: int
     base_offset: int
     last_offset: int
@@ -90,7 +90,7 @@ def file_offset(path: Path) -> int:
     return int(match[1]) if match else -1
 
 
-def dump_log(path: Path, *, with_records: bool = False) -> Iterator[Batch | Flaw | Remark]:
+def dump_log(path: Path, *, with_records: bool = False) -> Iterator[DumpedBatch | Flaw | Remark]:
     """Yield the batches of a segment file in order, and its damage."""
     files, name = ReadOnlyFiles(path.parent), path.name
     size = max(files.size(name), 0)
@@ -107,9 +107,9 @@ def dump_log(path: Path, *, with_records: bool = False) -> Iterator[Batch | Flaw
                 batch = BatchHeader(*header)
                 if with_records:
                     data = files.read(name, position, batch.size)
-                    yield from _batch_with_records(position, batch, data, topic)
+                    yield from _dump_batch_with_records(position, batch, data, topic)
                 else:
-                    yield _batch(position, batch, is_crc_ok=True)
+                    yield _dump_batch(position, batch, is_crc_ok=True)
                 position, expected = position + batch.size, batch.last_offset + 1
             return
         except CorruptLogError as error:
@@ -120,14 +120,14 @@ def dump_log(path: Path, *, with_records: bool = False) -> Iterator[Batch | Flaw
                 " broker was killed, or is writing now"
             )
             return
-        bad = _whole_batch(files, name, position, size)
+        bad = _read_plausible_header(files, name, position, size)
         if bad is not None:
             data = files.read(name, position, bad.size)
             is_crc_ok = len(data) == bad.size and check_crc(data, 0, bad.size)
             if is_crc_ok and with_records:
-                yield from _batch_with_records(position, bad, data, topic)
+                yield from _dump_batch_with_records(position, bad, data, topic)
             else:
-                yield _batch(position, bad, is_crc_ok=is_crc_ok)
+                yield _dump_batch(position, bad, is_crc_ok=is_crc_ok)
             if is_crc_ok and bad.last_offset_delta >= 0:
                 yield Flaw(position, what)
                 position, expected = position + bad.size, bad.last_offset + 1
@@ -141,7 +141,9 @@ def dump_log(path: Path, *, with_records: bool = False) -> Iterator[Batch | Flaw
         expected = read_header(files.read(name, position, HEADER_BYTES)).base_offset
 
 
-def _whole_batch(files: ReadOnlyFiles, name: str, position: int, size: int) -> BatchHeader | None:
+def _read_plausible_header(
+    files: ReadOnlyFiles, name: str, position: int, size: int
+) -> BatchHeader | None:
     """The header at `position`, if it looks like that of a batch that ends within the file; None
     otherwise."""
     head = files.read(name, position, HEADER_BYTES)
@@ -152,27 +154,27 @@ def _whole_batch(files: ReadOnlyFiles, name: str, position: int, size: int) -> B
     return header if is_whole else None
 
 
-def _batch_with_records(
+def _dump_batch_with_records(
     position: int, header: BatchHeader, data: bytes, topic: str
-) -> Iterator[Batch | Flaw]:
+) -> Iterator[DumpedBatch | Flaw]:
     try:
         decoded = read_records(data)
     except RemoteProtocolError as error:
-        yield _batch(position, header, is_crc_ok=True)
+        yield _dump_batch(position, header, is_crc_ok=True)
         yield Flaw(position, f"the CRC is correct, but the records cannot be read: {error}")
         return
-    fields = [show_record(record, topic, is_control=header.is_control) for record in decoded]
-    yield _batch(position, header, fields, is_crc_ok=True)
+    fields = [record_to_json(record, topic, is_control=header.is_control) for record in decoded]
+    yield _dump_batch(position, header, fields, is_crc_ok=True)
 
 
-def _batch(
+def _dump_batch(
     position: int,
     header: BatchHeader,
     json_records: list[dict[str, Any]] | None = None,
     *,
     is_crc_ok: bool,
-) -> Batch:
-    return Batch(
+) -> DumpedBatch:
+    return DumpedBatch(
         position,
         header.base_offset,
         header.last_offset,
@@ -198,7 +200,7 @@ def _batch(
 # --- records --------------------------------------------------------------------------------
 
 
-def show_record(record: Record, topic: str, *, is_control: bool = False) -> dict[str, Any]:
+def record_to_json(record: Record, topic: str, *, is_control: bool = False) -> dict[str, Any]:
     """A record as JSON values. Keys and values are text, or base64 in `key_base64` and
     `value_base64`. Those of the metadata log and of the internal topics are decoded."""
     fields: dict[str, Any] = {"offset": record.offset, "timestamp": record.timestamp}
@@ -210,14 +212,16 @@ def show_record(record: Record, topic: str, *, is_control: bool = False) -> dict
                 "coordinator_epoch": marker.coordinator_epoch,
             }
     if topic == metadata_log.DIRECTORY.rpartition("-")[0]:
-        return fields | _metadata(record)
-    fields |= _key_and_value(record, None if is_control and topic == OFFSETS_TOPIC else topic)
+        return fields | _decode_metadata_record(record)
+    fields |= _decode_key_and_value(
+        record, None if is_control and topic == OFFSETS_TOPIC else topic
+    )
     if record.headers:
         fields["headers"] = header_list(record.headers)
     return fields
 
 
-def show_metadata(record: records.Record) -> dict[str, Any]:
+def metadata_to_json(record: records.Record) -> dict[str, Any]:
     """Convert a metadata record to JSON values, leaving out the SCRAM keys that are derived from
     passwords."""
     fields: dict[str, Any] = msgspec.to_builtins(record)
@@ -226,12 +230,12 @@ def show_metadata(record: records.Record) -> dict[str, Any]:
     return fields
 
 
-def _metadata(record: Record) -> dict[str, Any]:
+def _decode_metadata_record(record: Record) -> dict[str, Any]:
     try:
         decoded = records.decode(record.value or b"")
     except msgspec.DecodeError as error:
         return {**content_field("value", record.value), "problem": str(error)}
-    fields: dict[str, Any] = {"metadata": show_metadata(decoded)}
+    fields: dict[str, Any] = {"metadata": metadata_to_json(decoded)}
     if isinstance(decoded, records.TopicCreated | records.TopicDeleted | records.PartitionChanged):
         fields["metadata"]["topic_id"] = topic_id_text(decoded.topic_id)
     for name, value in record.headers:
@@ -240,7 +244,7 @@ def _metadata(record: Record) -> dict[str, Any]:
     return fields
 
 
-def _key_and_value(record: Record, topic: str | None) -> dict[str, Any]:
+def _decode_key_and_value(record: Record, topic: str | None) -> dict[str, Any]:
     """Decode a record of an internal topic. Other records, and those that cannot be decoded, are
     shown as they are."""
     plain = content_field("key", record.key) | content_field("value", record.value)
@@ -252,7 +256,7 @@ def _key_and_value(record: Record, topic: str | None) -> dict[str, Any]:
         return plain | {"problem": str(error)}
 
 
-def _transaction(key: bytes, value: bytes | None) -> dict[str, Any] | None:
+def _decode_transaction_record(key: bytes, value: bytes | None) -> dict[str, Any] | None:
     id = transaction_records.decode_key(key)
     if id is None:
         return None
@@ -263,7 +267,7 @@ def _transaction(key: bytes, value: bytes | None) -> dict[str, Any] | None:
     return {"transactional_id": id, "state": state, "value": msgspec.to_builtins(content)}
 
 
-def _share_state(key: bytes, value: bytes | None) -> dict[str, Any] | None:
+def _decode_share_state_record(key: bytes, value: bytes | None) -> dict[str, Any] | None:
     from kcluster.wire.records import share_state_records as stored  # noqa: PLC0415 - rarely needed
 
     decoded = stored.decode_key(key)
@@ -276,7 +280,7 @@ def _share_state(key: bytes, value: bytes | None) -> dict[str, Any] | None:
     return {"key": shown_key, "value": content}
 
 
-def _group(key: bytes, value: bytes | None) -> dict[str, Any] | None:
+def _decode_group_record(key: bytes, value: bytes | None) -> dict[str, Any] | None:
     decoded = group_records.decode_key(key)
     if decoded is None:
         return None
@@ -285,8 +289,8 @@ def _group(key: bytes, value: bytes | None) -> dict[str, Any] | None:
 
 
 _DECODERS: Final = {
-    OFFSETS_TOPIC: _group,
-    TRANSACTIONS_TOPIC: _transaction,
-    SHARE_STATE_TOPIC: _share_state,
+    OFFSETS_TOPIC: _decode_group_record,
+    TRANSACTIONS_TOPIC: _decode_transaction_record,
+    SHARE_STATE_TOPIC: _decode_share_state_record,
 }
 """The decoder of each internal topic. It returns None for a kind of key that it does not know."""

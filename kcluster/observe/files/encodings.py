@@ -44,7 +44,7 @@ _CONTROL: Final = re.compile(rb"[\x00-\x08\x0b\x0e-\x1a\x1c-\x1f\x7f]")
 """Control characters that text does not contain. Tab, form feed and escape are allowed."""
 
 
-def codec_named(name: str) -> str:
+def normalize_encoding(name: str) -> str:
     """Python's name of an encoding, or "auto" or "binary". UsageError for an unknown one."""
     wanted = name.strip().lower()
     if wanted in (AUTO, BINARY):
@@ -62,7 +62,7 @@ def codec_named(name: str) -> str:
     return codec.name
 
 
-def marked(content: bytes, *, is_json: bool = False) -> tuple[str, int] | None:
+def detect_encoding(content: bytes, *, is_json: bool = False) -> tuple[str, int] | None:
     """Return (encoding, length of its byte-order mark), detected from the first bytes. Return None
     if there is no mark and, with `is_json`, no pattern of zero bytes."""
     for mark, name in MARKS:
@@ -83,17 +83,20 @@ _JSON_ZEROS: Final = {
 }
 
 
-def decoded(content: bytes, place: str, hint: str = "") -> str:
+def decode_file(content: bytes, place: str, hint: str = "") -> str:
     """Decode the content of a whole file, with \\n as line ends. Raises UsageError, which names the
     line, if it cannot be decoded. `place`: the file's name for the error."""
-    name, length = marked(content) or marked(content, is_json=True) or ("utf-8", 0)
+    name, length = (
+        detect_encoding(content) or detect_encoding(content, is_json=True) or ("utf-8", 0)
+    )
     try:
         text = content[length:].decode(name)
     except UnicodeDecodeError as error:
         line = content[length : length + error.start].decode(name, "replace").count("\n") + 1
         raise InvalidInput(
             f"{place}: line {line} is not {name.upper()}",
-            f"{_why(error)}; the file may be in Windows-1252 or another legacy code page:"
+            f"{_describe_decode_error(error)}; the file may be in Windows-1252"
+            " or another legacy code page:"
             " save it as UTF-8",
             hint,
         ) from None
@@ -106,7 +109,7 @@ def read_toml(file: Path, hint: str = "") -> dict[str, Any]:
     import tomllib  # noqa: PLC0415 - most commands read no such file
 
     try:
-        text = decoded(file.read_bytes(), str(file), hint)
+        text = decode_file(file.read_bytes(), str(file), hint)
         return tomllib.loads(text)
     except OSError as error:
         raise InvalidInput(f"cannot read {file}", error.strerror or str(error), hint) from None
@@ -114,12 +117,12 @@ def read_toml(file: Path, hint: str = "") -> dict[str, Any]:
         # Before Python 3.14, tomllib has the number of the line only in its message.
         match = re.search(r"at line (\d+)", str(error))
         line = text.split("\n")[int(match[1]) - 1] if match else ""
-        odd = odd_character(line.partition("#")[0])
+        odd = find_typographic_char(line.partition("#")[0])
         why = f"{error}: there is {odd}" if odd else str(error)
         raise InvalidInput(f"{file} is not valid TOML", why, hint) from None
 
 
-def odd_character(text: str) -> str:
+def find_typographic_char(text: str) -> str:
     """Code point and name of the first typographic or invisible character, such as a curly quote or
     a no-break space; "" if there is none. Word processors put them in place of ASCII characters."""
     for letter in text:
@@ -132,7 +135,7 @@ _NO_LETTERS: Final = ("Zs", "Cf", "Pi", "Pf", "Ps", "Pe", "Po", "Pd", "Sm")
 """Unicode categories of spaces, invisible characters, punctuation and mathematical symbols."""
 
 
-def _why(error: UnicodeDecodeError) -> str:
+def _describe_decode_error(error: UnicodeDecodeError) -> str:
     # Python's codecs tell incomplete input from invalid bytes only by this text.
     if error.reason.startswith(("truncated", "unexpected end")):
         return "it ends in the middle of a character"
@@ -171,65 +174,65 @@ class LineReader:
         end. Sets `problem` when a line cannot be decoded, or is longer than LINE_BYTES_MAX."""
         if not self._has_begun:
             chunk = self._head + chunk
-            if not is_last and _may_be_mark(chunk, is_json=self._is_json):
+            if not is_last and _may_be_partial_bom(chunk, is_json=self._is_json):
                 self._head = chunk
                 return []
-            chunk = self._begin(chunk)
+            chunk = self._choose_decoder(chunk)
         if self._decoder is not None:
-            chunk = self._transcoded(chunk, is_last=is_last)
+            chunk = self._convert_to_utf8(chunk, is_last=is_last)
         is_plain = self._is_plain and chunk.isascii() and b"\0" not in chunk
-        lines = self._cut(chunk, is_last=is_last and self.problem is None)
+        lines = self._split_lines(chunk, is_last=is_last and self.problem is None)
         self._is_plain = is_plain or not self._rest
         if self._decoder is None and not is_plain and not self._is_data:
-            lines = self._checked(lines)
+            lines = self._take_valid_lines(lines)
         self._count += len(lines)
         return lines
 
     # --- encodings
 
-    def _begin(self, content: bytes) -> bytes:
+    def _choose_decoder(self, content: bytes) -> bytes:
         self._has_begun, self._head = True, b""
-        detected = marked(content, is_json=self._is_json)
+        detected = detect_encoding(content, is_json=self._is_json)
         self._name, length = detected or ("utf-8" if self._wanted == AUTO else self._wanted, 0)
         if self._name != "utf-8" or self._wanted != AUTO:
             self._decoder = codecs.getincrementaldecoder(self._name)("strict")
         return content[length:]
 
-    def _transcoded(self, chunk: bytes, *, is_last: bool) -> bytes:
+    def _convert_to_utf8(self, chunk: bytes, *, is_last: bool) -> bytes:
         assert self._decoder is not None
         try:
             return self._decoder.decode(chunk, is_last).encode()
         except UnicodeDecodeError as error:
             good = codecs.getincrementaldecoder(self._name)("ignore")
             text = good.decode(error.object[: error.start]).encode()
-            why, number = _why(error), self._count + text.count(b"\n") + 1
+            why, number = _describe_decode_error(error), self._count + text.count(b"\n") + 1
         except UnicodeEncodeError:
             # Some codecs accept half of a surrogate pair, which UTF-8 cannot represent.
             text, why, number = b"", "it contains half of a surrogate pair", self._count + 1
         self.problem = InvalidInput(
-            f"line {number} is not {self._name.upper()}", why, self._hint(BINARY)
+            f"line {number} is not {self._name.upper()}", why, self._encoding_hint(BINARY)
         )
         # The line with the error is not returned, not even its beginning.
         return text[: text.rfind(b"\n") + 1]
 
-    def _checked(self, lines: list[bytes]) -> list[bytes]:
+    def _take_valid_lines(self, lines: list[bytes]) -> list[bytes]:
         """The lines before the first one that is text in another encoding."""
         for index, line in enumerate(lines):
             if line.isascii() and b"\0" not in line:
                 continue
-            self.problem = self._wrong(line, self._count + index + 1)
+            self.problem = self._encoding_error(line, self._count + index + 1)
             if self.problem is not None:
                 return lines[:index]
             if self._is_data:
                 break
         return lines
 
-    def _wrong(self, line: bytes, number: int) -> UsageError | None:
-        if wide := _looks_like_utf16(line):
+    def _encoding_error(self, line: bytes, number: int) -> UsageError | None:
+        if wide := _guess_utf16_encoding(line):
             return InvalidInput(
                 f"line {number} looks like UTF-16, but the input has no byte-order mark",
                 "every second byte is zero",
-                self._hint(wide),
+                self._encoding_hint(wide),
             )
         try:
             line.decode()
@@ -240,18 +243,18 @@ class LineReader:
             excerpt = line[max(0, error.start - 12) : error.start + 12].decode("cp1252", "replace")
             return InvalidInput(
                 f"line {number} is not UTF-8",
-                f"{_why(error)}; in Windows-1252 it would read {excerpt!r}",
-                self._hint("windows-1252"),
+                f"{_describe_decode_error(error)}; in Windows-1252 it would read {excerpt!r}",
+                self._encoding_hint("windows-1252"),
             )
         return None
 
-    def _hint(self, encoding: str) -> str:
+    def _encoding_hint(self, encoding: str) -> str:
         also = "" if encoding == BINARY or self._is_json else "   # binary: unchanged bytes"
         return f"{self._source} --encoding {encoding} < FILE{also}".strip()
 
     # --- lines
 
-    def _cut(self, chunk: bytes, *, is_last: bool) -> list[bytes]:
+    def _split_lines(self, chunk: bytes, *, is_last: bool) -> list[bytes]:
         if self._ends_with_cr:
             chunk = chunk.replace(b"\r", b"\n")
         lines = chunk.split(b"\n")
@@ -263,15 +266,15 @@ class LineReader:
             self._rest.append(rest)
             self._rest_bytes += len(rest)
         if is_last and self._rest:
-            lines += self._last(b"".join(self._rest))
+            lines += self._split_final_bytes(b"".join(self._rest))
             self._rest, self._rest_bytes = [], 0
         elif self._rest_bytes > LINE_BYTES_MAX:
-            lines += self._long(lines)
+            lines += self._handle_overlong_line(lines)
         if self._wanted == BINARY:
             return lines
         return [line[:-1] if line[-1:] == b"\r" else line for line in lines]
 
-    def _last(self, rest: bytes) -> list[bytes]:
+    def _split_final_bytes(self, rest: bytes) -> list[bytes]:
         if self._is_data:
             return [rest]
         rest = rest.removesuffix(END_OF_FILE)
@@ -279,14 +282,14 @@ class LineReader:
             return rest.removesuffix(b"\r").split(b"\r")
         return [rest] if rest else []
 
-    def _long(self, before: list[bytes]) -> list[bytes]:
+    def _handle_overlong_line(self, before: list[bytes]) -> list[bytes]:
         """Handle a line longer than LINE_BYTES_MAX: set `problem`, unless the input turns out to
         have CR as line ends."""
         rest = b"".join(self._rest)
         self._rest, self._rest_bytes = [], 0
         if not self._is_data and not self._count and not before and b"\r" in rest:
             self._ends_with_cr = True
-            return self._cut(rest, is_last=False)
+            return self._split_lines(rest, is_last=False)
         self.problem = InvalidInput(
             f"line {self._count + len(before) + 1} is longer than {LINE_BYTES_MAX >> 20} MiB",
             "a record cannot be that large; the input may have no newlines",
@@ -294,7 +297,7 @@ class LineReader:
         return []
 
 
-def _may_be_mark(content: bytes, *, is_json: bool) -> bool:
+def _may_be_partial_bom(content: bytes, *, is_json: bool) -> bool:
     """Whether more bytes are needed to know if the input begins with a byte-order mark."""
     if len(content) >= 4:
         return False
@@ -303,7 +306,7 @@ def _may_be_mark(content: bytes, *, is_json: bool) -> bool:
     return any(mark.startswith(content) and mark != content for mark, _ in MARKS)
 
 
-def _looks_like_utf16(line: bytes) -> str | None:
+def _guess_utf16_encoding(line: bytes) -> str | None:
     """The name of the UTF-16 encoding if every second byte of the line is zero; None otherwise."""
     if b"\0" not in line or len(line) < 4:
         return None

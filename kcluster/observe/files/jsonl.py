@@ -21,13 +21,13 @@ from typing import Annotated, Any, Final, NamedTuple
 import msgspec
 
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.observe.files.encodings import odd_character
+from kcluster.observe.files.encodings import find_typographic_char
 from kcluster.wire.records.batches import Header
 
 EXAMPLE: Final = '{"key": "user-7", "value": "...", "headers": {"source": "web"}}'
 
 
-class Input(NamedTuple):
+class InputRecord(NamedTuple):
     """A record to write."""
 
     number: int
@@ -42,19 +42,19 @@ class Input(NamedTuple):
     """The JSON of the fields with these names, if the line has them."""
 
 
-Parse = Callable[[bytes, int], Input | None]
+Parse = Callable[[bytes, int], InputRecord | None]
 """(line, line number) -> record; None for an empty line, which is skipped."""
 
 NOT_GIVEN: Final = msgspec.Raw(b"")
 
 
-class _Header(msgspec.Struct, forbid_unknown_fields=True):
+class _JsonHeader(msgspec.Struct, forbid_unknown_fields=True):
     name: str
     value: str | msgspec.UnsetType | None = msgspec.UNSET
     value_base64: str | msgspec.UnsetType = msgspec.UNSET
 
 
-class _Line(msgspec.Struct, forbid_unknown_fields=True):
+class _JsonRecord(msgspec.Struct, forbid_unknown_fields=True):
     value: msgspec.Raw = NOT_GIVEN
     key: msgspec.Raw = NOT_GIVEN
     headers: dict[str, str | None] = {}
@@ -64,7 +64,7 @@ class _Line(msgspec.Struct, forbid_unknown_fields=True):
     current time."""
     value_base64: str | msgspec.UnsetType = msgspec.UNSET
     key_base64: str | msgspec.UnsetType = msgspec.UNSET
-    header_list: list[_Header] = []
+    header_list: list[_JsonHeader] = []
     """This list replaces `headers` when a name occurs twice or a value is not text."""
     topic: str | None = None
     offset: int | None = None
@@ -72,47 +72,49 @@ class _Line(msgspec.Struct, forbid_unknown_fields=True):
     key_decoded: msgspec.Raw = NOT_GIVEN
 
 
-FIELDS: Final = tuple(_Line.__struct_fields__)
+FIELDS: Final = tuple(_JsonRecord.__struct_fields__)
 _NAMES: Final = tuple(f'"{name}"'.encode() for name in FIELDS)
 OTHER_NAMES: Final = {"payload": "value", "message": "value", "ts": "timestamp"}
 """Maps field names of other tools, such as kcat, to the names used here."""
 
-_DECODER: Final = msgspec.json.Decoder(_Line)
+_DECODER: Final = msgspec.json.Decoder(_JsonRecord)
 
 
-def parsed(line: bytes, number: int) -> Input:
+def parse_record(line: bytes, number: int) -> InputRecord:
     """Parse one JSON line as a record. Raises UsageError, which names the line, if it is not
     one."""
     try:
         record = _DECODER.decode(line)
         if record.headers or b"\\u" in line or any(line.count(name) > 1 for name in _NAMES):
-            _refuse_repeated(line)
+            _reject_duplicate_fields(line)
         if not record.value and record.value_base64 is msgspec.UNSET:
             raise ValueError('it has no value; for a tombstone, write {..., "value": null}')
-        return Input(
+        return InputRecord(
             number,
-            _from_json("value", record.value, record.value_base64),
-            _from_json("key", record.key, record.key_base64),
-            _headers(record),
+            _json_field_to_bytes("value", record.value, record.value_base64),
+            _json_field_to_bytes("key", record.key, record.key_base64),
+            _parse_headers(record),
             record.partition,
             None if record.timestamp == -1 else record.timestamp,
             bytes(record.decoded) if record.decoded else b"",
             bytes(record.key_decoded) if record.key_decoded else b"",
         )
     except msgspec.ValidationError as problem:
-        raise _refusal(number, _plain(str(problem), line)) from None
+        raise _invalid_line_error(number, _explain_validation_error(str(problem), line)) from None
     except (msgspec.DecodeError, UnicodeError, RecursionError) as problem:
-        raise _refusal(number, _no_json(line, str(problem))) from None
+        raise _invalid_line_error(number, _explain_syntax_error(line, str(problem))) from None
     except ValueError as problem:
-        raise _refusal(number, str(problem)) from None
+        raise _invalid_line_error(number, str(problem)) from None
 
 
-def _from_json(name: str, field: msgspec.Raw, coded: str | msgspec.UnsetType) -> bytes | None:
+def _json_field_to_bytes(
+    name: str, field: msgspec.Raw, coded: str | msgspec.UnsetType
+) -> bytes | None:
     """The key or the value as bytes. A string becomes its text, and any other JSON value its JSON
     without spaces."""
     raw = bytes(field)
     if not raw or coded is not msgspec.UNSET:
-        return _content(name, "" if raw else msgspec.UNSET, coded)
+        return _text_or_base64_to_bytes(name, "" if raw else msgspec.UNSET, coded)
     if raw == b"null":
         return None
     if raw[:1] != b'"':
@@ -123,24 +125,24 @@ def _from_json(name: str, field: msgspec.Raw, coded: str | msgspec.UnsetType) ->
     return text.encode()
 
 
-def _content(
+def _text_or_base64_to_bytes(
     name: str, text: str | msgspec.UnsetType | None, coded: str | msgspec.UnsetType
 ) -> bytes | None:
     if coded is not msgspec.UNSET:
         if text is not msgspec.UNSET:
             raise ValueError(f"it has both {name} and {name}_base64")
-        return _binary(f"{name}_base64", coded)
+        return _decode_base64(f"{name}_base64", coded)
     return text.encode() if isinstance(text, str) else None
 
 
-def _binary(name: str, text: str) -> bytes:
+def _decode_base64(name: str, text: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError) as problem:
         raise ValueError(f"{name} is not base64: {problem}") from None
 
 
-def _headers(line: _Line) -> list[Header]:
+def _parse_headers(line: _JsonRecord) -> list[Header]:
     if not line.header_list:
         return [(n, None if v is None else v.encode()) for n, v in line.headers.items()]
     # `consume` writes both fields. `headers` is for programs that do not know `header_list`.
@@ -148,18 +150,20 @@ def _headers(line: _Line) -> list[Header]:
     for header in line.header_list:
         if header.value is msgspec.UNSET and header.value_base64 is msgspec.UNSET:
             raise ValueError(f"header {header.name} has no value")
-        headers.append((header.name, _content("value", header.value, header.value_base64)))
+        headers.append(
+            (header.name, _text_or_base64_to_bytes("value", header.value, header.value_base64))
+        )
     return headers
 
 
 # --- refusals -------------------------------------------------------------------------------
 
 
-def _refusal(number: int, why: str) -> UsageError:
+def _invalid_line_error(number: int, why: str) -> UsageError:
     return InvalidInput(f"line {number} is not a record", why, EXAMPLE)
 
 
-def _refuse_repeated(line: bytes) -> None:
+def _reject_duplicate_fields(line: bytes) -> None:
     """ValueError if a field name occurs twice. JSON parsers would silently use one of the two."""
     pairs: list[tuple[str, Any]] = json.loads(line, object_pairs_hook=list)
     seen: set[str] = set()
@@ -187,7 +191,7 @@ _WORDS: Final = {
 }  # fmt: skip
 
 
-def _plain(problem: str, line: bytes) -> str:
+def _explain_validation_error(problem: str, line: bytes) -> str:
     """An error message of msgspec, in words for users."""
     if match := _UNKNOWN.search(problem):
         name = match[1]
@@ -210,7 +214,7 @@ def _plain(problem: str, line: bytes) -> str:
     return problem
 
 
-def _no_json(line: bytes, problem: str) -> str:
+def _explain_syntax_error(line: bytes, problem: str) -> str:
     text = line.strip()
     if text in (b"[", b"{", b"]", b"}") or "truncated" in problem:
         return (
@@ -219,6 +223,6 @@ def _no_json(line: bytes, problem: str) -> str:
         )
     why = problem.replace("JSON is malformed: ", "it is not JSON: ")
     if match := _BYTE.search(problem):
-        odd = odd_character(line[int(match[1]) :].decode("utf-8", "replace")[:1])
+        odd = find_typographic_char(line[int(match[1]) :].decode("utf-8", "replace")[:1])
         why += f", which is {odd}" if odd else ""
     return why

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.observe.files import jsonl
 from kcluster.observe.files.encodings import LineReader
@@ -23,7 +23,7 @@ _HEADER: Final = rb'(?:"?[^\d\s",;][^",;\t]*"?(?:[,;\t] ?|$))+'
 """Columns of which none is empty or begins with a digit."""
 
 
-def read_records(path: Path, least: int, hint: str = "") -> list[jsonl.Input]:
+def read_records(path: Path, least: int, hint: str = "") -> list[jsonl.InputRecord]:
     """Read lines as `consume -o jsonl` prints them. Unless the first line or most lines are of that
     kind, each line is a value. Raises InvalidInput, also for fewer than `least` records."""
     try:
@@ -46,19 +46,21 @@ def read_records(path: Path, least: int, hint: str = "") -> list[jsonl.Input]:
             raise InvalidInput("it is a JSON document, and not one record in each line", why)
         if not least <= len(lines) <= RECORDS_MAX:
             why = f"it needs between {least} and {RECORDS_MAX:,}; a few hundred are best"
-            raise InvalidInput(f"it has {counted(len(lines), 'record')}", why)
-        if _is_record(first) or 2 * sum(_is_record(line) for line, _ in lines) >= len(lines):
-            return [jsonl.parsed(*entry) for entry in lines]
+            raise InvalidInput(f"it has {pluralize(len(lines), 'record')}", why)
+        if _is_jsonl_record(first) or 2 * sum(_is_jsonl_record(line) for line, _ in lines) >= len(
+            lines
+        ):
+            return [jsonl.parse_record(*entry) for entry in lines]
     except UsageError as error:
         raise error.reworded(f"{path}: {error.what}") from None
-    return [jsonl.Input(number, line) for line, number in lines]
+    return [jsonl.InputRecord(number, line) for line, number in lines]
 
 
-def misreading(path: Path, records: Sequence[jsonl.Input]) -> str:
+def file_format_warning(path: Path, records: Sequence[jsonl.InputRecord]) -> str:
     """Return a warning if each line of a file became a record value although the file seems to be
     kcat -J output or CSV with a header. Return "" otherwise."""
     first = records[0].value or b""
-    if {"topic", "partition", "offset", "payload"} <= (json_object(first) or {}).keys():
+    if {"topic", "partition", "offset", "payload"} <= (parse_json_object(first) or {}).keys():
         fix = "jq -c '{key, value: .payload}' converts them"
         return f"{path} has envelopes of kcat -J, and each whole envelope becomes a value; {fix}"
     if path.suffix.lower() in (".csv", ".tsv") and re.fullmatch(_HEADER, first):
@@ -66,14 +68,14 @@ def misreading(path: Path, records: Sequence[jsonl.Input]) -> str:
     return ""
 
 
-def _is_record(line: bytes) -> bool:
+def _is_jsonl_record(line: bytes) -> bool:
     """Return whether a line looks like a record of `consume -o jsonl`. A line with a key and a
     value counts even if it has an unknown field, which is then reported as a mistake."""
-    names = (json_object(line) or {}).keys() if b'"value' in line else set()
+    names = (parse_json_object(line) or {}).keys() if b'"value' in line else set()
     return bool(names & {"value", "value_base64"}) and ("key" in names or names <= {*jsonl.FIELDS})
 
 
-def json_object(text: bytes) -> dict[str, Any] | None:
+def parse_json_object(text: bytes) -> dict[str, Any] | None:
     """Parse `text` as a JSON object. Return None if it is anything else."""
     with contextlib.suppress(ValueError, RecursionError):
         if isinstance(value := json.loads(text), dict):

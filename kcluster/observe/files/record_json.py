@@ -19,16 +19,16 @@ _CONTROLS: Final = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2
 """The control characters except tab and newline, and the marks that reorder a line."""
 
 
-def for_terminal(content: bytes) -> bytes:
+def escape_for_terminal(content: bytes) -> bytes:
     """Escape control characters and bytes that are not UTF-8, because a terminal would interpret
     them. JSON keeps its meaning: it has no raw character below the space, and the others get JSON
     escapes."""
 
-    def escape(found: re.Match[str]) -> str:
+    def escape_character(found: re.Match[str]) -> str:
         code = ord(found[0])
         return f"\\x{code:02x}" if code < 0x20 else f"\\u{code:04x}"
 
-    return _CONTROLS.sub(escape, content.decode(errors="backslashreplace")).encode()
+    return _CONTROLS.sub(escape_character, content.decode(errors="backslashreplace")).encode()
 
 
 def content_field(name: str, content: bytes | None) -> dict[str, str | None]:
@@ -47,7 +47,7 @@ def header_list(headers: Sequence[tuple[str, bytes | None]]) -> list[dict[str, s
     return [{"name": name, **content_field("value", value)} for name, value in headers]
 
 
-def json_line(consumed: ConsumerRecord, decoded: Mapping[str, bytes] | None = None) -> bytes:
+def format_json_line(consumed: ConsumerRecord, decoded: Mapping[str, bytes] | None = None) -> bytes:
     """A record as a line of JSON, as `kcluster consume -o jsonl` prints it. `decoded` has the JSON
     of "key" and "value", if they have a schema."""
     record = consumed.record

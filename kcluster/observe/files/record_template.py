@@ -35,16 +35,16 @@ _ESCAPES = {
 }  # fmt: skip
 
 
-def unescaped(text: str) -> bytes:
+def expand_escapes(text: str) -> bytes:
     """The bytes of `text`, with escapes as in a shell's $'...' replaced: \\t, \\n, \\x1f, \\\\ and
     so on. A backslash before any other character is kept."""
 
-    def replaced(found: re.Match[bytes]) -> bytes:
+    def expand_escape(found: re.Match[bytes]) -> bytes:
         if len(found[1]) == 3:
             return bytes([int(found[1][1:], 16)])
         return _ESCAPES.get(found[1], found[0])
 
-    return _ESCAPE.sub(replaced, os.fsencode(text))
+    return _ESCAPE.sub(expand_escape, os.fsencode(text))
 
 
 def parse_template(text: str) -> Template:
@@ -52,7 +52,7 @@ def parse_template(text: str) -> Template:
     parts: Template = []
     for index, piece in enumerate(re.split("%(.?)", text, flags=re.DOTALL)):
         if index % 2 == 0:
-            parts.append(unescaped(piece))
+            parts.append(expand_escapes(piece))
         elif piece in ("%", ""):
             parts.append(b"%")
         elif piece in FIELDS:

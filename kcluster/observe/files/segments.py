@@ -22,8 +22,8 @@ from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
-from kcluster.observe.files.verify_log import base_offsets, sibling
-from kcluster.wire.records.batches import HEADER_BYTES, BatchHeader, batches, read_header
+from kcluster.observe.files.verify_log import base_offsets, segment_sibling
+from kcluster.wire.records.batches import HEADER_BYTES, BatchHeader, iter_batches, read_header
 
 READ_BYTES: Final = 1 << 20
 """Bytes to read at a time. Of a larger batch, only the header is read."""
@@ -57,7 +57,7 @@ class SegmentFile(msgspec.Struct, frozen=True):
     """Why the batches could be read only up to a certain byte; "" if all were read."""
 
 
-def partitions_of(directory: Path, broker: int) -> list[TopicPartition]:
+def list_stored_partitions(directory: Path, broker: int) -> list[TopicPartition]:
     """The partitions in the directory of a broker or of the coordinator."""
     root = data_dir(directory, broker)
     partitions = []
@@ -97,7 +97,7 @@ def read_segments(
         size = files.size(path)
         if size < 0:
             continue
-        totals = _Totals(REAL_TIME if tp.topic in INTERNAL else clock)
+        totals = _SegmentTotals(REAL_TIME if tp.topic in INTERNAL else clock)
         problem = _read_headers(files, path, size, totals.add)
         last_timestamp = totals.last_timestamp if totals.last_timestamp >= 0 else None
         yield SegmentFile(
@@ -109,8 +109,8 @@ def read_segments(
             totals.records,
             totals.batches,
             size,
-            _entries(files, sibling(path, INDEX), OFFSET_ENTRY_BYTES),
-            _entries(files, sibling(path, TIME_INDEX), TIME_ENTRY_BYTES),
+            _count_index_entries(files, segment_sibling(path, INDEX), OFFSET_ENTRY_BYTES),
+            _count_index_entries(files, segment_sibling(path, TIME_INDEX), TIME_ENTRY_BYTES),
             totals.first_timestamp if totals.first_timestamp >= 0 else None,
             last_timestamp,
             None
@@ -123,12 +123,12 @@ def read_segments(
         )
 
 
-def _entries(files: ReadOnlyFiles, path: str, entry_bytes: int) -> int | None:
+def _count_index_entries(files: ReadOnlyFiles, path: str, entry_bytes: int) -> int | None:
     size = files.size(path)
     return None if size < 0 else size // entry_bytes
 
 
-class _Totals(msgspec.Struct):
+class _SegmentTotals(msgspec.Struct):
     """The sums over the batch headers of a segment."""
 
     clock: ClusterClock
@@ -150,7 +150,7 @@ class _Totals(msgspec.Struct):
         time_ms = header.max_timestamp
         self.last_timestamp = max(self.last_timestamp, time_ms)
         if not header.is_log_append_time:
-            time_ms = self.clock.at(time_ms)
+            time_ms = self.clock.cluster_ms(time_ms)
         self.last_time_ms = max(self.last_time_ms, time_ms)
         if self.epochs[-1:] != [header.leader_epoch]:
             self.epochs.append(header.leader_epoch)
@@ -166,7 +166,7 @@ def _read_headers(
         while position < size:
             chunk = files.read(path, position, min(READ_BYTES, size - position))
             before = position
-            for at, header in batches(chunk):
+            for at, header in iter_batches(chunk):
                 add(header)
                 position = before + at + header.size
             if position == before:

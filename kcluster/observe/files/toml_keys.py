@@ -12,14 +12,14 @@ VALUE_LINES_MAX: Final = 500
 """The search for a line may go wrong in a value with more lines. Each of them costs a parse."""
 
 
-def flat_values(
+def flatten_table(
     table: dict[str, Any], path: tuple[str, ...] = ()
 ) -> Iterator[tuple[tuple[str, ...], Any]]:
     """Each value below a table, with its keys. TOML reads an unquoted `log.retention.ms` as nested
     tables."""
     for name, value in table.items():
         if isinstance(value, dict):
-            yield from flat_values(value, (*path, name))
+            yield from flatten_table(value, (*path, name))
         else:
             yield (*path, name), value
 
@@ -32,7 +32,7 @@ def value_text(value: Any) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def place_of(file: Path, keys: Sequence[str | int]) -> str:
+def locate_key(file: Path, keys: Sequence[str | int]) -> str:
     """Return "FILE, line N" for the path `keys`, or for the longest prefix of it that the file has.
 
     tomllib reports no line numbers, so this searches for the fewest leading lines that contain the
@@ -40,11 +40,11 @@ def place_of(file: Path, keys: Sequence[str | int]) -> str:
     """
     import tomllib  # noqa: PLC0415 - most commands read no such file
 
-    from kcluster.observe.files.encodings import decoded  # noqa: PLC0415
+    from kcluster.observe.files.encodings import decode_file  # noqa: PLC0415
 
-    lines = decoded(file.read_bytes(), str(file)).split("\n")
+    lines = decode_file(file.read_bytes(), str(file)).split("\n")
 
-    def depth(count: int) -> int:
+    def matched_depth(count: int) -> int:
         """Return how many of `keys` the first `count` lines contain. A multi-line value that begins
         in these lines is read to its end."""
         depth = 0
@@ -59,5 +59,5 @@ def place_of(file: Path, keys: Sequence[str | int]) -> str:
                 depth += 1
         return depth
 
-    line = bisect.bisect_left(range(len(lines) + 1), depth(len(lines)), key=depth)
+    line = bisect.bisect_left(range(len(lines) + 1), matched_depth(len(lines)), key=matched_depth)
     return f"{file.name if file.parent == Path.cwd() else file}, line {line}"

@@ -36,7 +36,7 @@ from kcluster.observe.files.checked_replica import (
     StoredBatch,
 )
 from kcluster.observe.files.segments import data_dir
-from kcluster.observe.files.verify_compacted import CompactedLog, differences
+from kcluster.observe.files.verify_compacted import CompactedLog, find_differences
 from kcluster.observe.files.verify_log import check_log
 from kcluster.wire.bus.monitoring import ReplicaState
 
@@ -52,7 +52,7 @@ RECHECKS: Final = 3
 """How often the same damage must be found again in a running cluster before it is reported."""
 
 
-class Report(msgspec.Struct):
+class VerifyReport(msgspec.Struct):
     """What `kcluster verify -o json` prints."""
 
     schema: int
@@ -69,7 +69,7 @@ class Report(msgspec.Struct):
     replica that is not in sync."""
 
 
-class Cluster(msgspec.Struct):
+class ClusterToVerify(msgspec.Struct):
     """The directory, brokers and metadata of the cluster whose files are checked."""
 
     name: str
@@ -83,12 +83,12 @@ class Cluster(msgspec.Struct):
 
     def is_compacted(self, topic: str, broker: int) -> bool:
         """Whether this broker compacts the topic, by a setting of the topic or by its default."""
-        settings, overrides = Settings(self.options), self.image.overrides
+        settings, overrides = Settings(self.options), self.image.config_overrides
         settings.dynamic = overrides(BROKER_RESOURCE, "") | overrides(BROKER_RESOURCE, str(broker))
         return "compact" in settings.topic_text("cleanup.policy", overrides(TOPIC_RESOURCE, topic))
 
 
-class _Checked(NamedTuple):
+class _PartitionResult(NamedTuple):
     """The result of one check of a partition."""
 
     replicas: list[CheckedReplica]
@@ -101,9 +101,11 @@ def read_metadata(directory: Path) -> ClusterImage:
     return MetadataLog(ReadOnlyFiles(directory), 0).load(Turn())
 
 
-def verify(cluster: Cluster, progress: Callable[[str, int, int], None] | None = None) -> Report:
+def verify_cluster(
+    cluster: ClusterToVerify, progress: Callable[[str, int, int], None] | None = None
+) -> VerifyReport:
     """Check a cluster. `progress` is called with (partition, checked bytes, all bytes)."""
-    report = Report(SCHEMA, cluster.name, cluster.replica_states is not None)
+    report = VerifyReport(SCHEMA, cluster.name, cluster.replica_states is not None)
     _check_coordinator(cluster, report)
     stored = _check_checkpoints(cluster, report)
     partitions = {
@@ -113,21 +115,21 @@ def verify(cluster: Cluster, progress: Callable[[str, int, int], None] | None = 
     }
     total = sum(path.stat().st_size for path in cluster.directory.glob("broker-*/*/*.log"))
 
-    def check(tp: TopicPartition, reported: ReplicaStates) -> _Checked:
+    def check_partition(tp: TopicPartition, reported: ReplicaStates) -> _PartitionResult:
         topic, state = partitions[tp]
-        replicas, high_watermark = _replicas(cluster, topic, state, stored, reported)
+        replicas, high_watermark = _replicas_to_check(cluster, topic, state, stored, reported)
         batches = _check_partition(cluster, topic, replicas, high_watermark)
-        return _Checked(
+        return _PartitionResult(
             replicas, batches, {damage for replica in replicas for damage in replica.found}
         )
 
     reported = cluster.replica_states() if cluster.replica_states is not None else {}
-    results: dict[TopicPartition, _Checked] = {}
+    results: dict[TopicPartition, _PartitionResult] = {}
     done = 0
     for tp in partitions:
         if progress is not None:
             progress(str(tp), done, total)
-        results[tp] = check(tp, reported)
+        results[tp] = check_partition(tp, reported)
         done += sum(replica.size for replica in results[tp].replicas)
     for attempt in range(RECHECKS):
         suspected = [tp for tp, result in results.items() if result.damage]
@@ -135,7 +137,7 @@ def verify(cluster: Cluster, progress: Callable[[str, int, int], None] | None = 
             break
         reported = cluster.replica_states()
         for tp in suspected:
-            again = check(tp, reported)
+            again = check_partition(tp, reported)
             # The findings of the first check do not count. Its reports may have been old, and a
             # false finding can hide a real one later in the log.
             if attempt:
@@ -154,8 +156,8 @@ def verify(cluster: Cluster, progress: Callable[[str, int, int], None] | None = 
     return report
 
 
-def _replicas(
-    cluster: Cluster,
+def _replicas_to_check(
+    cluster: ClusterToVerify,
     topic: TopicImage,
     state: PartitionChanged,
     stored: Checkpoints,
@@ -185,7 +187,7 @@ def _replicas(
 
 
 def _check_partition(
-    cluster: Cluster, topic: TopicImage, replicas: list[CheckedReplica], high_watermark: int
+    cluster: ClusterToVerify, topic: TopicImage, replicas: list[CheckedReplica], high_watermark: int
 ) -> int:
     """Check and compare the replicas. Returns the number of checked batches."""
     is_compacted = any(cluster.is_compacted(topic.name, replica.broker) for replica in replicas)
@@ -193,7 +195,7 @@ def _check_partition(
         batches = _compare_bytes(replicas, high_watermark)
         if not any(replica.was_compacted for replica in replicas):
             return batches
-        replicas[:] = [replica.unchecked() for replica in replicas]
+        replicas[:] = [replica.copy_without_findings() for replica in replicas]
     return _compare_records(replicas, high_watermark)
 
 
@@ -220,17 +222,17 @@ def _compare_bytes(replicas: list[CheckedReplica], high_watermark: int) -> int:
                 files = ReadOnlyFiles(replica.data_dir)
                 held[id] = files.read(batch.path, batch.position, batch.size)
             heads[id] = next(walks[id], None)
-        most = _most_agreed(held, lambda one, other: one == other)
+        most = _majority_broker(held, lambda one, other: one == other)
         for id, data in held.items():
             if data != held[most]:
                 at = here[id].position + _first_difference(data, held[most])
-                by_id[id].add(here[id].path, f"differs from broker {most}", offset, at)
+                by_id[id].report_damage(here[id].path, f"differs from broker {most}", offset, at)
                 differs.add(id)
-    _check_ends(replicas, high_watermark)
+    _check_log_ends(replicas, high_watermark)
     return batches
 
 
-def _most_agreed(held: dict[int, T], agree: Callable[[T, T], bool]) -> int:
+def _majority_broker(held: dict[int, T], agree: Callable[[T, T], bool]) -> int:
     """The first broker whose content agrees with that of most brokers; -1 if there is none."""
     return max(
         held,
@@ -244,14 +246,14 @@ def _first_difference(one: bytes, other: bytes) -> int:
     return next((at for at, (a, b) in pairs if a != b), min(len(one), len(other)))
 
 
-def _check_ends(replicas: list[CheckedReplica], high_watermark: int) -> None:
+def _check_log_ends(replicas: list[CheckedReplica], high_watermark: int) -> None:
     for replica in replicas:
         end = replica.checked_end
         if replica.found:
             continue
         if end < high_watermark and replica.is_in_sync and not replica.is_running:
             what = f"ends at offset {end}, below the high watermark {high_watermark}"
-            replica.add(str(replica.tp), what, end)
+            replica.report_damage(str(replica.tp), what, end)
         elif end < high_watermark and not replica.is_in_sync:
             replica.notes.append(
                 f"{replica.name}/{replica.tp}: not in sync, ends at offset {end}; the high"
@@ -266,26 +268,26 @@ def _compare_records(replicas: list[CheckedReplica], high_watermark: int) -> int
     """Compare the replicas of a compacted topic. Each in-sync replica without damage is compared
     with the one that agrees with most of them."""
     logs = [CompactedLog(replica, high_watermark) for replica in replicas]
-    differing = differences(logs)
+    differing = find_differences(logs)
     sound = {
         log.replica.broker: log for log in logs if log.replica.is_in_sync and not log.replica.found
     }
-    most = _most_agreed(
+    most = _majority_broker(
         sound, lambda one, other: (one.replica.broker, other.replica.broker) not in differing
     )
     for id, log in sound.items():
         if (id, most) in differing:
             what, offset = differing[id, most]
-            path, position = log.place_of(offset)
-            log.replica.add(path, f"{what} broker {most}", offset, position)
-    _check_ends(replicas, high_watermark)
+            path, position = log.locate_record(offset)
+            log.replica.report_damage(path, f"{what} broker {most}", offset, position)
+    _check_log_ends(replicas, high_watermark)
     return sum(log.batches for log in logs)
 
 
 # --- metadata log and checkpoints ---------------------------------------------------------
 
 
-def _check_coordinator(cluster: Cluster, report: Report) -> None:
+def _check_coordinator(cluster: ClusterToVerify, report: VerifyReport) -> None:
     turn = Turn()
     try:
         MetadataLog(ReadOnlyFiles(cluster.directory / "coordinator"), 0).load(turn)
@@ -295,7 +297,7 @@ def _check_coordinator(cluster: Cluster, report: Report) -> None:
         report.notes += [f"coordinator: {trace.text}" for trace in turn.traces]
 
 
-def _check_checkpoints(cluster: Cluster, report: Report) -> Checkpoints:
+def _check_checkpoints(cluster: ClusterToVerify, report: VerifyReport) -> Checkpoints:
     """Check the checkpoint files, and return the offsets in those that are not damaged."""
     stored: Checkpoints = {}
     for broker in cluster.brokers:

@@ -44,59 +44,59 @@ class CompactedLog:
         broker = self.replica.broker
         for batch in check_log(self.replica):
             self.batches += 1
-            for record in self._records(self.replica, batch):
+            for record in self._comparable_records(self.replica, batch):
                 yield record.offset, broker, record
 
     def last_offsets(self, hashes: set[int]) -> dict[bytes | None, int]:
         """Offset of the last record of each key that has one of these hashes, without keys whose
         last record is a tombstone."""
         last: dict[bytes | None, int] = {}
-        copy = self.replica.unchecked()
+        copy = self.replica.copy_without_findings()
         for batch in check_log(copy):
-            for record in self._records(copy, batch):
+            for record in self._comparable_records(copy, batch):
                 if record.value is None:
                     last.pop(record.key, None)
                 elif hash(record.key) in hashes:
                     last[record.key] = record.offset
         return last
 
-    def place_of(self, offset: int) -> tuple[str, int]:
+    def locate_record(self, offset: int) -> tuple[str, int]:
         """(path, position) of the batch that has this record; (directory, -1) if there is none."""
-        copy = self.replica.unchecked()
+        copy = self.replica.copy_without_findings()
         batch = next((stored for stored in check_log(copy) if stored.last_offset >= offset), None)
         if batch is not None and any(
-            record.offset == offset for record in self._records(copy, batch)
+            record.offset == offset for record in self._comparable_records(copy, batch)
         ):
             return batch.path, batch.position
         return str(self.replica.tp), -1
 
-    def _records(self, replica: CheckedReplica, batch: StoredBatch) -> list[Record]:
+    def _comparable_records(self, replica: CheckedReplica, batch: StoredBatch) -> list[Record]:
         attributes = batch.header[Field.ATTRIBUTES]
         if attributes & CONTROL:
             return []
         try:
             records = read_records(self._files.read(batch.path, batch.position, batch.size))
         except RemoteProtocolError as error:
-            replica.add(batch.path, str(error), batch.base_offset, batch.position)
+            replica.report_damage(batch.path, str(error), batch.base_offset, batch.position)
             return []
-        if attributes & TRANSACTIONAL and batch.base_offset in self._aborted:
+        if attributes & TRANSACTIONAL and batch.base_offset in self._aborted_base_offsets:
             return []
         return [record for record in records if record.offset < self._high_watermark]
 
     @cached_property
-    def _aborted(self) -> set[int]:
+    def _aborted_base_offsets(self) -> set[int]:
         """The base offsets of aborted batches. Their markers come later in the log, so it is read
         one more time if it has transactions."""
         transactions = OpenTransactions(self._files)
         return {
             aborted.base_offset
-            for batch in check_log(self.replica.unchecked())
+            for batch in check_log(self.replica.copy_without_findings())
             if batch.last_offset < self._high_watermark
             for aborted in transactions.add(batch)
         }
 
 
-def differences(logs: Sequence[CompactedLog]) -> Differences:
+def find_differences(logs: Sequence[CompactedLog]) -> Differences:
     """Check all these logs, and return the first difference between each pair of in-sync replicas.
     The entries for a damaged replica are meaningless."""
     compared = [log for log in logs if log.replica.is_in_sync]
@@ -106,20 +106,20 @@ def differences(logs: Sequence[CompactedLog]) -> Differences:
                 pass
     differing: Differences = {}
     doubtful: set[int] = set()
-    for offset, held in _side_by_side(compared):
+    for offset, held in _merge_by_offset(compared):
         first, *others = held.values()
         if others.count(first) < len(others):
             for pair in permutations(held, 2):
                 if held[pair[0]] != held[pair[1]]:
                     differing.setdefault(pair, ("differs from", offset))
             doubtful.update(hash(record.key) for record in held.values())
-        elif len(held) == len(compared) or _sound(compared).keys() <= held.keys():
+        elif len(held) == len(compared) or _undamaged_logs(compared).keys() <= held.keys():
             doubtful.discard(hash(first.key))
         else:
             doubtful.add(hash(first.key))
     if not doubtful:
         return differing
-    last = {broker: log.last_offsets(doubtful) for broker, log in _sound(compared).items()}
+    last = {broker: log.last_offsets(doubtful) for broker, log in _undamaged_logs(compared).items()}
     starts = {log.replica.broker: log.replica.start for log in compared}
     for one, other in permutations(last, 2):
         start = max(starts[one], starts[other])
@@ -132,12 +132,12 @@ def differences(logs: Sequence[CompactedLog]) -> Differences:
     return differing
 
 
-def _sound(logs: Iterable[CompactedLog]) -> dict[int, CompactedLog]:
+def _undamaged_logs(logs: Iterable[CompactedLog]) -> dict[int, CompactedLog]:
     """The logs in which no damage was found so far, by broker."""
     return {log.replica.broker: log for log in logs if not log.replica.found}
 
 
-def _side_by_side(logs: Iterable[CompactedLog]) -> Iterator[tuple[int, dict[int, Record]]]:
+def _merge_by_offset(logs: Iterable[CompactedLog]) -> Iterator[tuple[int, dict[int, Record]]]:
     """Yields each offset in order, with the record of each broker that has one there."""
     merged = heapq.merge(*(log.check() for log in logs))
     for offset, same in groupby(merged, itemgetter(0)):

@@ -16,12 +16,12 @@ from kcluster.core.log.index import OffsetIndex, TimeIndex
 from kcluster.core.log.leader_epochs import LeaderEpochs
 from kcluster.core.log.partition_metadata import FILE_NAME as METADATA_FILE
 from kcluster.core.log.partition_metadata import parse_metadata
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.scan import checked_batches
 from kcluster.core.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, file_name
 from kcluster.errors import CorruptLogError
 from kcluster.observe.files.checked_replica import CheckedReplica, ReadOnlyFiles, StoredBatch
-from kcluster.observe.files.verify_transactions import IndexCheck, OpenTransactions
+from kcluster.observe.files.verify_transactions import OpenTransactions, TransactionIndexCheck
 from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
 from kcluster.wire.records.batches import DELETE_HORIZON
 
@@ -37,14 +37,14 @@ def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
     names = files.list(directory)
     if not names:
         if replica.is_in_sync:
-            replica.add(directory, "the partition's directory is missing")
+            replica.report_damage(directory, "the partition's directory is missing")
         return
     if damage.FILE_NAME in names:
         replica.notes.append(
             f"{replica.name}/{directory}: marked as damaged; its broker checks it at the next start"
         )
     _check_small_files(replica, files, names)
-    epochs = _epochs(replica, files, names)
+    epochs = _read_leader_epochs(replica, files, names)
     bases = base_offsets(names, LOG)
     while len(bases) > 1 and bases[1] <= replica.start:
         # The broker no longer reads this segment, and writes no index for it before it deletes it.
@@ -57,7 +57,7 @@ def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
         replica.segments += 1
         is_last = number + 1 == len(bases)
         expected = replica.checked_end = base_offset
-        index = IndexCheck()
+        index = TransactionIndexCheck()
         for batch in _check_segment(replica, files, path, base_offset, epochs, is_last=is_last):
             expected = replica.checked_end = batch.last_offset + 1
             replica.was_compacted |= _is_compacted(batch)
@@ -69,7 +69,7 @@ def check_log(replica: CheckedReplica) -> Iterator[StoredBatch]:
             index.compare(replica, files, path, base_offset)
         if not is_last and bases[number + 1] != expected:
             what = f"ends at offset {expected}, but the next segment begins at {bases[number + 1]}"
-            replica.add(path, what, expected)
+            replica.report_damage(path, what, expected)
             return
         if 0 <= replica.end <= expected:
             return
@@ -91,7 +91,9 @@ def _check_segment(
     is_last: bool,
 ) -> Iterator[StoredBatch]:
     size = max(files.size(path), 0)
-    entries, times = _indexes(replica, files, path, base_offset, is_sealed=not is_last and size > 0)
+    entries, times = _read_indexes(
+        replica, files, path, base_offset, is_sealed=not is_last and size > 0
+    )
     position, expected = 0, base_offset
     try:
         for position, header in checked_batches(files, path, (0, size), base_offset, epochs):
@@ -104,14 +106,16 @@ def _check_segment(
                     f"the entry for byte {position} has offset {entry}, but the batch there ends at"
                     f" {last_offset}"
                 )
-                replica.add(sibling(path, INDEX), what, last_offset, position)
+                replica.report_damage(segment_sibling(path, INDEX), what, last_offset, position)
             time = times.pop(last_offset, None)
             if time is not None and time != header[Field.MAX_TIMESTAMP]:
                 what = (
                     f"the entry for offset {last_offset} has timestamp {time}, but the batch has"
                     f" {header[Field.MAX_TIMESTAMP]}"
                 )
-                replica.add(sibling(path, TIME_INDEX), what, last_offset, position)
+                replica.report_damage(
+                    segment_sibling(path, TIME_INDEX), what, last_offset, position
+                )
             yield StoredBatch(header, path, position, batch_size)
             position += batch_size
             if 0 <= replica.end <= expected:
@@ -130,36 +134,40 @@ def _check_segment(
                 " unfinished write; the next start of the broker removes them"
             )
         else:
-            replica.add(path, what, expected, position)
+            replica.report_damage(path, what, expected, position)
         return
     if replica.is_running and is_last:
         return
     for position, entry in sorted(entries.items()):
-        replica.add(sibling(path, INDEX), f"no batch begins at byte {position}", entry, position)
+        replica.report_damage(
+            segment_sibling(path, INDEX), f"no batch begins at byte {position}", entry, position
+        )
     for offset in sorted(times):
-        replica.add(sibling(path, TIME_INDEX), f"no batch ends at {offset}", offset)
+        replica.report_damage(
+            segment_sibling(path, TIME_INDEX), f"no batch ends at {offset}", offset
+        )
 
 
-def _indexes(
+def _read_indexes(
     replica: CheckedReplica, files: ReadOnlyFiles, path: str, base_offset: int, *, is_sealed: bool
 ) -> tuple[dict[int, int], dict[int, int]]:
     """Read the offset index and the time index of a segment. Return ({position: last offset of the
     batch there}, {last offset: timestamp})."""
 
-    def read(kind: type[Index], suffix: str) -> Index:
+    def read_index(kind: type[Index], suffix: str) -> Index:
         """The index, or an empty one if it is missing or damaged."""
-        name = sibling(path, suffix)
+        name = segment_sibling(path, suffix)
         size = files.size(name)
         if size < 0:
             if is_sealed:
-                replica.add(name, "is missing")
+                replica.report_damage(name, "is missing")
         elif (index := kind.decode(files.read(name, 0, size))) is not None:
             return index
         else:
-            replica.add(name, "is not a valid index")
+            replica.report_damage(name, "is not a valid index")
         return kind()
 
-    offsets, times = read(OffsetIndex, INDEX), read(TimeIndex, TIME_INDEX)
+    offsets, times = read_index(OffsetIndex, INDEX), read_index(TimeIndex, TIME_INDEX)
     return (
         {at: base_offset + o for o, at in zip(offsets.offsets, offsets.positions, strict=True)},
         {base_offset + o: time for time, o in zip(times.timestamps, times.offsets, strict=True)},
@@ -171,25 +179,27 @@ def _check_small_files(replica: CheckedReplica, files: ReadOnlyFiles, names: lis
     path = f"{directory}/{METADATA_FILE}"
     try:
         if parse_metadata(files.read(path, 0, 4096)) != replica.topic_id:
-            replica.add(path, "has the id of another topic")
+            replica.report_damage(path, "has the id of another topic")
     except CorruptLogError as error:
-        replica.add(path, str(error))
+        replica.report_damage(path, str(error))
     for offset in base_offsets(names, SNAPSHOT):
         path = f"{directory}/{file_name(offset, SNAPSHOT)}"
         try:
-            Producers.decode(files.read(path, 0, max(files.size(path), 0)))
+            ProducerStates.decode(files.read(path, 0, max(files.size(path), 0)))
         except CorruptLogError as error:
-            replica.add(path, str(error), offset)
+            replica.report_damage(path, str(error), offset)
 
 
-def _epochs(replica: CheckedReplica, files: ReadOnlyFiles, names: list[str]) -> LeaderEpochs | None:
+def _read_leader_epochs(
+    replica: CheckedReplica, files: ReadOnlyFiles, names: list[str]
+) -> LeaderEpochs | None:
     path = f"{replica.tp}/{leader_epochs.FILE_NAME}"
     if leader_epochs.FILE_NAME not in names:
         return None
     try:
         return LeaderEpochs.decode(files.read(path, 0, max(files.size(path), 0)))
     except CorruptLogError as error:
-        replica.add(path, str(error))
+        replica.report_damage(path, str(error))
         return None
 
 
@@ -200,7 +210,7 @@ def base_offsets(names: list[str], suffix: str) -> list[int]:
     return sorted(int(stem) for stem in stems if len(stem) == OFFSET_DIGITS and stem.isdigit())
 
 
-def sibling(path: str, suffix: str) -> str:
+def segment_sibling(path: str, suffix: str) -> str:
     """Path of another file of the same segment. `path` is that of its log, and `suffix` that of an
     index, for example."""
     return path.removesuffix(LOG) + suffix

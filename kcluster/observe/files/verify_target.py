@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from kcluster.errors import CheckFailed, CorruptLogError, UsageError
 from kcluster.observe.build_status import read_image, request_broker_reports
-from kcluster.observe.files.verify import Cluster, ReplicaStates, read_metadata
+from kcluster.observe.files.verify import ClusterToVerify, ReplicaStates, read_metadata
 from kcluster.supervisor_client.control import BusClient
-from kcluster.supervisor_client.find import connect, holder, recorded_cluster
+from kcluster.supervisor_client.find import connect, lock_holder_pid, recorded_cluster
 
 
-def target_of(name: str) -> Cluster:
+def load_verify_target(name: str) -> ClusterToVerify:
     """Find the directory, brokers and metadata of the local cluster with this name. Raises
     UsageError when its metadata cannot be read."""
     directory, recorded = recorded_cluster(name)
     brokers = [broker.id for broker in recorded.brokers]
-    if holder(directory) is not None:
+    if lock_holder_pid(directory) is not None:
         control, servers = connect(name), BusClient()
         image = read_image(servers, control.states())
         if image is None:
@@ -29,11 +29,11 @@ def target_of(name: str) -> Cluster:
                 for id, report in request_broker_reports(servers, states).items()
             }
 
-        return Cluster(name, directory, brokers, image, replica_states, recorded.settings)
+        return ClusterToVerify(name, directory, brokers, image, replica_states, recorded.settings)
     try:
         image = read_metadata(directory / "coordinator")
     except CorruptLogError as error:
         raise CheckFailed(
             "the metadata log is damaged", str(error), f"kcluster logs -c {name} coordinator",
         ) from error  # fmt: skip
-    return Cluster(name, directory, brokers, image, options=recorded.settings)
+    return ClusterToVerify(name, directory, brokers, image, options=recorded.settings)

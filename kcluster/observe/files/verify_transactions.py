@@ -31,7 +31,7 @@ class OpenTransactions:
         return []
 
 
-class IndexCheck:
+class TransactionIndexCheck:
     """Collects what the transaction index of one segment must have."""
 
     def __init__(self) -> None:
@@ -59,7 +59,7 @@ class IndexCheck:
             try:
                 index.load(files.read(index.path, 0, size), base_offset)
             except CorruptLogError as error:
-                replica.add(index.path, str(error).removeprefix(f"{index.path} "))
+                replica.report_damage(index.path, str(error).removeprefix(f"{index.path} "))
                 return
         entries = {entry.last_offset: entry for entry in index}
         for offset, (producer_id, first_offset) in self._aborted.items():
@@ -71,6 +71,6 @@ class IndexCheck:
                 or entry.first_offset > first_offset
             ):
                 what = f"lacks a transaction of producer {producer_id}, aborted at offset {offset}"
-                replica.add(index.path, what, offset)
+                replica.report_damage(index.path, what, offset)
         for offset in sorted(entries.keys() - self._markers):
-            replica.add(index.path, f"there is no marker at offset {offset}", offset)
+            replica.report_damage(index.path, f"there is no marker at offset {offset}", offset)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kcluster.basics.model import address_text, printable, topic_id_text
+from kcluster.basics.model import format_address, printable, topic_id_text
 from kcluster.observe.problems import PartitionCounts, partition_problems
 from kcluster.observe.remote import offsets
-from kcluster.observe.remote.state import ClusterState, Partition
+from kcluster.observe.remote.state import ClusterState, PolledPartition
 from kcluster.observe.snapshot import (
     SCHEMA,
     BrokerStatus,
@@ -31,11 +31,11 @@ def compose(
     rates: dict[str, dict[int, float]] = {}
     responding = {id for id, broker in state.brokers.items() if broker.responds}
     for partition in state.partitions:
-        partition.status = partition.status or _partition(state, partition, at_ms)
+        partition.status = partition.status or _partition_status(state, partition, at_ms)
         statuses.append(partition.status)
         if partition.records_per_s is not None and partition.status.leader in responding:
             rates.setdefault(partition.topic, {})[partition.number] = partition.records_per_s
-    brokers = _brokers(state, statuses)
+    brokers = _broker_statuses(state, statuses)
     silent = {id: broker.silence for id, broker in state.brokers.items() if broker.silence}
     counts = PartitionCounts(
         sum(status.is_offline for status in statuses),
@@ -44,7 +44,7 @@ def compose(
     of_brokers = [f"broker {b.id} is {b.state}" for b in brokers if b.state != "running"]
     of_brokers += [
         printable(
-            f"broker {b.id} at {address_text(b.host, b.port)} does not respond: {silent[b.id]}"
+            f"broker {b.id} at {format_address(b.host, b.port)} does not respond: {silent[b.id]}"
         )
         for b in brokers
         if b.id in silent
@@ -72,14 +72,16 @@ def compose(
             state.every_ms,
             state.controller,
             unknown,
-            offsets.slices(state) * offsets.ROUND_MS,
+            offsets.slice_count(state) * offsets.ROUND_MS,
             rates,
             silent,
         ),
     )
 
 
-def _partition(state: ClusterState, partition: Partition, at_ms: int) -> PartitionStatus:
+def _partition_status(
+    state: ClusterState, partition: PolledPartition, at_ms: int
+) -> PartitionStatus:
     described, topic, held = partition.described, state.topics[partition.topic], partition.held_back
     return PartitionStatus(
         partition.topic,
@@ -88,7 +90,7 @@ def _partition(state: ClusterState, partition: Partition, at_ms: int) -> Partiti
         described.leader_epoch,
         described.isr_nodes,
         [id for id in partition.elr if id not in described.isr_nodes],
-        [_replica(state, partition, id) for id in described.replica_nodes],
+        [_replica_status(state, partition, id) for id in described.replica_nodes],
         topic_id_text(topic.id) if any(topic.id) else "",
         adding=partition.adding,
         removing=partition.removing,
@@ -98,7 +100,7 @@ def _partition(state: ClusterState, partition: Partition, at_ms: int) -> Partiti
     )
 
 
-def _replica(state: ClusterState, partition: Partition, id: int) -> ReplicaStatus:
+def _replica_status(state: ClusterState, partition: PolledPartition, id: int) -> ReplicaStatus:
     described, broker = partition.described, state.brokers.get(id)
     end, _ = partition.ends.get(id, (None, 0))
     size = partition.sizes.get(id)
@@ -117,7 +119,7 @@ def _replica(state: ClusterState, partition: Partition, id: int) -> ReplicaStatu
     return ReplicaStatus(id, role, log_end=end, lag=partition.lags.get(id), size=size)
 
 
-def _brokers(state: ClusterState, partitions: list[PartitionStatus]) -> list[BrokerStatus]:
+def _broker_statuses(state: ClusterState, partitions: list[PartitionStatus]) -> list[BrokerStatus]:
     leads = Counter(partition.leader for partition in partitions)
     replicas: dict[int, list[ReplicaStatus]] = {id: [] for id in state.brokers}
     for partition in partitions:

@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.operations import TOPIC
 from kcluster.errors import DENIALS
 from kcluster.observe.remote.query import (
     REFUSALS,
     REFUSED_MS,
-    Channel,
-    Refused,
-    Unsupported,
-    check,
-    lacks,
+    QueryChannel,
+    QueryRefused,
+    QueryUnsupported,
+    missing_permission_text,
+    raise_for_error_code,
 )
-from kcluster.observe.remote.state import ClusterState, Partition
+from kcluster.observe.remote.state import ClusterState, PolledPartition
 from kcluster.observe.snapshot import MIN_ISR
 from kcluster.wire.messages import describe_quorum_request as quorum
 from kcluster.wire.messages import describe_topic_partitions as described
@@ -38,20 +38,20 @@ LEADER_AND_ISR: Final = 4
 """The key of a request that only brokers with ZooKeeper have."""
 
 
-def sizes(state: ClusterState, channel: Channel) -> Operation[None]:
+def poll_log_sizes(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     id = channel.broker
     broker = state.brokers[id]
     response = yield from channel.send(DescribeLogDirsRequest(topics=None), len(state.partitions))
-    check(response.error_code, OF_CLUSTER)
+    raise_for_error_code(response.error_code, OF_CLUSTER)
     if not response.results:
         # Up to version 2, and on Redpanda, this is the response to a user without the permission.
         why = f"brokers name no directories: the user may lack the permission {OF_CLUSTER}"
-        raise Refused(why)
+        raise QueryRefused(why)
     # Redpanda lists tiered storage as a directory, which has the local records once more.
     local = [d for d in response.results if not (d.error_code or d.log_dir.startswith("remote://"))]
-    totals: Counter[Partition] = Counter()
+    totals: Counter[PolledPartition] = Counter()
     for directory in local:
-        for partition, entry in state.entries_in(directory.topics):
+        for partition, entry in state.partition_entries(directory.topics):
             if not entry.is_future_key:
                 totals[partition] += entry.partition_size
     for partition, size in totals.items():
@@ -64,7 +64,7 @@ def sizes(state: ClusterState, channel: Channel) -> Operation[None]:
         broker.disk_used = sum(total - free for total, free in disks)
 
 
-def settings(state: ClusterState, channel: Channel) -> Operation[None]:
+def poll_topic_configs(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     due = [name for name, topic in state.topics.items() if topic.settings_due_ms <= state.now_ms]
     for first in range(0, len(due), TOPICS_PER_REQUEST):
         resources = [
@@ -81,7 +81,7 @@ def settings(state: ClusterState, channel: Channel) -> Operation[None]:
             if topic is None:
                 continue
             if result.error_code in REFUSALS:
-                check(result.error_code, "")
+                raise_for_error_code(result.error_code, "")
             topic.hides_settings = result.error_code in DENIALS
             pause_ms = REFUSED_MS if topic.hides_settings else SETTINGS_POLLS * state.every_ms
             topic.settings_due_ms = state.now_ms + pause_ms
@@ -96,21 +96,23 @@ def settings(state: ClusterState, channel: Channel) -> Operation[None]:
                     partition.status = None
     state.unknown.pop("settings", None)
     if hidden := sum(topic.hides_settings for topic in state.topics.values()):
-        state.unknown["settings"] = lacks(f"DESCRIBE_CONFIGS on {counted(hidden, 'topic')}")
+        state.unknown["settings"] = missing_permission_text(
+            f"DESCRIBE_CONFIGS on {pluralize(hidden, 'topic')}"
+        )
 
 
-def controller(state: ClusterState, channel: Channel) -> Operation[None]:
+def poll_controller(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     """Find the active controller. With KRaft, Metadata names a random broker as the controller, so
     this sends DescribeQuorum."""
     log = quorum.TopicData(topic_name="__cluster_metadata", partitions=[quorum.PartitionData()])
     leader = None
     try:
         response = yield from channel.send(quorum.DescribeQuorumRequest(topics=[log]))
-        check(response.error_code, OF_CLUSTER)
+        raise_for_error_code(response.error_code, OF_CLUSTER)
         for partition in (entry for topic in response.topics for entry in topic.partitions):
-            check(partition.error_code, OF_CLUSTER)
+            raise_for_error_code(partition.error_code, OF_CLUSTER)
             leader = partition.leader_id
-    except Unsupported:
+    except QueryUnsupported:
         if not state.is_redpanda:
             versions = yield from channel.send(
                 ApiVersionsRequest(client_software_name="kcluster", client_software_version="0")
@@ -122,11 +124,12 @@ def controller(state: ClusterState, channel: Channel) -> Operation[None]:
         state.controller = leader if leader is not None and leader >= 0 else None
 
 
-def reassignments(state: ClusterState, channel: Channel) -> Operation[None]:
+def poll_reassignments(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     response = yield from channel.send(ListPartitionReassignmentsRequest(timeout_ms=5_000))
-    check(response.error_code, OF_CLUSTER)
+    raise_for_error_code(response.error_code, OF_CLUSTER)
     moving = {
-        p: (e.adding_replicas, e.removing_replicas) for p, e in state.entries_in(response.topics)
+        p: (e.adding_replicas, e.removing_replicas)
+        for p, e in state.partition_entries(response.topics)
     }
     for partition in state.partitions:
         if partition.adding or partition.removing or partition in moving:
@@ -134,7 +137,7 @@ def reassignments(state: ClusterState, channel: Channel) -> Operation[None]:
             partition.status = None
 
 
-def eligible_leaders(state: ClusterState, channel: Channel) -> Operation[None]:
+def poll_eligible_leaders(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     """Request the eligible leader replicas (ELR) of the partitions that may have some. A partition
     has them only while its ISR is below the minimum (KIP-966)."""
     names = {
@@ -148,7 +151,7 @@ def eligible_leaders(state: ClusterState, channel: Channel) -> Operation[None]:
     while topics:
         request = described.DescribeTopicPartitionsRequest(topics=topics, cursor=cursor)
         response = yield from channel.send(request, request.response_partition_limit)
-        for partition, entry in state.entries_in(response.topics):
+        for partition, entry in state.partition_entries(response.topics):
             partition.elr, partition.status = sorted(entry.eligible_leader_replicas or ()), None
         if response.next_cursor in (None, cursor):
             return

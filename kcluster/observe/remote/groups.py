@@ -12,12 +12,22 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from kcluster.basics.model import TopicPartition, counted, first_names
+from kcluster.basics.model import TopicPartition, join_first_names, pluralize
 from kcluster.client_core.admin import Operation
-from kcluster.client_core.group_types import KNOWN_TYPES, as_described, describe_request, listings
+from kcluster.client_core.group_types import (
+    KNOWN_TYPES,
+    describe_request,
+    group_from_description,
+    parse_listings,
+)
 from kcluster.client_core.results import SHARE, Group, GroupListing
 from kcluster.errors import DENIALS
-from kcluster.observe.remote.query import REFUSED_MS, Channel, check, lacks
+from kcluster.observe.remote.query import (
+    REFUSED_MS,
+    QueryChannel,
+    missing_permission_text,
+    raise_for_error_code,
+)
 from kcluster.observe.remote.state import ClusterState
 from kcluster.wire.messages.list_groups import ListGroupsRequest
 
@@ -37,7 +47,7 @@ SETTLED: Final = EMPTY | {"Stable"}
 
 
 @dataclass(slots=True)
-class _Member:
+class _PolledMember:
     id: str
     name: str
     """Users see a member under this name, which has its client id and its host."""
@@ -45,8 +55,8 @@ class _Member:
 
 
 @dataclass(slots=True)
-class _Group:
-    members: list[_Member] | None
+class _PolledGroup:
+    members: list[_PolledMember] | None
     """The members in the last settled state. None when the group existed before the first poll of
     its broker, and has not been described yet."""
     state: str = ""
@@ -58,21 +68,21 @@ class _Group:
 
 
 @dataclass(slots=True)
-class Groups:
-    _groups: dict[str, _Group] = field(default_factory=dict)
+class GroupPoller:
+    _groups: dict[str, _PolledGroup] = field(default_factory=dict)
     _due_ms: dict[int, int] = field(default_factory=dict)
     """The time of the next poll of each broker that has listed its groups before."""
     _of_other_types: dict[int, int] = field(default_factory=dict)
     """The number of groups of each broker whose type this client does not know."""
 
-    def query(self, state: ClusterState, channel: Channel) -> Operation[None]:
+    def poll_groups(self, state: ClusterState, channel: QueryChannel) -> Operation[None]:
         id = channel.broker
         if state.now_ms < self._due_ms.get(id, 0):
             return
         response = yield from channel.send(ListGroupsRequest(), len(self._groups) // 10)
-        check(response.error_code, "DESCRIBE on groups")
-        listed = listings(id, response)
-        wanted = self._choose(state, id, listed)
+        raise_for_error_code(response.error_code, "DESCRIBE on groups")
+        listed = parse_listings(id, response)
+        wanted = self._choose_groups_to_describe(state, id, listed)
         self._due_ms[id] = state.now_ms + PAUSE_MS_PER_GROUP * len(listed)
         self._of_other_types[id] = sum(listing.type not in KNOWN_TYPES for listing in listed)
         for type in KNOWN_TYPES:
@@ -82,20 +92,25 @@ class Groups:
                 )
                 for entry in described.groups:
                     if entry.group_id in some:
-                        group = as_described(some[entry.group_id], entry)
-                        self._store(
-                            state, id, group.group, entry.error_code, group.state, _members(group)
+                        group = group_from_description(some[entry.group_id], entry)
+                        self._update_group(
+                            state,
+                            id,
+                            group.group,
+                            entry.error_code,
+                            group.state,
+                            _polled_members(group),
                         )
         reasons = []
         if hidden := sum(g.hidden_until_ms > 0 for g in self._groups.values()):
-            reasons.append(lacks(f"DESCRIBE on {counted(hidden, 'group')}"))
+            reasons.append(missing_permission_text(f"DESCRIBE on {pluralize(hidden, 'group')}"))
         if others := sum(self._of_other_types.get(broker, 0) for broker in state.brokers):
-            reasons.append(f"kcluster does not know the type of {counted(others, 'group')}")
+            reasons.append(f"kcluster does not know the type of {pluralize(others, 'group')}")
         state.unknown.pop("groups", None)
         if reasons:
             state.unknown["groups"] = ", and ".join(reasons)
 
-    def _choose(
+    def _choose_groups_to_describe(
         self, state: ClusterState, id: int, listed: list[GroupListing]
     ) -> list[GroupListing]:
         """Store the group list of a broker, and return the groups to describe next."""
@@ -106,10 +121,12 @@ class Groups:
         for listing in listed:
             if listing.type not in KNOWN_TYPES:
                 continue
-            group = groups.setdefault(listing.group, _Group([] if id in self._due_ms else None))
+            group = groups.setdefault(
+                listing.group, _PolledGroup([] if id in self._due_ms else None)
+            )
             group.listed_ms = now_ms
             if listing.state in EMPTY:
-                self._store(state, id, listing.group, 0, listing.state, [])
+                self._update_group(state, id, listing.group, 0, listing.state, [])
             elif now_ms >= group.hidden_until_ms:
                 is_same = group.state == listing.state or not listing.state
                 if group.members is None and listing.state in ("", "Stable"):
@@ -118,14 +135,14 @@ class Groups:
         wanted.sort(key=lambda item: item[:2])
         return [listing for _, _, listing in wanted[:DESCRIBED_MAX]]
 
-    def _store(
+    def _update_group(
         self,
         state: ClusterState,
         id: int,
         name: str,
         code: int,
         new_state: str,
-        members: list[_Member],
+        members: list[_PolledMember],
     ) -> None:
         group = self._groups.get(name)
         if group is None:
@@ -137,20 +154,24 @@ class Groups:
         before, group.state = group.state, new_state
         if new_state not in SETTLED:
             if before in SETTLED or not before:
-                state.note("group", "GroupRebalancing", f"{name} rebalances", broker=id, group=name)
+                state.add_event(
+                    "group", "GroupRebalancing", f"{name} rebalances", broker=id, group=name
+                )
             return
         old, group.members = group.members, members
-        changes = [] if old is None else _changes(old, members, is_new=not before)
+        changes = [] if old is None else _describe_changes(old, members, is_new=not before)
         if changes or (before and before not in SETTLED):
-            now = f"is stable with {counted(len(members), 'member')}" if members else "is empty"
+            now = f"is stable with {pluralize(len(members), 'member')}" if members else "is empty"
             text = f"{name} {now}: {'; '.join(changes)}" if changes else f"{name} {now}"
-            state.note("group", "GroupStable", text, broker=id, group=name, members=len(members))
+            state.add_event(
+                "group", "GroupStable", text, broker=id, group=name, members=len(members)
+            )
 
 
-def _members(group: Group) -> list[_Member]:
+def _polled_members(group: Group) -> list[_PolledMember]:
     # The members of a share group share their partitions, so none moves from one to another.
     return [
-        _Member(
+        _PolledMember(
             member.member,
             f"{member.instance_id or member.client_id or 'a client'}@{member.host}",
             () if group.type == SHARE else member.partitions,
@@ -159,7 +180,9 @@ def _members(group: Group) -> list[_Member]:
     ]
 
 
-def _changes(old: list[_Member], new: list[_Member], *, is_new: bool) -> list[str]:
+def _describe_changes(
+    old: list[_PolledMember], new: list[_PolledMember], *, is_new: bool
+) -> list[str]:
     """Describe which members have joined and left, and which partitions have moved."""
     old_ids, new_ids = {member.id for member in old}, {member.id for member in new}
     names = {member.id: member.name for member in old + new}
@@ -170,18 +193,20 @@ def _changes(old: list[_Member], new: list[_Member], *, is_new: bool) -> list[st
     if joined := [names[member.id] for member in new if member.id not in old_ids]:
         # A group that is new to this client may come from a broker that it has never reached.
         changes.append(
-            f"first seen, with {_abridged(joined)}" if is_new else f"{_abridged(joined)} joined"
+            f"first seen, with {_abbreviate_names(joined)}"
+            if is_new
+            else f"{_abbreviate_names(joined)} joined"
         )
     if left := [names[member.id] for member in old if member.id not in new_ids]:
-        changes.append(f"{_abridged(left)} left")
+        changes.append(f"{_abbreviate_names(left)} left")
     owners = {key: member.id for member in old for key in member.partitions}
     for member in new:
         moved = sorted(key for key in member.partitions if owners.get(key, member.id) != member.id)
         if moved:
-            partitions = _abridged(f"{topic}-{number}" for topic, number in moved)
+            partitions = _abbreviate_names(f"{topic}-{number}" for topic, number in moved)
             changes.append(f"{partitions} moved to {names[member.id]}")
     return changes
 
 
-def _abridged(names: Iterable[str]) -> str:
-    return first_names(names, NAMED_MAX)
+def _abbreviate_names(names: Iterable[str]) -> str:
+    return join_first_names(names, NAMED_MAX)

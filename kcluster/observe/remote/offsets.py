@@ -8,13 +8,18 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from kcluster.basics.model import TopicPartition, by_topic
+from kcluster.basics.model import TopicPartition, partitions_by_topic
 from kcluster.client_core.admin import Operation
 from kcluster.client_core.list_offsets import EARLIEST, LATEST, list_offsets_request
 from kcluster.errors import DENIALS, ErrorCode
 from kcluster.observe.held_back import HeldBack
-from kcluster.observe.remote.query import Channel, Refused, check, lacks
-from kcluster.observe.remote.state import ClusterState, Partition
+from kcluster.observe.remote.query import (
+    QueryChannel,
+    QueryRefused,
+    missing_permission_text,
+    raise_for_error_code,
+)
+from kcluster.observe.remote.state import ClusterState, PolledPartition
 from kcluster.wire.messages.describe_producers import DescribeProducersRequest, TopicRequest
 from kcluster.wire.messages.describe_transactions import DescribeTransactionsRequest
 from kcluster.wire.messages.list_transactions import ListTransactionsRequest
@@ -32,15 +37,15 @@ ANY_REPLICA: Final = -2
 it stays 0 for a follower that is behind."""
 
 
-def slices(state: ClusterState) -> int:
+def slice_count(state: ClusterState) -> int:
     """The number of rounds in which each partition is requested once."""
     return max(1, -(-len(state.partitions) // SLICE))
 
 
-def offsets(state: ClusterState, channel: Channel) -> Operation[None]:
+def poll_offsets(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     id = channel.broker
     broker, round = state.brokers[id], state.now_ms // ROUND_MS
-    count = slices(state)
+    count = slice_count(state)
     # A slow broker misses rounds, and then gets their slices, too.
     missed = count if broker.offsets_round is None else min(count, round - broker.offsets_round)
     turns = {(round - back) % count for back in range(missed)}
@@ -53,14 +58,16 @@ def offsets(state: ClusterState, channel: Channel) -> Operation[None]:
     if replicated and state.now_ms >= state.followers_due_ms:
         # A service may close the connection at this request. The others are then sent next time.
         if not state.have_followers_responded and broker.has_failed_offsets:
-            _give_up_followers(state)
+            _suspend_follower_polls(state)
         else:
             broker.has_failed_offsets = True
-            ends = dict.fromkeys(_keys(replicated), LATEST)
+            ends = dict.fromkeys(_topic_partitions(replicated), LATEST)
             request = list_offsets_request(ends, replica_id=ANY_REPLICA)
-            _store_ends(state, id, round, (yield from channel.send(request, len(ends))))
+            _store_log_ends(state, id, round, (yield from channel.send(request, len(ends))))
     broker.has_failed_offsets = False
-    led = _keys([partition for partition in hosted if partition.described.leader_id == id])
+    led = _topic_partitions(
+        [partition for partition in hosted if partition.described.leader_id == id]
+    )
     if not led:
         return
 
@@ -72,37 +79,39 @@ def offsets(state: ClusterState, channel: Channel) -> Operation[None]:
     starts = _offsets_in(state, (yield from list_offsets(EARLIEST)))
     stable = _offsets_in(state, (yield from list_offsets(LATEST, isolation_level=1)))
     response = yield from list_offsets(LATEST)
-    codes = {entry.error_code for _, entry in state.entries_in(response.topics)}
+    codes = {entry.error_code for _, entry in state.partition_entries(response.topics)}
     state.is_doubted |= ErrorCode.NOT_LEADER_OR_FOLLOWER in codes
     if codes and codes <= DENIALS:
-        raise Refused(lacks("DESCRIBE on topics"))
+        raise QueryRefused(missing_permission_text("DESCRIBE on topics"))
     for partition, end in _offsets_in(state, response).items():
         _store_high_watermark(state, partition, end, stable.get(partition))
         partition.log_start = starts.get(partition, partition.log_start)
 
 
-def _keys(partitions: list[Partition]) -> list[TopicPartition]:
+def _topic_partitions(partitions: list[PolledPartition]) -> list[TopicPartition]:
     return [TopicPartition(partition.topic, partition.number) for partition in partitions]
 
 
-def _offsets_in(state: ClusterState, response: Any) -> dict[Partition, int]:
+def _offsets_in(state: ClusterState, response: Any) -> dict[PolledPartition, int]:
     """The offsets in a response. A partition with an error, as after an election, is left out, and
     so keeps its last values."""
     return {
         partition: entry.offset
-        for partition, entry in state.entries_in(response.topics)
+        for partition, entry in state.partition_entries(response.topics)
         if not entry.error_code and entry.offset >= 0
     }
 
 
-def _store_ends(state: ClusterState, id: int, round: int, response: Any) -> None:
+def _store_log_ends(state: ClusterState, id: int, round: int, response: Any) -> None:
     ends = _offsets_in(state, response)
-    followed = [p for p, _ in state.entries_in(response.topics) if p.described.leader_id != id]
+    followed = [
+        p for p, _ in state.partition_entries(response.topics) if p.described.leader_id != id
+    ]
     if any(partition in ends for partition in followed):
         state.have_followers_responded, state.followers_due_ms = True, 0
         state.unknown.pop("follower lag", None)
     elif followed and not state.have_followers_responded:
-        _give_up_followers(state)
+        _suspend_follower_polls(state)
     for partition, end in ends.items():
         partition.ends[id], partition.status = (end, round), None
         leader = partition.ends.get(partition.described.leader_id)
@@ -115,13 +124,13 @@ def _store_ends(state: ClusterState, id: int, round: int, response: Any) -> None
                 partition.lags[other] = max(0, leader[0] - other_end)
 
 
-def _give_up_followers(state: ClusterState) -> None:
+def _suspend_follower_polls(state: ClusterState) -> None:
     state.unknown["follower lag"] = "followers do not tell their offsets"
     state.followers_due_ms = state.now_ms + FOLLOWERS_AGAIN_MS
 
 
 def _store_high_watermark(
-    state: ClusterState, partition: Partition, end: int, stable: int | None
+    state: ClusterState, partition: PolledPartition, end: int, stable: int | None
 ) -> None:
     before, passed_ms = partition.high_watermark, state.now_ms - partition.sampled_ms
     if before is None or end < before:
@@ -140,7 +149,7 @@ def _store_high_watermark(
         state.wanted.add("transactions")
 
 
-def transactions(state: ClusterState, channel: Channel) -> Operation[None]:
+def poll_open_transactions(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     """Find the producers whose transactions hold back the last stable offsets of this leader's
     partitions."""
     held = [
@@ -152,11 +161,11 @@ def transactions(state: ClusterState, channel: Channel) -> Operation[None]:
     ]
     if not held:
         return
-    indexes = by_topic(_keys(held))
+    indexes = partitions_by_topic(_topic_partitions(held))
     topics = [TopicRequest(name=name, partition_indexes=indexes[name]) for name in indexes]
     response = yield from channel.send(DescribeProducersRequest(topics=topics), len(held))
     codes = set()
-    for partition, entry in state.entries_in(response.topics):
+    for partition, entry in state.partition_entries(response.topics):
         codes.add(entry.error_code)
         for active in entry.active_producers:
             if (
@@ -167,10 +176,12 @@ def transactions(state: ClusterState, channel: Channel) -> Operation[None]:
                 partition.status = None
                 state.wanted.add("transactional ids")
     if codes & DENIALS:
-        raise Refused(lacks("READ on a topic that may have an open transaction"))
+        raise QueryRefused(
+            missing_permission_text("READ on a topic that may have an open transaction")
+        )
 
 
-def transactional_ids(state: ClusterState, channel: Channel) -> Operation[None]:
+def poll_transactional_ids(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     """Request the transactional ids and start times of the transactions that hold back a last
     stable offset, if this broker coordinates them."""
     unnamed = {
@@ -181,7 +192,7 @@ def transactional_ids(state: ClusterState, channel: Channel) -> Operation[None]:
     if not unnamed:
         return
     listed = yield from channel.send(ListTransactionsRequest(producer_id_filters=sorted(unnamed)))
-    check(listed.error_code, "DESCRIBE on transactional ids")
+    raise_for_error_code(listed.error_code, "DESCRIBE on transactional ids")
     ids = [entry.transactional_id for entry in listed.transaction_states]
     if not ids:
         return

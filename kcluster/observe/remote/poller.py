@@ -4,7 +4,7 @@ A job is one query at one broker, or at any broker. It runs again some time afte
 ended, so its rounds never overlap. A connection serves one job at a time: a timeout, which closes
 the connection, then hits no other job. Metadata and offsets use the first connection to a broker,
 and everything that may be slow uses the second. A broker that does not respond gets only the small
-request of `topology.presence`.
+request of `topology.ping_broker`.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from typing import Final
 from kcluster.client_core.admin import AdminCore, Operation
 from kcluster.client_core.exchange import Exchange, second_connection
 from kcluster.observe.remote import details, offsets, topology
-from kcluster.observe.remote.groups import Groups
-from kcluster.observe.remote.query import REFUSED_MS, Channel, QueryFailed, Refused
+from kcluster.observe.remote.groups import GroupPoller
+from kcluster.observe.remote.query import REFUSED_MS, QueryChannel, QueryFailed, QueryRefused
 from kcluster.observe.remote.state import ClusterState
 
 QUICK_MS, SLOW_MS, TIMEOUT_MS_MAX = 3_000, 6_000, 30_000
@@ -30,9 +30,9 @@ metadata may be cut off from the controller, and another one is asked."""
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class QuerySpec:
     name: str
-    query: Callable[[ClusterState, Channel], Operation[None]]
+    query: Callable[[ClusterState, QueryChannel], Operation[None]]
     polls: int = 1
     """The query runs once in this many polls of the metadata."""
     is_of_each_broker: bool = False
@@ -40,28 +40,28 @@ class Part:
     """Whether the query uses the first connection."""
 
 
-METADATA: Final = Part("metadata", topology.metadata, is_quick=True)
-PRESENCE: Final = Part("presence", topology.presence, is_of_each_broker=True, is_quick=True)
-OFFSETS: Final = Part("offsets", offsets.offsets, is_of_each_broker=True, is_quick=True)
-REASSIGNMENTS: Final = Part("reassignments", details.reassignments, 10)
+METADATA: Final = QuerySpec("metadata", topology.poll_metadata, is_quick=True)
+PRESENCE: Final = QuerySpec("presence", topology.ping_broker, is_of_each_broker=True, is_quick=True)
+OFFSETS: Final = QuerySpec("offsets", offsets.poll_offsets, is_of_each_broker=True, is_quick=True)
+REASSIGNMENTS: Final = QuerySpec("reassignments", details.poll_reassignments, 10)
 PARTS: Final = (
     PRESENCE,
     OFFSETS,
-    Part("fenced brokers", topology.fenced_brokers, 30),
-    Part("settings", details.settings, 10),
-    Part("controller", details.controller, 10),
+    QuerySpec("fenced brokers", topology.poll_fenced_brokers, 30),
+    QuerySpec("settings", details.poll_topic_configs, 10),
+    QuerySpec("controller", details.poll_controller, 10),
     REASSIGNMENTS,
-    Part("ELR", details.eligible_leaders, 10),
-    Part("transactions", offsets.transactions, 5, is_of_each_broker=True),
-    Part("transactional ids", offsets.transactional_ids, 10, is_of_each_broker=True),
-    Part("sizes", details.sizes, 15, is_of_each_broker=True),
+    QuerySpec("ELR", details.poll_eligible_leaders, 10),
+    QuerySpec("transactions", offsets.poll_open_transactions, 5, is_of_each_broker=True),
+    QuerySpec("transactional ids", offsets.poll_transactional_ids, 10, is_of_each_broker=True),
+    QuerySpec("sizes", details.poll_log_sizes, 15, is_of_each_broker=True),
 )
 """When several are due on one connection, the earlier one goes first."""
 
 
 @dataclass(slots=True, eq=False)
-class _Job:
-    part: Part
+class _PollJob:
+    part: QuerySpec
     broker: int | None
     """The broker to ask; None if any broker can respond."""
     due_ms: int = 0
@@ -77,26 +77,28 @@ class _Job:
     is_refused: bool = False
 
 
-class _Exchange(Exchange):
+class _PollerExchange(Exchange):
     def refresh_soon(self, now_ms: int, pause_ms: int = 0) -> None:
         """Send no Metadata request after a lost connection: `PollScheduler` decides about each
         one."""
 
 
-class Rounds:
+class PollScheduler:
     """The state machine that `Driver` runs. It starts each query when that is due."""
 
     def __init__(self, bootstrap: list[int], *, follows_groups: bool) -> None:
-        self.exchange: Exchange = _Exchange(bootstrap)
+        self.exchange: Exchange = _PollerExchange(bootstrap)
         self.admin = AdminCore(self.exchange)
         self.state = ClusterState()
         self.responses = 0
         """The number of responses so far."""
         self._bootstrap, self._parts = bootstrap, list(PARTS)
         if follows_groups:
-            self._parts.append(Part("groups", Groups().query, 2, is_of_each_broker=True))
-        self._metadata = _Job(METADATA, None)
-        self._jobs: dict[tuple[str, int | None], _Job] = {(METADATA.name, None): self._metadata}
+            self._parts.append(
+                QuerySpec("groups", GroupPoller().poll_groups, 2, is_of_each_broker=True)
+            )
+        self._metadata = _PollJob(METADATA, None)
+        self._jobs: dict[tuple[str, int | None], _PollJob] = {(METADATA.name, None): self._metadata}
         self._busy: set[int] = set()
         """Connections on which a job runs."""
         self._informant = bootstrap[0]
@@ -115,19 +117,19 @@ class Rounds:
             for job in self._jobs.values()
         )
 
-    def want_all(self) -> None:
+    def refresh_all(self) -> None:
         """Request everything at once, except for what was refused. A broker that does not
         respond is not waited for again."""
         for job in self._jobs.values():
             if not (job.part is PRESENCE and job.failures):
-                self._want(job)
+                self._schedule_now(job)
         for broker in self.state.brokers.values():
             broker.heard_ms = broker.offsets_round = None
         for topic in self.state.topics.values():
             if not topic.hides_settings:
                 topic.settings_due_ms = 0
 
-    def unknown(self) -> dict[str, str]:
+    def unknown_parts(self) -> dict[str, str]:
         """The parts that are missing, with the reason."""
         failed = {
             job.part.name: job.why
@@ -141,10 +143,10 @@ class Rounds:
     def tick(self, now_ms: int) -> None:
         self.state.now_ms = now_ms
         self.admin.tick(now_ms)
-        if self.exchange.has_silent:
+        if self.exchange.has_timed_out_connection:
             # The driver closes these connections next, and new requests would be lost with them.
             return
-        while sum(self._begin(job) for job in self._due()):
+        while sum(self._start_job(job) for job in self._due_jobs()):
             pass
 
     def next_deadline(self) -> int | None:
@@ -154,14 +156,14 @@ class Rounds:
 
     # --- choosing
 
-    def _due(self) -> list[_Job]:
+    def _due_jobs(self) -> list[_PollJob]:
         return [job for job in self._jobs.values() if job.due_ms <= self.state.now_ms]
 
-    def _want(self, job: _Job) -> None:
+    def _schedule_now(self, job: _PollJob) -> None:
         if not job.is_refused:
             job.due_ms, job.is_wanted = 0, True
 
-    def _broker_for(self, job: _Job) -> int | None:
+    def _broker_for(self, job: _PollJob) -> int | None:
         """The broker that a job asks now; None while no suitable broker responds."""
         state = self.state
         if job is self._metadata:
@@ -179,35 +181,37 @@ class Rounds:
         is_cut_off = all(b.silence for b in state.brokers.values() if b.is_listed)
         return self._informant if is_cut_off and not self._metadata.failures else None
 
-    def _connection(self, job: _Job, broker: int) -> int:
+    def _connection_for(self, job: _PollJob, broker: int) -> int:
         return broker if job.part.is_quick else second_connection(broker)
 
-    def _can_begin(self, job: _Job) -> bool:
+    def _can_begin(self, job: _PollJob) -> bool:
         broker = self._broker_for(job) if job.connection is None else None
-        return broker is not None and self._connection(job, broker) not in self._busy
+        return broker is not None and self._connection_for(job, broker) not in self._busy
 
     # --- running
 
-    def _begin(self, job: _Job) -> bool:
+    def _start_job(self, job: _PollJob) -> bool:
         if not self._can_begin(job):
             return False
         broker = self._broker_for(job)
         assert broker is not None
-        job.connection = self._connection(job, broker)
+        job.connection = self._connection_for(job, broker)
         self._busy.add(job.connection)
         job.is_awaited, job.is_wanted = job.is_wanted, False
         # Each broker gets the short timeout for the metadata before any gets a longer one.
-        doublings = job.failures // (len(self._candidates()) if job is self._metadata else 1)
+        doublings = job.failures // (
+            len(self._metadata_candidates()) if job is self._metadata else 1
+        )
         timeout_ms = (QUICK_MS if job.part.is_quick else SLOW_MS) << min(doublings, 4)
-        channel = Channel(
+        channel = QueryChannel(
             self.exchange, broker, job.part.is_quick, min(timeout_ms, TIMEOUT_MS_MAX),
-            partial(self._note_outcome, job),
+            partial(self._on_request_done, job),
         )  # fmt: skip
         # A query needs no deadline: each of its requests has a timeout, and none is repeated.
         self.admin.start(self._run_query(job, channel), self.state.now_ms, timeout_ms=None)
         return True
 
-    def _run_query(self, job: _Job, channel: Channel) -> Operation[None]:
+    def _run_query(self, job: _PollJob, channel: QueryChannel) -> Operation[None]:
         try:
             yield from job.part.query(self.state, channel)
         except QueryFailed as error:
@@ -215,18 +219,18 @@ class Rounds:
         else:
             self._end_job(job, None)
 
-    def _note_outcome(self, job: _Job, broker: int, has_responded: bool) -> None:
+    def _on_request_done(self, job: _PollJob, broker: int, has_responded: bool) -> None:
         self.responses += 1
         if broker in self.state.brokers:
             self.state.brokers[broker].heard_ms = self.state.now_ms if has_responded else None
             if not has_responded and job.part is not PRESENCE:
-                self._want(self._jobs.get((PRESENCE.name, broker), job))
+                self._schedule_now(self._jobs.get((PRESENCE.name, broker), job))
 
-    def _end_job(self, job: _Job, error: QueryFailed | None) -> None:
+    def _end_job(self, job: _PollJob, error: QueryFailed | None) -> None:
         state = self.state
         self._busy -= {job.connection}
         job.connection, job.is_awaited = None, False
-        job.why, job.is_refused = str(error or ""), isinstance(error, Refused)
+        job.why, job.is_refused = str(error or ""), isinstance(error, QueryRefused)
         is_back = job.part in (METADATA, PRESENCE) and job.failures > 0 and error is None
         job.failures = job.failures + 1 if error else 0
         pause_ms = job.part.polls * state.every_ms
@@ -234,7 +238,7 @@ class Rounds:
             # All brokers begin their rounds at the same time.
             pause_ms = offsets.ROUND_MS - state.now_ms % offsets.ROUND_MS
         if job is self._metadata:
-            pause_ms = self._after_metadata(error)
+            pause_ms = self._plan_next_metadata_poll(error)
         elif job.is_refused:
             pause_ms, job.is_wanted = REFUSED_MS, False
         elif job.failures > 1 and job.part is not PRESENCE:
@@ -249,26 +253,26 @@ class Rounds:
                 # What has failed while a broker was unreachable is requested as soon as that is
                 # back.
                 other.failures = 0
-                self._want(other)
+                self._schedule_now(other)
             elif other.part.name in wanted and other.failures < 2:
-                self._want(other)
+                self._schedule_now(other)
 
-    def _candidates(self) -> list[int]:
+    def _metadata_candidates(self) -> list[int]:
         """The brokers that may be asked for the metadata. Those that respond come first."""
         brokers = self.state.brokers
         reachable = [id for id, broker in brokers.items() if broker.is_listed]
-        return sorted(reachable, key=lambda id: not brokers[id].responds) + self._bootstrap
+        return sorted(reachable, key=lambda broker: not brokers[broker].responds) + self._bootstrap
 
-    def _after_metadata(self, error: QueryFailed | None) -> int:
+    def _plan_next_metadata_poll(self, error: QueryFailed | None) -> int:
         """Choose the broker for the next poll, and return the pause before it."""
         state = self.state
         if error is not None:
             self._failed[self._informant] = str(error)
-            if left := [id for id in self._candidates() if id not in self._failed]:
+            if left := [id for id in self._metadata_candidates() if id not in self._failed]:
                 self._informant, self._metadata.is_wanted = left[0], True
                 return 0
             self.outage = "; ".join(dict.fromkeys(self._failed.values()))
-            self._informant, self._failed = self._candidates()[0], {}
+            self._informant, self._failed = self._metadata_candidates()[0], {}
             return min(100 * self._metadata.failures, 1000)
         self._failed, self.outage = {}, ""
         self._doubted_polls += state.is_doubted
@@ -277,9 +281,9 @@ class Rounds:
             responding = [id for id, broker in state.brokers.items() if broker.responds]
             later = [id for id in responding if id > self._informant]
             self._informant, self._doubted_polls = [*later, *responding, self._informant][0], 0
-        jobs: dict[tuple[str, int | None], _Job] = {(METADATA.name, None): self._metadata}
+        jobs: dict[tuple[str, int | None], _PollJob] = {(METADATA.name, None): self._metadata}
         for part in self._parts:
             for id in state.brokers if part.is_of_each_broker else [None]:
-                jobs[part.name, id] = self._jobs.get((part.name, id)) or _Job(part, id)
+                jobs[part.name, id] = self._jobs.get((part.name, id)) or _PollJob(part, id)
         self._jobs = jobs
         return state.every_ms

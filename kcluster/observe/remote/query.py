@@ -28,17 +28,17 @@ class QueryFailed(Exception):
     """A query has no result this time. The argument is the reason, for users."""
 
 
-class Refused(QueryFailed):
+class QueryRefused(QueryFailed):
     """The cluster has refused a query, for example for lack of a permission, so repeating it soon
     would not help."""
 
 
-class Unsupported(Refused):
+class QueryUnsupported(QueryRefused):
     """The broker does not have the request, or only in versions that lack what is needed."""
 
 
 @dataclass(frozen=True, slots=True)
-class Channel:
+class QueryChannel:
     """The broker to which a query sends its requests, with the connection and the timeout."""
 
     exchange: Exchange
@@ -63,30 +63,30 @@ class Channel:
         failure: QueryFailed | None = None
         try:
             response = yield Ask(connection, request, timeout_ms=timeout_ms)
-            if response is None and self.exchange.has_silent:
+            if response is None and self.exchange.has_timed_out_connection:
                 failure = QueryFailed(f"{api} timed out after {timeout_ms // 1000} s")
             elif response is None:
                 failure = QueryFailed(self.exchange.lost_because.get(broker, "no connection"))
         except ApiError:
-            failure = Unsupported(f"the cluster does not support {api}")
+            failure = QueryUnsupported(f"the cluster does not support {api}")
         # The query continues in the next tick, which sets the time that it reads.
         yield Pause(0)
-        self.on_outcome(broker, failure is None or isinstance(failure, Unsupported))
+        self.on_outcome(broker, failure is None or isinstance(failure, QueryUnsupported))
         if failure is not None:
             raise failure
         return response
 
 
-def check(code: int, permission: str) -> None:
+def raise_for_error_code(code: int, permission: str) -> None:
     """Raise QueryRefused or QueryFailed unless `code` is 0. `permission` names the ACL that the
     request needs, for the message."""
     if code in DENIALS:
-        raise Refused(lacks(permission))
+        raise QueryRefused(missing_permission_text(permission))
     if code:
-        raise (Refused if code in REFUSALS else QueryFailed)(
+        raise (QueryRefused if code in REFUSALS else QueryFailed)(
             f"the cluster responds with {error_name(code)}"
         )
 
 
-def lacks(permission: str) -> str:
+def missing_permission_text(permission: str) -> str:
     return f"the user lacks the permission {permission}"

@@ -20,7 +20,7 @@ EVENT_CHARACTERS_MAX: Final = 500
 
 
 @dataclass(slots=True, eq=False)
-class Partition:
+class PolledPartition:
     topic: str
     number: int
     described: MetadataResponsePartition
@@ -46,10 +46,10 @@ class Partition:
 
 
 @dataclass(slots=True)
-class Topic:
+class PolledTopic:
     id: bytes
     """The id consists of zeros when the cluster has no topic ids."""
-    partitions: dict[int, Partition] = field(default_factory=dict)
+    partitions: dict[int, PolledPartition] = field(default_factory=dict)
     settings: dict[str, str] = field(default_factory=dict)
     """The settings that the topic has itself, without the defaults of brokers."""
     min_isr: int | None = None
@@ -58,7 +58,7 @@ class Topic:
 
 
 @dataclass(slots=True)
-class Broker:
+class PolledBroker:
     host: str = ""
     """The host is empty when only the replicas of partitions name this broker."""
     port: int = 0
@@ -85,9 +85,9 @@ class ClusterState:
         """The monotonic time, which `PollScheduler` sets before it continues a query."""
         self.cluster_id: str | None = None
         """The id is None before the first Metadata response."""
-        self.brokers: dict[int, Broker] = {}
-        self.topics: dict[str, Topic] = {}
-        self.partitions: list[Partition] = []
+        self.brokers: dict[int, PolledBroker] = {}
+        self.topics: dict[str, PolledTopic] = {}
+        self.partitions: list[PolledPartition] = []
         """The partitions are ordered by topic and number."""
         self.visible: frozenset[Key] = frozenset()
         self.controller: int | None = None
@@ -114,11 +114,11 @@ class ClusterState:
     def is_redpanda(self) -> bool:
         return (self.cluster_id or "").startswith("redpanda.")
 
-    def partition(self, topic: str, number: int) -> Partition | None:
+    def partition(self, topic: str, number: int) -> PolledPartition | None:
         stored = self.topics.get(topic)
         return None if stored is None else stored.partitions.get(number)
 
-    def entries_in(self, topics: list[Any]) -> Iterator[tuple[Partition, Any]]:
+    def partition_entries(self, topics: list[Any]) -> Iterator[tuple[PolledPartition, Any]]:
         """The entries for partitions in the topics of a response, each with its partition. Those of
         partitions that are not known are left out."""
         for topic in topics:
@@ -126,11 +126,11 @@ class ClusterState:
                 if partition := self.partition(topic.name, entry.partition_index):
                     yield partition, entry
 
-    def change_all(self) -> None:
+    def invalidate_statuses(self) -> None:
         for partition in self.partitions:
             partition.status = None
 
-    def note(
+    def add_event(
         self,
         type: str,
         event: str,

@@ -8,12 +8,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.client_core.admin import Operation
 from kcluster.errors import ErrorCode
-from kcluster.observe.remote.query import Channel, QueryFailed, Unsupported, check
-from kcluster.observe.remote.state import Broker, ClusterState, Partition, Topic
-from kcluster.wire.bus.events import isr_text, leader_text, replicas_text
+from kcluster.observe.remote.query import (
+    QueryChannel,
+    QueryFailed,
+    QueryUnsupported,
+    raise_for_error_code,
+)
+from kcluster.observe.remote.state import ClusterState, PolledBroker, PolledPartition, PolledTopic
+from kcluster.wire.bus.events import format_isr, format_leader, format_replicas
 from kcluster.wire.messages.describe_cluster import DescribeClusterRequest
 from kcluster.wire.messages.metadata import (
     MetadataRequest,
@@ -31,17 +36,21 @@ CHANGES_MAX: Final = 2_000
 others."""
 
 
-def _request(names: list[str] | None) -> MetadataRequest:
+def _metadata_request(names: list[str] | None) -> MetadataRequest:
     topics = None if names is None else [MetadataRequestTopic(name=name) for name in names]
     return MetadataRequest(topics=topics, allow_auto_topic_creation=False)
 
 
-def metadata(state: ClusterState, channel: Channel) -> Operation[None]:
-    response: MetadataResponse = yield from channel.send(_request(None), len(state.partitions) // 4)
-    check(response.error_code, "DESCRIBE")
+def poll_metadata(state: ClusterState, channel: QueryChannel) -> Operation[None]:
+    response: MetadataResponse = yield from channel.send(
+        _metadata_request(None), len(state.partitions) // 4
+    )
+    raise_for_error_code(response.error_code, "DESCRIBE")
     if not response.brokers:
         raise QueryFailed("a broker responds, but it lists no brokers")
-    missing = yield from _missing(state, channel, {topic.name for topic in response.topics})
+    missing = yield from _confirm_missing_topics(
+        state, channel, {topic.name for topic in response.topics}
+    )
     is_first = state.cluster_id is None
     state.cluster_id, state.forwarder = response.cluster_id or "", response.controller_id
     if state.is_redpanda:
@@ -50,10 +59,10 @@ def metadata(state: ClusterState, channel: Channel) -> Operation[None]:
     _store_brokers(state, response, is_first=is_first)
     for name, code in missing.items():
         if code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-            state.note("topic", "TopicDeleted", "deleted", name)
+            state.add_event("topic", "TopicDeleted", "deleted", name)
             del state.topics[name]
         elif code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-            state.note("topic", "TopicHidden", "hidden: the user may not describe it", name)
+            state.add_event("topic", "TopicHidden", "hidden: the user may not describe it", name)
             del state.topics[name]
     changes = [
         change
@@ -62,10 +71,10 @@ def metadata(state: ClusterState, channel: Channel) -> Operation[None]:
         for change in _store_topic(state, topic.name, topic, is_first=is_first)
     ]
     for partition, before in changes[:CHANGES_MAX]:
-        _note_changes(state, partition, before)
+        _add_change_events(state, partition, before)
     if len(changes) > CHANGES_MAX:
-        more = counted(len(changes) - CHANGES_MAX, "more partition")
-        state.note("warning", "Warned", f"leaders, ISRs or replicas of {more} have changed")
+        more = pluralize(len(changes) - CHANGES_MAX, "more partition")
+        state.add_event("warning", "Warned", f"leaders, ISRs or replicas of {more} have changed")
     if changes:
         state.wanted |= {"ELR", "reassignments"}
     state.partitions = [
@@ -76,11 +85,11 @@ def metadata(state: ClusterState, channel: Channel) -> Operation[None]:
     assigned = {id for p in state.partitions for id in p.described.replica_nodes}
     # A broker that has no replicas and is not registered was removed from the cluster.
     kept = assigned | {id for id, b in state.brokers.items() if b.is_listed or b.is_fenced}
-    state.brokers = {id: state.brokers.get(id) or Broker() for id in sorted(kept) if id >= 0}
+    state.brokers = {id: state.brokers.get(id) or PolledBroker() for id in sorted(kept) if id >= 0}
 
 
-def _missing(
-    state: ClusterState, channel: Channel, listed: set[str | None]
+def _confirm_missing_topics(
+    state: ClusterState, channel: QueryChannel, listed: set[str | None]
 ) -> Operation[dict[str, int]]:
     """The known topics that are not `listed` and that other brokers miss, too, with the error code.
     Only a request with names tells a deleted topic from one that the user may not see."""
@@ -93,7 +102,7 @@ def _missing(
         if not missing:
             break
         try:
-            named = yield from channel.send(_request(list(missing)), len(missing), id)
+            named = yield from channel.send(_metadata_request(list(missing)), len(missing), id)
         except QueryFailed:
             return {}
         missing = {t.name: t.error_code for t in named.topics if t.error_code and t.name in missing}
@@ -107,36 +116,36 @@ def _store_brokers(state: ClusterState, response: MetadataResponse, *, is_first:
         gone = state.brokers[id]
         gone.is_listed, gone.responds, gone.silence, gone.heard_ms = False, False, "", None
         text = "left the cluster: it was stopped, fenced or removed"
-        state.note("broker", "BrokerFenced", text, broker=id, broker_id=id)
+        state.add_event("broker", "BrokerFenced", text, broker=id, broker_id=id)
     for id, entry in listed.items():
         if id not in before and not is_first:
             text = "is back in the cluster" if id in state.brokers else "joined the cluster"
-            state.note("broker", "BrokerUnfenced", text, broker=id, broker_id=id)
-        broker = state.brokers.setdefault(id, Broker())
+            state.add_event("broker", "BrokerUnfenced", text, broker=id, broker_id=id)
+        broker = state.brokers.setdefault(id, PolledBroker())
         broker.host, broker.port, broker.rack = entry.host, entry.port, entry.rack
         broker.is_listed, broker.is_fenced = True, False
     if before != listed.keys():
         state.wanted |= {"fenced brokers", "controller"}
-        state.change_all()
+        state.invalidate_statuses()
 
 
 def _store_topic(
     state: ClusterState, name: str, described: MetadataResponseTopic, *, is_first: bool
-) -> list[tuple[Partition, MetadataResponsePartition]]:
+) -> list[tuple[PolledPartition, MetadataResponsePartition]]:
     """Store a topic from a Metadata response. Return the partitions that have changed, each with
     its previous description."""
     topic, id = state.topics.get(name), described.topic_id
     if topic is not None and any(id) and any(topic.id) and id != topic.id:
-        state.note("topic", "TopicDeleted", "deleted, and created again", name)
+        state.add_event("topic", "TopicDeleted", "deleted, and created again", name)
         topic = None
     if topic is None:
-        topic = state.topics[name] = Topic(id)
+        topic = state.topics[name] = PolledTopic(id)
     topic.id, count, changes = id if any(id) else topic.id, len(topic.partitions), []
     for now in described.partitions:
         now.isr_nodes.sort()
         partition = topic.partitions.get(now.partition_index)
         if partition is None:
-            topic.partitions[now.partition_index] = Partition(name, now.partition_index, now)
+            topic.partitions[now.partition_index] = PolledPartition(name, now.partition_index, now)
         # Without an id, a lower epoch can be that of a topic that was created again.
         elif now != partition.described and not (
             any(id) and 0 <= now.leader_epoch < partition.described.leader_epoch
@@ -152,48 +161,50 @@ def _store_topic(
     if total > count and not is_first:
         state.wanted.add("settings")
         if count:
-            text = f"{counted(total - count, 'partition')} added, {total:,} in total"
-            state.note("topic", "PartitionsAdded", text, name, before=count, partitions=total)
+            text = f"{pluralize(total - count, 'partition')} added, {total:,} in total"
+            state.add_event("topic", "PartitionsAdded", text, name, before=count, partitions=total)
         else:
             factor = len(described.partitions[0].replica_nodes)
-            text = f"appeared: {counted(total, 'partition')}, replication factor {factor}"
-            state.note(
+            text = f"appeared: {pluralize(total, 'partition')}, replication factor {factor}"
+            state.add_event(
                 "topic", "TopicCreated", text, name, partitions=total, replication_factor=factor
             )
     return changes
 
 
-def _note_changes(
-    state: ClusterState, partition: Partition, before: MetadataResponsePartition
+def _add_change_events(
+    state: ClusterState, partition: PolledPartition, before: MetadataResponsePartition
 ) -> None:
     now, key = partition.described, (partition.topic, partition.number)
     if now.replica_nodes != before.replica_nodes:
         old, new = before.replica_nodes, now.replica_nodes
-        text = f"replicas {replicas_text(old)} → {replicas_text(new)}"
-        state.note("reassign", "ReplicasChanged", text, *key, before=old, replicas=new)
+        text = f"replicas {format_replicas(old)} → {format_replicas(new)}"
+        state.add_event("reassign", "ReplicasChanged", text, *key, before=old, replicas=new)
     if now.leader_id != before.leader_id:
-        text = f"leader {leader_text(before.leader_id)} → {leader_text(now.leader_id)}"
+        text = f"leader {format_leader(before.leader_id)} → {format_leader(now.leader_id)}"
         if now.leader_epoch >= 0:
             text += f", epoch {now.leader_epoch}"
         # Redpanda's epoch is a Raft term, which also rises with elections that nobody wins.
         changes = now.leader_epoch - before.leader_epoch
         if changes > 1 and before.leader_epoch >= 0 and not state.is_redpanda:
             text += f", after {changes} changes since the last look"
-        state.note(
+        state.add_event(
             "election", "Elected", text, *key, before=before.leader_id, leader=now.leader_id,
             leader_epoch=now.leader_epoch,
         )  # fmt: skip
     elif 0 <= before.leader_epoch < now.leader_epoch and now.replica_nodes == before.replica_nodes:
         text = f"epoch {before.leader_epoch} → {now.leader_epoch}"
-        text += f", leader {leader_text(now.leader_id)} at both looks"
-        state.note("election", "EpochRaised", text, *key, leader_epoch=now.leader_epoch)
+        text += f", leader {format_leader(now.leader_id)} at both looks"
+        state.add_event("election", "EpochRaised", text, *key, leader_epoch=now.leader_epoch)
     if now.isr_nodes != before.isr_nodes and not state.is_redpanda:
         old, new = before.isr_nodes, now.isr_nodes
         event = "IsrShrunk" if set(old) - set(new) else "IsrExpanded"
-        state.note("isr", event, f"{isr_text(old)} → {isr_text(new)}", *key, before=old, isr=new)
+        state.add_event(
+            "isr", event, f"{format_isr(old)} → {format_isr(new)}", *key, before=old, isr=new
+        )
 
 
-def presence(state: ClusterState, channel: Channel) -> Operation[None]:
+def ping_broker(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     """Check whether a broker responds to this client. A killed broker stays listed in Metadata for
     about 10 s."""
     id = channel.broker
@@ -206,37 +217,37 @@ def presence(state: ClusterState, channel: Channel) -> Operation[None]:
         return
     silence = ""
     try:
-        yield from channel.send(_request([]))
+        yield from channel.send(_metadata_request([]))
     except QueryFailed as error:
         silence = str(error)
     if not broker.is_listed:
         return
     if silence and broker.responds:
-        state.note("broker", "BrokerSilent", f"does not respond: {silence}", broker=id)
+        state.add_event("broker", "BrokerSilent", f"does not respond: {silence}", broker=id)
     elif broker.silence and not silence:
-        state.note("broker", "BrokerAnswers", "responds again", broker=id)
+        state.add_event("broker", "BrokerAnswers", "responds again", broker=id)
     if bool(silence) != bool(broker.silence):
-        state.change_all()
+        state.invalidate_statuses()
         state.wanted.add("controller")
     broker.responds, broker.silence = not silence, silence
     if silence:
         raise QueryFailed(silence)
 
 
-def fenced_brokers(state: ClusterState, channel: Channel) -> Operation[None]:
+def poll_fenced_brokers(state: ClusterState, channel: QueryChannel) -> Operation[None]:
     """Find out which of the brokers that Metadata leaves out are registered but fenced (KIP-1073,
     Kafka 4.0). An older cluster cannot tell; they then count as gone, and nothing is reported as
     unknown."""
     try:
         response = yield from channel.send(DescribeClusterRequest(include_fenced_brokers=True))
-    except Unsupported:
+    except QueryUnsupported:
         return
-    check(response.error_code, "DESCRIBE on the cluster")
+    raise_for_error_code(response.error_code, "DESCRIBE on the cluster")
     for broker in state.brokers.values():
         broker.is_fenced = False
     for entry in response.brokers:
         if entry.is_fenced:
-            broker = state.brokers.setdefault(entry.broker_id, Broker())
+            broker = state.brokers.setdefault(entry.broker_id, PolledBroker())
             if not broker.is_listed:
                 broker.host, broker.port, broker.rack = entry.host, entry.port, entry.rack
                 broker.is_fenced = True

@@ -20,7 +20,7 @@ from kcluster.errors import (
     UsageError,
 )
 from kcluster.observe.remote.build_status import compose
-from kcluster.observe.remote.poller import Rounds
+from kcluster.observe.remote.poller import PollScheduler
 from kcluster.observe.remote.state import ClusterState
 from kcluster.observe.snapshot import ClusterSnapshot, Key
 from kcluster.observe.watch import Update
@@ -45,9 +45,11 @@ class ExternalWatch:
 
         Raises UsageError when no broker can be reached, accepts the user, or returns Metadata."""
         self.name = name
-        self._transport = target.reach()
+        self._transport = target.connect()
         self._bootstrap: str = getattr(self._transport, "bootstrap", name)
-        self._rounds = rounds = Rounds(self._transport.brokers(), follows_groups=follows_groups)
+        self._rounds = rounds = PollScheduler(
+            self._transport.brokers(), follows_groups=follows_groups
+        )
         self._driver = Driver(
             rounds, self._transport, on_unsupported=rounds.admin.unsupported, logs_waits=False
         )
@@ -56,11 +58,11 @@ class ExternalWatch:
         self._reported = 0
         """`PollScheduler.responses` at the last call of `look` or `snapshot`."""
         try:
-            self._run(lambda: rounds.state.cluster_id is not None or bool(rounds.outage))
+            self._poll_until(lambda: rounds.state.cluster_id is not None or bool(rounds.outage))
             # After a few more attempts, the transport knows if TLS or authentication is missing.
-            self._run(lambda: not rounds.outage or self._failure is not None, LOOK_MS)
+            self._poll_until(lambda: not rounds.outage or self._failure is not None, LOOK_MS)
             if rounds.outage or rounds.state.cluster_id is None:
-                raise self._outage()
+                raise self._outage_error()
         except BaseException:
             self.close()
             raise
@@ -74,7 +76,7 @@ class ExternalWatch:
     def close(self) -> None:
         self._transport.close()
 
-    def show(self, partitions: Collection[Key]) -> None:
+    def set_visible_partitions(self, partitions: Collection[Key]) -> None:
         """Name the partitions that the user sees. Their offsets are requested in each round."""
         self._rounds.state.visible = frozenset(itertools.islice(partitions, VISIBLE_MAX))
 
@@ -83,12 +85,12 @@ class ExternalWatch:
 
         Raises UsageError while no broker responds, and can be called again."""
         rounds = self._rounds
-        self._run(lambda: False, SOON_MS)
-        self._run(
+        self._poll_until(lambda: False, SOON_MS)
+        self._poll_until(
             lambda: rounds.responses != self._reported and rounds.is_complete and not rounds.outage,
             LOOK_MS - SOON_MS,
         )
-        snapshot, events = self._compose(), list(rounds.state.events)
+        snapshot, events = self._build_snapshot(), list(rounds.state.events)
         rounds.state.events.clear()
         return Update(snapshot, events)
 
@@ -97,25 +99,25 @@ class ExternalWatch:
 
         Raises UsageError when no broker responds."""
         if self._reported:
-            self._rounds.want_all()
-        self._run(lambda: self._rounds.is_complete)
-        return self._compose()
+            self._rounds.refresh_all()
+        self._poll_until(lambda: self._rounds.is_complete)
+        return self._build_snapshot()
 
     def snapshots(self, interval_ms: int) -> Iterator[ClusterSnapshot]:
         """A complete snapshot, and then the newest one after each interval. While no broker
         responds, these are unavailable, and have neither brokers nor partitions."""
         yield self.snapshot()
         while True:
-            self._run(lambda: False, max(interval_ms, SOON_MS))
-            self._run(lambda: self._rounds.is_complete, LOOK_MS)
+            self._poll_until(lambda: False, max(interval_ms, SOON_MS))
+            self._poll_until(lambda: self._rounds.is_complete, LOOK_MS)
             try:
-                yield self._compose()
+                yield self._build_snapshot()
             except UsageError as error:
                 nothing = compose(ClusterState(), self.name, self._bootstrap, {}, _wall_ms())
                 problem = printable(f"{error.what}: {error.why}")
                 yield msgspec.structs.replace(nothing, problems=[problem])
 
-    def _run(self, is_done: Callable[[], bool], timeout_ms: int = ROUND_MS_MAX) -> None:
+    def _poll_until(self, is_done: Callable[[], bool], timeout_ms: int = ROUND_MS_MAX) -> None:
         until_ms = self._driver.now_ms() + timeout_ms
         while not is_done() and (left_ms := until_ms - self._driver.now_ms()) > 0:
             try:
@@ -127,14 +129,14 @@ class ExternalWatch:
                 what = f"{self.name} sends responses that kcluster cannot use"
                 self._failure = NotRunning(what, str(error))
 
-    def _compose(self) -> ClusterSnapshot:
+    def _build_snapshot(self) -> ClusterSnapshot:
         rounds = self._rounds
         if rounds.outage:
-            raise self._outage()
+            raise self._outage_error()
         self._failure, self._reported = None, rounds.responses
-        return compose(rounds.state, self.name, self._bootstrap, rounds.unknown(), _wall_ms())
+        return compose(rounds.state, self.name, self._bootstrap, rounds.unknown_parts(), _wall_ms())
 
-    def _outage(self) -> UsageError:
+    def _outage_error(self) -> UsageError:
         if self._failure is not None:
             return self._failure.with_traceback(None)
         what = f"no broker of {self.name} responds"

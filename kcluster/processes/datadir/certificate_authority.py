@@ -63,30 +63,32 @@ def issue_for_brokers(
         end = _now() - _DAY
     if kind == "wrong-host":
         hosts = [OTHER_HOST]
-    elif addresses and (name := socket.gethostname()) not in hosts and _leads_to(name, addresses):
+    elif (
+        addresses and (name := socket.gethostname()) not in hosts and _resolves_to(name, addresses)
+    ):
         hosts = [*hosts, name]
-    ca = _new_ca("another CA") if kind == "other-ca" else _ca(directory)
+    ca = _new_ca("another CA") if kind == "other-ca" else _load_or_create_ca(directory)
     san = x509.SubjectAlternativeName([_general_name(host) for host in hosts])
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "kcluster broker")])
-    certificate, key = _signed(ca, subject, end, ExtendedKeyUsageOID.SERVER_AUTH, san)
+    certificate, key = _sign_certificate(ca, subject, end, ExtendedKeyUsageOID.SERVER_AUTH, san)
     issued = BrokerCertificate(kind, list(hosts), int(end.timestamp()))
     text = DESCRIPTION + msgspec.json.encode(issued) + b"\n"
     pem = certificate.public_bytes(Encoding.PEM)
     # One file for all, because brokers may read it at any time.
-    write_secret(directory / "broker.pem", text + pem + _pem_of(key))
+    write_secret(directory / "broker.pem", text + pem + _encode_key_pem(key))
 
 
-def _leads_to(name: str, addresses: Sequence[str]) -> bool:
+def _resolves_to(name: str, addresses: Sequence[str]) -> bool:
     """Return whether the host name resolves to one of `addresses`. The lookup runs in a thread,
     because `getaddrinfo` has no timeout."""
     resolved: list[str] = []
 
-    def look_up() -> None:
+    def resolve_name() -> None:
         with contextlib.suppress(OSError, UnicodeError):
             resolved.extend(str(info[4][0]) for info in socket.getaddrinfo(name, None))
 
     if name.isascii():  # certificates have no other names
-        thread = threading.Thread(target=look_up, daemon=True)
+        thread = threading.Thread(target=resolve_name, daemon=True)
         thread.start()
         thread.join(LOOKUP_S)
     return any(address in resolved for address in addresses)
@@ -101,18 +103,20 @@ def issue_for_client(directory: Path, user: str, path: Path) -> str:
     else:
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, user)])
     end = _now() + _REMAINING
-    certificate, key = _signed(_ca(directory), name, end, ExtendedKeyUsageOID.CLIENT_AUTH)
-    write_secret(path, certificate.public_bytes(Encoding.PEM) + _pem_of(key))
+    certificate, key = _sign_certificate(
+        _load_or_create_ca(directory), name, end, ExtendedKeyUsageOID.CLIENT_AUTH
+    )
+    write_secret(path, certificate.public_bytes(Encoding.PEM) + _encode_key_pem(key))
     return subject_of(certificate.public_bytes(Encoding.DER))
 
 
-def _ca(directory: Path) -> Issued:
+def _load_or_create_ca(directory: Path) -> Issued:
     with contextlib.suppress(FileNotFoundError):
         own_key = load_pem_private_key((directory / "ca.key").read_bytes(), None)
         assert isinstance(own_key, ec.EllipticCurvePrivateKey)
         return x509.load_pem_x509_certificate((directory / "ca.pem").read_bytes()), own_key
     certificate, key = _new_ca(f"kcluster {directory.parent.name}")
-    write_secret(directory / "ca.key", _pem_of(key))
+    write_secret(directory / "ca.key", _encode_key_pem(key))
     write_secret(directory / "ca.pem", certificate.public_bytes(Encoding.PEM))
     return certificate, key
 
@@ -121,13 +125,13 @@ def _new_ca(name: str) -> Issued:
     key = ec.generate_private_key(ec.SECP256R1())
     # A name has at most 64 characters (RFC 5280, ub-common-name).
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name[:64])])
-    builder = _builder(subject, subject, key, key, _now() + CA_DAYS * _DAY)
+    builder = _certificate_builder(subject, subject, key, key, _now() + CA_DAYS * _DAY)
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-    builder = builder.add_extension(_usage(is_ca=True), critical=True)
+    builder = builder.add_extension(_key_usage(is_ca=True), critical=True)
     return builder.sign(key, SHA256()), key
 
 
-def _signed(
+def _sign_certificate(
     ca: Issued,
     subject: x509.Name,
     end: datetime.datetime,
@@ -136,17 +140,17 @@ def _signed(
 ) -> Issued:
     ca_certificate, ca_key = ca
     key = ec.generate_private_key(ec.SECP256R1())
-    builder = _builder(subject, ca_certificate.subject, key, ca_key, end)
+    builder = _certificate_builder(subject, ca_certificate.subject, key, ca_key, end)
     builder = builder.add_extension(
         x509.BasicConstraints(ca=False, path_length=None), critical=True
     )
-    builder = builder.add_extension(_usage(is_ca=False), critical=True)
+    builder = builder.add_extension(_key_usage(is_ca=False), critical=True)
     for extension in (x509.ExtendedKeyUsage([purpose]), *extensions):
         builder = builder.add_extension(extension, critical=False)
     return builder.sign(ca_key, SHA256()), key
 
 
-def _builder(
+def _certificate_builder(
     subject: x509.Name,
     issuer: x509.Name,
     key: ec.EllipticCurvePrivateKey,
@@ -172,7 +176,7 @@ def _builder(
     )
 
 
-def _usage(*, is_ca: bool) -> x509.KeyUsage:
+def _key_usage(*, is_ca: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
         digital_signature=True,
         key_cert_sign=is_ca,
@@ -193,7 +197,7 @@ def _general_name(host: str) -> x509.GeneralName:
         return x509.DNSName(host)
 
 
-def _pem_of(key: ec.EllipticCurvePrivateKey) -> bytes:
+def _encode_key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 

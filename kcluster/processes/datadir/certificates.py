@@ -75,7 +75,7 @@ class BrokerCertificate(msgspec.Struct, frozen=True):
         )
 
 
-def current(directory: Path) -> BrokerCertificate | None:
+def read_certificate_info(directory: Path) -> BrokerCertificate | None:
     """The description of the present certificate. None when there is none, or when the certificate
     is the user's own."""
     try:
@@ -85,9 +85,9 @@ def current(directory: Path) -> BrokerCertificate | None:
         return None
 
 
-def hosts_of(cluster: ClusterFile) -> list[str]:
+def certificate_hosts(cluster: ClusterFile) -> list[str]:
     """The hosts and addresses by which clients may know the brokers of this cluster."""
-    from kcluster.processes.network.listeners import own_addresses  # noqa: PLC0415 - slows the issuer down
+    from kcluster.processes.network.listeners import local_addresses  # noqa: PLC0415 - slows the issuer down
 
     hosts = dict.fromkeys(COMMON_NAMES)
     for host in (
@@ -97,34 +97,36 @@ def hosts_of(cluster: ClusterFile) -> list[str]:
         *(name for other in cluster.listeners for name in (other.host, other.advertise)),
     ):
         if host in WILDCARDS:
-            hosts |= dict.fromkeys([*own_addresses(), socket.gethostname()])
+            hosts |= dict.fromkeys([*local_addresses(), socket.gethostname()])
         elif host:
             hosts[host.partition("%")[0]] = None
     return list(hosts)
 
 
-def addresses_of(cluster: ClusterFile) -> list[str]:
+def listen_addresses(cluster: ClusterFile) -> list[str]:
     """The addresses on which the brokers of this cluster listen."""
-    from kcluster.processes.network.listeners import binds  # noqa: PLC0415 - slows the issuer down
+    from kcluster.processes.network.listeners import broker_binds  # noqa: PLC0415 - slows the issuer down
 
-    first = [bind.host for bind in binds(cluster, 0)]
+    first = [bind.host for bind in broker_binds(cluster, 0)]
     return list(dict.fromkeys([*first, *(other.host for other in cluster.listeners)]))
 
 
-def prepare(directory: Path, hosts: Sequence[str], addresses: Sequence[str] = ()) -> None:
+def ensure_certificate(
+    directory: Path, hosts: Sequence[str], addresses: Sequence[str] = ()
+) -> None:
     """Ensure that the brokers of a starting cluster have a valid certificate for these hosts. For
     `addresses`, see `certificate_authority.issue_for_brokers`.
 
     Nothing happens when they have one, or one of the user's own. Raises UsageError when a
     certificate cannot be made."""
-    certificate = current(directory)
+    certificate = read_certificate_info(directory)
     if (directory / "broker.pem").exists() and (
         certificate is None or certificate.is_good_for(hosts)
     ):
         return
     result = subprocess.run(
-        interpreter.command(ISSUER, str(directory), " ".join(addresses), *hosts),
-        env=interpreter.environment(),
+        interpreter.python_command(ISSUER, str(directory), " ".join(addresses), *hosts),
+        env=interpreter.child_environment(),
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,

@@ -17,78 +17,83 @@ import shutil
 from pathlib import Path
 
 from kcluster.errors import UsageError
-from kcluster.processes.datadir.links import forget_link, was_deleted
-from kcluster.processes.datadir.temporary import make_directory
+from kcluster.processes.datadir.links import remove_link, was_deleted
+from kcluster.processes.datadir.temporary import make_ephemeral_directory
 from kcluster.supervisor_client.find import (
     ClusterFile,
     data_home,
-    data_missing,
+    data_missing_error,
     has_cluster,
-    holder,
     is_data_missing,
     is_ephemeral_directory,
-    is_same_place,
-    list_recorded,
+    is_same_directory,
+    list_recorded_clusters,
     locate,
+    lock_holder_pid,
     read_cluster,
 )
-from kcluster.supervisor_client.wording import EPHEMERAL, command
+from kcluster.supervisor_client.wording import EPHEMERAL, start_command
 
 COPIES_NAMED = 1000
 
 
-def find_place(
+def choose_directory(
     name: str, wanted: Path | None, *, is_ephemeral: bool = False, in_memory: bool = False
 ) -> Path:
     """The directory of the cluster: `wanted`, the recorded one, or a new temporary one, preferably
     `in_memory`. Raises UsageError when another one is recorded, or when its data is missing. But if
     the recorded directory was deleted, and is `wanted` again, a new cluster begins there."""
     recorded = locate(name)
-    is_recorded = wanted is not None and is_same_place(wanted, recorded)
+    is_recorded = wanted is not None and is_same_directory(wanted, recorded)
     if is_data_missing(name) and not (is_recorded and was_deleted(name)):
         if wanted is not None and not is_recorded and not has_cluster(wanted):
-            raise data_missing(name, command(name=free_name(name), directory=wanted))
-        moved = "" if wanted is None else f" && {command(name=name, directory=wanted)}"
-        raise data_missing(name, f"kcluster forget -c {name}{moved}")
+            raise data_missing_error(
+                name, start_command(name=suggest_unused_name(name), directory=wanted)
+            )
+        moved = "" if wanted is None else f" && {start_command(name=name, directory=wanted)}"
+        raise data_missing_error(name, f"kcluster forget -c {name}{moved}")
     if is_recorded:
         return recorded
-    if remove_left_over(name):
+    if remove_orphaned_cluster(name):
         recorded = data_home() / name
     if (is_ephemeral or wanted is not None) and has_cluster(recorded):
-        hint = command(name=free_name(name), directory=wanted)
+        hint = start_command(name=suggest_unused_name(name), directory=wanted)
         hint += EPHEMERAL.text if is_ephemeral else ""
         raise UsageError(f"cluster {name} is in {recorded}", "a cluster has one directory", hint)
     if is_ephemeral:
-        return make_directory(name, in_memory=in_memory)
+        return make_ephemeral_directory(name, in_memory=in_memory)
     return wanted or recorded
 
 
 def check_owner(name: str, directory: Path, stored: ClusterFile) -> None:
     """Raise UsageError if this directory belongs to a cluster with another name."""
-    if stored.name != name and is_same_place(locate(stored.name), directory):
+    if stored.name != name and is_same_directory(locate(stored.name), directory):
         raise UsageError(
             f"{directory} belongs to cluster {stored.name}",
             f"it cannot hold cluster {name} too",
-            command(name=stored.name),
+            start_command(name=stored.name),
         )
 
 
-def adopt(name: str, directory: Path, stored: ClusterFile) -> tuple[ClusterFile, Path | None]:
+def adopt_cluster(
+    name: str, directory: Path, stored: ClusterFile
+) -> tuple[ClusterFile, Path | None]:
     """Returns (the content of cluster.json, adjusted to this name and directory; the directory that
     this one is a copy of, or None)."""
     # A cluster is deleted at its end only when this start creates it with --ephemeral.
     cluster = copy.deepcopy(stored)
     cluster.name, cluster.is_ephemeral = name, False
     original = Path(stored.directory) if stored.directory else locate(stored.name)
-    if is_same_place(original, directory) or not (
-        has_cluster(original) or any(is_same_place(original, other) for _, other in list_recorded())
+    if is_same_directory(original, directory) or not (
+        has_cluster(original)
+        or any(is_same_directory(original, other) for _, other in list_recorded_clusters())
     ):
         return cluster, None
     cluster.cluster_id = base64.urlsafe_b64encode(os.urandom(16)).rstrip(b"=").decode()
     return cluster, original
 
 
-def check_usable(name: str, directory: Path) -> None:
+def check_directory_usable(name: str, directory: Path) -> None:
     """Raises UsageError unless a new cluster can use the directory. It must not exist, be empty, or
     contain only files that a start has left which was killed, or which an older version refused."""
     if not directory.exists():
@@ -97,7 +102,7 @@ def check_usable(name: str, directory: Path) -> None:
         raise UsageError(
             f"{directory} is not a directory",
             "a file has that name",
-            command(name=name, directory=directory.with_name(f"{directory.name}.d")),
+            start_command(name=name, directory=directory.with_name(f"{directory.name}.d")),
         )
     names = {entry.name for entry in directory.iterdir()}
     ours = {"lock", "logs", "cluster.json.tmp"}
@@ -108,32 +113,32 @@ def check_usable(name: str, directory: Path) -> None:
         raise UsageError(
             f"{directory} is not empty and has no cluster",
             f"it contains {', '.join(foreign[:3])}",
-            command(name=name, directory=directory / name),
+            start_command(name=name, directory=directory / name),
         )
 
 
-def remove_left_over(name: str) -> bool:
+def remove_orphaned_cluster(name: str) -> bool:
     """Delete an ephemeral cluster whose supervisor was killed before it could do that. A copy of an
     ephemeral cluster is kept."""
     directory = locate(name)
     stored = read_cluster(directory)
     if stored is None and is_ephemeral_directory(directory):
         # The start of another cluster deletes it, or has done so: see `remove_left_over_data`.
-        forget_link(name)
+        remove_link(name)
         return True
-    if stored is None or not stored.is_ephemeral or holder(directory) is not None:
+    if stored is None or not stored.is_ephemeral or lock_holder_pid(directory) is not None:
         return False
-    if stored.directory and not is_same_place(Path(stored.directory), directory):
+    if stored.directory and not is_same_directory(Path(stored.directory), directory):
         return False
     if not stored.directory and not is_ephemeral_directory(directory):
         return False
     shutil.rmtree(directory, ignore_errors=True)
-    forget_link(name)
+    remove_link(name)
     return True
 
 
-def free_name(name: str) -> str:
+def suggest_unused_name(name: str) -> str:
     """An unused name that is similar, such as "dev-2" for "dev"."""
-    taken = {other for other, _ in list_recorded()}
+    taken = {other for other, _ in list_recorded_clusters()}
     candidates = (f"{name[:60]}-{number}" for number in range(2, COPIES_NAMED))
     return next((option for option in candidates if option not in taken), "OTHER")

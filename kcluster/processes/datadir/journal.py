@@ -23,7 +23,7 @@ from pathlib import Path
 
 import msgspec
 
-from kcluster.wire.bus.events import LASTING_TYPES, ClusterEvent, from_line, to_line
+from kcluster.wire.bus.events import LASTING_TYPES, ClusterEvent, from_journal_line, to_journal_line
 
 FILES = ("events.1.jsonl", "events.jsonl")
 """The file names of the journal, the older one first."""
@@ -46,21 +46,21 @@ class Journal:
         """`first_id` is the number at which the broker ids of the cluster begin."""
         self._first_id = first_id
         self.next_seq = 1 + max((event.seq for event in last_events(directory, 1)), default=0)
-        self._all = _FilePair(directory, FILES, file_bytes)
-        self._lasting = _FilePair(directory, LASTING_FILES, min(file_bytes, LASTING_FILE_BYTES))
+        self._all = _RotatingFile(directory, FILES, file_bytes)
+        self._lasting = _RotatingFile(directory, LASTING_FILES, min(file_bytes, LASTING_FILE_BYTES))
 
     def append(self, events: Sequence[ClusterEvent]) -> None:
-        self._all.append(b"".join(to_line(event, self._first_id) for event in events))
+        self._all.append(b"".join(to_journal_line(event, self._first_id) for event in events))
         for event in events:
             if event.type in LASTING_TYPES:
-                self._lasting.append(to_line(event, self._first_id))
+                self._lasting.append(to_journal_line(event, self._first_id))
 
     def close(self) -> None:
         self._all.close()
         self._lasting.close()
 
 
-class _FilePair:
+class _RotatingFile:
     """A file to which lines are appended. When it is full, it replaces the older file."""
 
     def __init__(self, directory: Path, names: tuple[str, str], file_bytes: int) -> None:
@@ -112,7 +112,7 @@ def last_events(directory: Path, count: int) -> list[ClusterEvent]:
             if len(events) == count:
                 break
             with contextlib.suppress(msgspec.DecodeError):
-                events.appendleft(from_line(line))
+                events.appendleft(from_journal_line(line))
         if events and (start or len(events) == count):
             break  # events of the older file would leave a gap
     return list(events)
@@ -121,10 +121,10 @@ def last_events(directory: Path, count: int) -> list[ClusterEvent]:
 def read_events(directory: Path) -> Iterator[ClusterEvent]:
     """Yield all events in the journal, oldest first. For the oldest period, only the events of
     LASTING_TYPES may be left: see `first_after_loss`."""
-    recent = _read(directory, FILES)
+    recent = _read_event_files(directory, FILES)
     first = next(recent, None)
     if first is not None:
-        lasting = _read(directory, LASTING_FILES)
+        lasting = _read_event_files(directory, LASTING_FILES)
         yield from itertools.takewhile(lambda event: event.seq < first.seq, lasting)
         yield first
         yield from recent
@@ -132,11 +132,16 @@ def read_events(directory: Path) -> Iterator[ClusterEvent]:
 
 def stored_groups(directory: Path) -> set[str]:
     """The names of the groups that events are about. Other events are not decoded."""
-    groups = (event.fields.get("group") for event in _read(directory, FILES, b'"type":"group"'))
+    groups = (
+        event.fields.get("group")
+        for event in _read_event_files(directory, FILES, b'"type":"group"')
+    )
     return {name for name in groups if isinstance(name, str)}
 
 
-def _read(directory: Path, names: Sequence[str], containing: bytes = b"") -> Iterator[ClusterEvent]:
+def _read_event_files(
+    directory: Path, names: Sequence[str], containing: bytes = b""
+) -> Iterator[ClusterEvent]:
     for name in names:
         try:
             file = (directory / name).open("rb")
@@ -146,6 +151,6 @@ def _read(directory: Path, names: Sequence[str], containing: bytes = b"") -> Ite
             for line in file:
                 try:
                     if containing in line:
-                        yield from_line(line)
+                        yield from_journal_line(line)
                 except msgspec.DecodeError:
                     continue

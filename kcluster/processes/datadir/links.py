@@ -16,18 +16,18 @@ from pathlib import Path
 import msgspec
 
 from kcluster.errors import UsageError
-from kcluster.processes.datadir.mounts import Disk, disk_of
+from kcluster.processes.datadir.mounts import MountedDisk, disk_of
 from kcluster.supervisor_client.find import (
     SPARE_HOMES,
     data_home,
+    fallback_home,
     has_cluster,
-    is_same_place,
+    is_same_directory,
     locate,
-    spare_home,
 )
 
 
-class InUse(UsageError):
+class ClusterInUse(UsageError):
     """Another supervisor holds the cluster, or has just taken its name."""
 
 
@@ -35,24 +35,24 @@ def record_link(name: str, directory: Path) -> None:
     """Create the link from the cluster's name to its directory, if possible. Raises UsageError when
     another start has taken the name since `choose_directory` checked it."""
     if not has_cluster(locate(name)):
-        forget_link(name)
+        remove_link(name)
     try:
-        _make(data_home(), name, directory)
+        _create_link(data_home(), name, directory)
     except OSError:
         with contextlib.suppress(OSError):
             (Path(SPARE_HOMES) / f"kcluster-{os.getuid()}").mkdir(mode=0o700, exist_ok=True)
-            if (spare := spare_home()) is not None:
-                _make(spare, name, directory)
+            if (spare := fallback_home()) is not None:
+                _create_link(spare, name, directory)
     recorded = locate(name)
-    if has_cluster(recorded) and not is_same_place(recorded, directory):
-        raise InUse(
+    if has_cluster(recorded) and not is_same_directory(recorded, directory):
+        raise ClusterInUse(
             f"cluster {name} is in {recorded}",
             "it was started there a moment ago",
             f"kcluster status -c {name}",
         )
 
 
-def _make(home: Path, name: str, directory: Path) -> None:
+def _create_link(home: Path, name: str, directory: Path) -> None:
     home.mkdir(parents=True, exist_ok=True)
     link = home / name
     if link.is_dir():  # an empty directory of an earlier start
@@ -62,7 +62,7 @@ def _make(home: Path, name: str, directory: Path) -> None:
 
 def remember_disk(name: str) -> None:
     """Store which disk has the directory, if the cluster has a link. `was_deleted` needs it."""
-    for link in _links(name):
+    for link in _existing_links(name):
         with contextlib.suppress(OSError):
             _disk_file(link).write_bytes(msgspec.json.encode(disk_of(link)))
 
@@ -70,22 +70,22 @@ def remember_disk(name: str) -> None:
 def was_deleted(name: str) -> bool:
     """Whether the missing directory of a cluster with a link was deleted or moved. False when its
     disk is not mounted, and when that is not known."""
-    for link in _links(name):
+    for link in _existing_links(name):
         with contextlib.suppress(OSError, msgspec.DecodeError):
-            return msgspec.json.decode(_disk_file(link).read_bytes(), type=Disk).is_mounted
+            return msgspec.json.decode(_disk_file(link).read_bytes(), type=MountedDisk).is_mounted
     return False
 
 
-def forget_link(name: str) -> None:
-    for link in _links(name):
+def remove_link(name: str) -> None:
+    for link in _existing_links(name):
         with contextlib.suppress(OSError):
             _disk_file(link).unlink(missing_ok=True)
             link.unlink(missing_ok=True)
 
 
-def _links(name: str) -> list[Path]:
+def _existing_links(name: str) -> list[Path]:
     """Return the links of this cluster that exist in the data home and in its fallback."""
-    homes = (data_home(), spare_home())
+    homes = (data_home(), fallback_home())
     return [home / name for home in homes if home is not None and (home / name).is_symlink()]
 
 

@@ -23,7 +23,7 @@ DISKS: Final = Path("/dev/disk/by-uuid")
 Containers do not have this directory."""
 
 
-class Disk(msgspec.Struct, frozen=True):
+class MountedDisk(msgspec.Struct, frozen=True):
     mount_point: str
     id: str = ""
     """The UUID of the file system. Empty when it has none or it cannot be found."""
@@ -36,28 +36,30 @@ class Disk(msgspec.Struct, frozen=True):
         return present.mount_point == self.mount_point and not is_other
 
 
-def disk_of(directory: Path) -> Disk:
+def disk_of(directory: Path) -> MountedDisk:
     """The disk that has this directory, which does not have to exist."""
     place = Path(os.path.realpath(directory))
     try:
         lines = MOUNTS.read_text("utf-8", "surrogateescape").splitlines()
     except OSError:  # not on Linux
-        return Disk(str(next(path for path in (place, *place.parents) if os.path.ismount(path))))
+        return MountedDisk(
+            str(next(path for path in (place, *place.parents) if os.path.ismount(path)))
+        )
     mount_point, device = "/", ""
     for line in lines:
         mount, _, file_system = line.partition(" - ")
-        point = _unescaped(mount.split(" ")[4])
+        point = _unescape_octal(mount.split(" ")[4])
         # Of several mounts at the same point, the last one is visible.
         if len(point) >= len(mount_point) and place.is_relative_to(point):
-            mount_point, device = point, _unescaped(file_system.split(" ")[1])
-    return Disk(mount_point, _id_of(device))
+            mount_point, device = point, _unescape_octal(file_system.split(" ")[1])
+    return MountedDisk(mount_point, _file_system_id(device))
 
 
-def _unescaped(field: str) -> str:
+def _unescape_octal(field: str) -> str:
     return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), field)
 
 
-def _id_of(device: str) -> str:
+def _file_system_id(device: str) -> str:
     if device.startswith("/"):
         with contextlib.suppress(OSError):
             for link in DISKS.iterdir():

@@ -15,8 +15,9 @@ A restore links the files once more, so that the snapshot can be used again:
     commit     it is renamed to snapshots/.ready/. From here on, the restore takes place
     finish     the directories in it change places with the present ones
 
-The supervisor may be killed at any time. The next start of the cluster then calls `tidy`, which
-finishes a restore that was committed, and deletes what is left over from other work.
+The supervisor may be killed at any time. The next start of the cluster then calls
+`recover_snapshots`, which finishes a restore that was committed, and deletes what is left over from
+other work.
 """
 
 from __future__ import annotations
@@ -115,7 +116,7 @@ def find_snapshot(cluster: Path, name: str) -> Snapshot:
     )
 
 
-def size_bytes(cluster: Path, snapshot: Snapshot) -> int:
+def snapshot_size_bytes(cluster: Path, snapshot: Snapshot) -> int:
     """The size of all files of the snapshot, also of those that it shares with brokers."""
     size = 0
     for path in (cluster / SNAPSHOTS / snapshot.name).rglob("*"):
@@ -127,8 +128,8 @@ def size_bytes(cluster: Path, snapshot: Snapshot) -> int:
 def delete_snapshot(cluster: Path, name: str) -> None:
     """Delete the snapshot with this name. Raises UsageError when there is none."""
     find_snapshot(cluster, name)
-    _discard(cluster, cluster / SNAPSHOTS / name)
-    delete_old(cluster)
+    _move_to_trash(cluster, cluster / SNAPSHOTS / name)
+    empty_trash(cluster)
 
 
 # --- save ---------------------------------------------------------------------------------
@@ -136,34 +137,34 @@ def delete_snapshot(cluster: Path, name: str) -> None:
 
 def copy_cluster(cluster: Path, names: Sequence[str], trusted: Sequence[str]) -> Path:
     """Copy these data directories while their processes are paused. Returns a directory for
-    `complete`. Raises OSError, and leaves nothing behind then.
+    `finish_save`. Raises OSError, and leaves nothing behind then.
 
     `trusted` names the brokers that have checked their logs at their start. After a restore they
     need to check only the last segment of each log again, because a snapshot does not change."""
     target = cluster / SNAPSHOTS / _NEW
-    _delete(target)
+    _delete_directory(target)
     try:
         target.mkdir(parents=True)
         for name in names:
             if (cluster / name).is_dir():
                 ends = _copy_data(cluster / name, target / name)
                 if name in trusted:
-                    _raise_recovery_points(target / name, ends)
+                    _advance_recovery_points(target / name, ends)
         _copy_passwords(security_dir(cluster) / PASSWORDS, target / PASSWORDS)
     except OSError:
-        _delete(target)
+        _delete_directory(target)
         raise
     return target
 
 
-def complete(copied: Path, snapshot: Snapshot) -> None:
+def finish_save(copied: Path, snapshot: Snapshot) -> None:
     """Turn the result of `copy_cluster` into a snapshot: write snapshot.json, and rename the
     directory. Raises OSError."""
     try:
         replace_file(copied / "snapshot.json", msgspec.json.encode(snapshot), durable=True)
         copied.rename(copied.with_name(snapshot.name))
     except OSError:
-        _delete(copied)
+        _delete_directory(copied)
         raise
 
 
@@ -187,14 +188,14 @@ def _copy_data(source: Path, target: Path) -> dict[TopicPartition, int]:
             for name in names:
                 # The controller writes to all files of its log.
                 is_changed = name == last or entry.name == METADATA
-                _copy_one(f"{entry.path}/{name}", f"{target}/{entry.name}/{name}", is_changed)
+                _link_or_copy(f"{entry.path}/{name}", f"{target}/{entry.name}/{name}", is_changed)
             topic, _, number = entry.name.rpartition("-")
             if last and topic and number.isdecimal():
                 ends[TopicPartition(topic, int(number))] = int(last.removesuffix(LOG))
     return ends
 
 
-def _copy_one(source: str, target: str, is_changed: bool) -> None:
+def _link_or_copy(source: str, target: str, is_changed: bool) -> None:
     if not is_changed:
         # Another file system, too many links, or a file system without links.
         with contextlib.suppress(OSError):
@@ -212,7 +213,7 @@ def _copy_passwords(source: Path, target: Path) -> None:
             (target / path.name).write_bytes(path.read_bytes())
 
 
-def _raise_recovery_points(broker: Path, ends: dict[TopicPartition, int]) -> None:
+def _advance_recovery_points(broker: Path, ends: dict[TopicPartition, int]) -> None:
     path = broker / checkpoints.RECOVERY_POINTS
     try:
         points = checkpoints.parse_offsets(path.read_bytes())
@@ -226,11 +227,11 @@ def _raise_recovery_points(broker: Path, ends: dict[TopicPartition, int]) -> Non
 # --- restore ------------------------------------------------------------------------------
 
 
-def prepare(cluster: Path, snapshot: Snapshot, boot_id: str) -> None:
+def prepare_restore(cluster: Path, snapshot: Snapshot, boot_id: str) -> None:
     """Copy the snapshot for a restore. The cluster may run meanwhile. Raises OSError, and leaves
     nothing behind then."""
     source, target = cluster / SNAPSHOTS / snapshot.name, cluster / SNAPSHOTS / _NEXT
-    _delete(target)
+    _delete_directory(target)
     try:
         _copy_passwords(source / PASSWORDS, target / PASSWORDS)
         for entry in source.iterdir():
@@ -240,40 +241,40 @@ def prepare(cluster: Path, snapshot: Snapshot, boot_id: str) -> None:
                     replace_file(target / entry.name / GAPS_FILE, b"")
                     _renew_boot_id(target / entry.name / BOOT_ID_FILE, snapshot.boot_id, boot_id)
     except OSError:
-        _delete(target)
+        _delete_directory(target)
         raise
 
 
 def _renew_boot_id(path: Path, saved_under: str, boot_id: str) -> None:
     """Replace the boot id under which the snapshot was saved by the current one. The snapshot has
     survived all reboots since then, so they do not count as a power failure
-    (`shutdown_marker.restart_kind`)."""
+    (`shutdown_marker.detect_restart_kind`)."""
     with contextlib.suppress(FileNotFoundError):
         text = path.read_text()
         if text.startswith(saved_under):
             replace_file(path, (boot_id + text[len(saved_under) :]).encode())
 
 
-def commit(cluster: Path, snapshot: Snapshot) -> None:
+def commit_restore(cluster: Path, snapshot: Snapshot) -> None:
     """Carry out the prepared restore. No server process may run. Raises OSError or CorruptLogError
     when that is not possible; the cluster then keeps its present data."""
     saved = cluster / SNAPSHOTS / snapshot.name / COORDINATOR_NAME
     following = cluster / SNAPSHOTS / _NEXT
     try:
         files = restored_files(ReadOnlyFiles(saved), ReadOnlyFiles(cluster / COORDINATOR_NAME))
-        _delete(following / COORDINATOR_NAME / METADATA)
+        _delete_directory(following / COORDINATOR_NAME / METADATA)
         (following / COORDINATOR_NAME / METADATA).mkdir()
         for name, content in files.items():
             # Without its metadata log, the cluster could not start after a power failure.
             replace_file(following / COORDINATOR_NAME / name, content, durable=True)
         following.rename(cluster / SNAPSHOTS / _READY)
     except (OSError, CorruptLogError):
-        _delete(following)
+        _delete_directory(following)
         raise
-    _finish(cluster)
+    _finish_restore(cluster)
 
 
-def _finish(cluster: Path) -> None:
+def _finish_restore(cluster: Path) -> None:
     """Put the directories of a committed restore in place. Can be repeated after an
     interruption."""
     ready = cluster / SNAPSHOTS / _READY
@@ -284,35 +285,35 @@ def _finish(cluster: Path) -> None:
                 present = security_dir(cluster) / PASSWORDS
                 present.parent.mkdir(0o700, exist_ok=True)
             if present.exists():
-                _discard(cluster, present)
+                _move_to_trash(cluster, present)
             entry.rename(present)
         ready.rmdir()
 
 
-def tidy(cluster: Path) -> None:
+def recover_snapshots(cluster: Path) -> None:
     """Finish a restore that was interrupted, and delete what other interrupted work has left. Also
     make snapshots of older versions private. Call this before the cluster starts."""
     if (cluster / SNAPSHOTS).is_dir():
-        _finish(cluster)
+        _finish_restore(cluster)
         for name in (_NEW, _NEXT):
-            _delete(cluster / SNAPSHOTS / name)
-        delete_old(cluster)
+            _delete_directory(cluster / SNAPSHOTS / name)
+        empty_trash(cluster)
         for directory in (cluster / SNAPSHOTS).glob(f"*/{COORDINATOR_NAME}"):
             make_private(directory)
 
 
-def delete_old(cluster: Path) -> None:
+def empty_trash(cluster: Path) -> None:
     """Delete data that a restore has replaced. This may take long, so it is a separate step after
     the restore."""
-    _delete(cluster / SNAPSHOTS / _OLD)
+    _delete_directory(cluster / SNAPSHOTS / _OLD)
 
 
-def _discard(cluster: Path, directory: Path) -> None:
-    """Move a directory away, so that `delete_old` deletes it."""
+def _move_to_trash(cluster: Path, directory: Path) -> None:
+    """Move a directory away, so that `empty_trash` deletes it."""
     old = cluster / SNAPSHOTS / _OLD
     old.mkdir(exist_ok=True)
     directory.rename(old / f"{directory.name}.{time.time_ns()}")
 
 
-def _delete(directory: Path) -> None:
+def _delete_directory(directory: Path) -> None:
     shutil.rmtree(directory, ignore_errors=True)

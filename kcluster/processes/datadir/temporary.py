@@ -20,9 +20,9 @@ from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import (
     MEMORY,
     ephemeral_bases,
-    holder,
     is_ephemeral_directory,
-    is_same_place,
+    is_same_directory,
+    lock_holder_pid,
     read_cluster,
 )
 from kcluster.world.disk import delete_tree
@@ -44,9 +44,9 @@ UNLOCKED_S: Final = 60
 once, locks it, and then writes its pid into it."""
 
 
-def make_directory(name: str, *, in_memory: bool = False) -> Path:
+def make_ephemeral_directory(name: str, *, in_memory: bool = False) -> Path:
     """Create a directory for the data of an ephemeral cluster."""
-    base = MEMORY if in_memory and _has_room() and not _is_cleared_at_logout() else None
+    base = MEMORY if in_memory and _has_room_in_memory() and not _is_cleared_at_logout() else None
     return Path(tempfile.mkdtemp(prefix=f"kcluster-{name}-", dir=base))
 
 
@@ -58,7 +58,7 @@ def _is_cleared_at_logout() -> bool:
     return os.getuid() >= PERSON_MIN and Path(SESSIONS).exists()
 
 
-def _has_room() -> bool:
+def _has_room_in_memory() -> bool:
     with contextlib.suppress(OSError):
         usage = os.statvfs(MEMORY)
         return usage.f_bavail * usage.f_frsize >= MEMORY_FREE_BYTES and os.access(MEMORY, os.W_OK)
@@ -71,11 +71,11 @@ def remove_left_over_data() -> None:
         with contextlib.suppress(OSError), os.scandir(base) as entries:
             for entry in entries:
                 directory = Path(entry.path)
-                if is_ephemeral_directory(directory) and _is_left_over(directory):
-                    _remove(directory)
+                if is_ephemeral_directory(directory) and _is_orphaned(directory):
+                    _remove_with_retries(directory)
 
 
-def _remove(directory: Path) -> None:
+def _remove_with_retries(directory: Path) -> None:
     """Remove the directory with all files. An attempt can fail, because a server that is just being
     killed may still create files. The lock file goes last: without it, another start would take the
     directory for one that is still in use, and return while this removal goes on, or after it was
@@ -91,7 +91,7 @@ def _remove(directory: Path) -> None:
         time.sleep(pause_s)
 
 
-def _is_left_over(directory: Path) -> bool:
+def _is_orphaned(directory: Path) -> bool:
     with contextlib.suppress(OSError, UsageError):
         status = directory.lstat()
         if not directory.is_dir() or directory.is_symlink() or status.st_uid != os.getuid():
@@ -100,11 +100,11 @@ def _is_left_over(directory: Path) -> bool:
         if not lock.exists() or not lock.stat().st_size:
             is_empty = all(path == lock for path in directory.iterdir())
             return is_empty and time.time() - status.st_mtime > UNLOCKED_S
-        if holder(directory) is not None:
+        if lock_holder_pid(directory) is not None:
             return False
         stored = read_cluster(directory)
         # A copy of an ephemeral cluster, which a user has made, is kept.
         return stored is None or (
-            stored.is_ephemeral and is_same_place(Path(stored.directory), directory)
+            stored.is_ephemeral and is_same_directory(Path(stored.directory), directory)
         )
     return False

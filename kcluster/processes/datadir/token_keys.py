@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from kcluster.core.sasl.keys import Key, read_keys
+from kcluster.core.sasl.keys import JsonWebKey, read_keys
 from kcluster.errors import UsageError
 
 SETTING = "sasl.oauthbearer.jwks.endpoint.url"
@@ -21,9 +21,9 @@ class TokenKeys:
         """`url` is empty when there is no file. `warn` gets lines for the log. Raises UsageError
         when the file cannot be read."""
         self._warn = warn
-        self._path = _path(url) if url else None
+        self._path = _parse_file_url(url) if url else None
         self._changed_ns = 0
-        self._keys: Sequence[Key] = ()
+        self._keys: Sequence[JsonWebKey] = ()
         self._problem = ""
         """The last warning, which is not repeated."""
         if self._path is not None:
@@ -32,7 +32,7 @@ class TokenKeys:
             except (OSError, ValueError) as error:
                 raise UsageError(f"{SETTING}: {self._path} cannot be used: {error}") from None
 
-    def read(self) -> Sequence[Key]:
+    def read(self) -> Sequence[JsonWebKey]:
         if self._path is not None:
             try:
                 self._read_if_changed(self._path)
@@ -51,7 +51,7 @@ class TokenKeys:
                 self._keys = read_keys(file.read(SIZE_MAX))
 
 
-def _path(url: str) -> Path:
+def _parse_file_url(url: str) -> Path:
     parts = urlsplit(url)
     if parts.scheme != "file" or parts.netloc not in ("", "localhost"):
         # Only this text reaches the user, because the process has ended when it is shown.

@@ -27,35 +27,40 @@ import msgspec
 from kcluster.basics import clock
 from kcluster.basics.model import COORDINATOR, REGISTRY, SUPERVISOR
 from kcluster.errors import UsageError
-from kcluster.processes.datadir.directories import adopt, check_owner, check_usable, find_place
-from kcluster.processes.datadir.links import InUse, forget_link, record_link, remember_disk
+from kcluster.processes.datadir.directories import (
+    adopt_cluster,
+    check_directory_usable,
+    check_owner,
+    choose_directory,
+)
+from kcluster.processes.datadir.links import ClusterInUse, record_link, remember_disk, remove_link
 from kcluster.processes.datadir.small_files import replace_file, write_secret
-from kcluster.processes.datadir.snapshot_files import PASSWORDS, SNAPSHOTS, tidy
+from kcluster.processes.datadir.snapshot_files import PASSWORDS, SNAPSHOTS, recover_snapshots
 from kcluster.processes.datadir.temporary import remove_left_over_data
 from kcluster.processes.network.broker_ports import FIRST_PORT, BrokerPorts
-from kcluster.processes.network.registry_port import RegistryPort, is_free
+from kcluster.processes.network.registry_port import RegistryPort, is_registry_port_free
 from kcluster.processes.network.sockets import (
     SocketDirectory,
-    make_sockets,
-    remove_abandoned,
+    make_socket_directory,
     remove_old_sockets,
+    remove_orphaned_sockets,
 )
-from kcluster.processes.servers.shutdown_marker import distrust
+from kcluster.processes.servers.shutdown_marker import mark_possibly_lossy
 from kcluster.supervisor_client.find import (
     BrokerEntry,
     ClusterFile,
-    check_name,
+    check_cluster_name,
     data_home,
-    holder,
     is_data_missing,
-    is_same_place,
+    is_same_directory,
     locate,
+    lock_holder_pid,
     read_cluster,
-    refuse_saved,
+    require_local_name,
     security_dir,
 )
 from kcluster.supervisor_client.passwords import make_password, registry_token_file
-from kcluster.supervisor_client.wording import command
+from kcluster.supervisor_client.wording import start_command
 from kcluster.wire.security import Security
 from kcluster.world import platform
 from kcluster.world.disk import delete_tree
@@ -119,37 +124,43 @@ class Workdir:
         """Lock the directory of the cluster, which is created if necessary, and read cluster.json.
         Raises UsageError when the directory is in use, belongs to another cluster, has other files,
         or is missing although it is recorded."""
-        refuse_saved(check_name(name))
-        directory = find_place(name, directory, is_ephemeral=is_ephemeral, in_memory=in_memory)
+        require_local_name(check_cluster_name(name))
+        directory = choose_directory(
+            name, directory, is_ephemeral=is_ephemeral, in_memory=in_memory
+        )
         if (stored := read_cluster(directory)) is None:
-            check_usable(name, directory)
+            check_directory_usable(name, directory)
         else:
             check_owner(name, directory, stored)
         begins_anew = is_data_missing(name)
         created = [place for place in (directory, *directory.parents) if not place.exists()]
-        self = cls(directory, ClusterFile(name, is_ephemeral=is_ephemeral), _lock(name, directory))
+        self = cls(
+            directory,
+            ClusterFile(name, is_ephemeral=is_ephemeral),
+            _create_and_lock(name, directory),
+        )
         self._made = [directory] if is_ephemeral else created
         if begins_anew:
             self.notes.append(f"the data of cluster {name} was deleted, so it begins anew")
         try:
-            self._read(is_fresh=is_fresh)
+            self._load_cluster_file(is_fresh=is_fresh)
         except UsageError:
             self.abandon()
             raise
         return self
 
-    def _read(self, *, is_fresh: bool) -> None:
+    def _load_cluster_file(self, *, is_fresh: bool) -> None:
         stored = read_cluster(self.directory)
         if stored is None:
             self._is_new = True
             return
         self._cluster_before = stored
-        cluster, self.original = adopt(self.cluster.name, self.directory, stored)
+        cluster, self.original = adopt_cluster(self.cluster.name, self.directory, stored)
         if self.original is not None:
             self.notes.append(f"a copy of {self.original}, with ports and a cluster id of its own")
         if stored.sockets and self.original is None:  # the last supervisor was killed
             remove_old_sockets(stored.sockets, stored.supervisor_pid)
-            remove_abandoned()
+            remove_orphaned_sockets()
             self._await_servers(stored)
         self._is_fresh = is_fresh
         if not is_fresh:
@@ -171,32 +182,32 @@ class Workdir:
                     )
                 time.sleep(0.005)
         if port := stored.registry_port:  # After the timeout, another program has the port.
-            clock.wait_until(lambda: is_free(stored, port), REGISTRY_END_S)
+            clock.wait_until(lambda: is_registry_port_free(stored, port), REGISTRY_END_S)
 
-    def settle(self) -> None:
+    def commit_start(self) -> None:
         """Write the cluster to disk, because its start goes ahead. Before this call, nothing in the
         directory has changed, except certificates."""
         self.cluster.directory = str(self.directory)
-        tidy(self.directory)
+        recover_snapshots(self.directory)
         if self._is_fresh:
-            _empty(self.directory, begins_anew=True)
+            _delete_cluster_files(self.directory, begins_anew=True)
         if self.original is not None:
             for data_dir in self.directory.glob("broker-*"):
-                distrust(data_dir)
+                mark_possibly_lossy(data_dir)
         (self.directory / "logs").mkdir(exist_ok=True)
         if self.cluster.registry_port and self.cluster.security != Security():
             write_secret(registry_token_file(self.security_dir), make_password().encode())
         self.save()
-        if not is_same_place(self.directory, data_home() / self.cluster.name):
+        if not is_same_directory(self.directory, data_home() / self.cluster.name):
             record_link(self.cluster.name, self.directory)
         if not self.cluster.is_ephemeral:
             remember_disk(self.cluster.name)
 
     def open_sockets(self) -> None:
         """Create a directory for the sockets. Remove what killed supervisors have left over."""
-        remove_abandoned()
+        remove_orphaned_sockets()
         remove_left_over_data()
-        self._sockets = make_sockets()
+        self._sockets = make_socket_directory()
         self.cluster.sockets = str(self._sockets.path)
 
     def restore_sockets(self) -> bool:
@@ -219,9 +230,9 @@ class Workdir:
     def release(self) -> None:
         """Remove the addresses from cluster.json and unlock the directory. Call this when all
         processes have exited."""
-        self._end(self.cluster)
+        self._save_and_unlock(self.cluster)
 
-    def withdraw(self) -> None:
+    def roll_back_start(self) -> None:
         """Restore the previous settings, or delete a new cluster unless a client has created topics
         in it. Call this when the start has failed and all processes have exited."""
         if self._is_new and not self._has_topics():
@@ -230,7 +241,7 @@ class Workdir:
         stored = self._cluster_before
         if len(stored.brokers) < len(self.cluster.brokers):
             stored = self.cluster  # the new brokers may hold replicas already
-        self._end(
+        self._save_and_unlock(
             msgspec.structs.replace(
                 stored,
                 is_ephemeral=self.cluster.is_ephemeral,
@@ -238,14 +249,14 @@ class Workdir:
             )
         )
 
-    def _end(self, remembered: ClusterFile) -> None:
+    def _save_and_unlock(self, remembered: ClusterFile) -> None:
         is_in_place = self.is_in_place()
         self.cluster = remembered
         self._close_sockets()
         remembered.sockets = remembered.control_endpoint = ""
         remembered.supervisor_pid = 0
         if is_in_place and remembered.is_ephemeral:
-            self._delete([self.directory])
+            self._delete_cluster([self.directory])
         elif is_in_place:
             self.save()
         self._unlock()
@@ -256,20 +267,20 @@ class Workdir:
         self._close_sockets()
         # Another directory may have this path by now, for example because a disk was mounted there.
         if self._is_new and self.is_in_place():
-            self._delete(self._made)
+            self._delete_cluster(self._made)
         self._unlock()
 
     def purge(self) -> None:
         """Delete the cluster with all its data."""
         self._close_sockets()
-        self._delete([self.directory])
+        self._delete_cluster([self.directory])
         self._unlock()
 
-    def _delete(self, directories: Sequence[Path]) -> None:
+    def _delete_cluster(self, directories: Sequence[Path]) -> None:
         """Delete the files of the cluster, and then these directories if they are empty."""
-        if is_same_place(locate(self.cluster.name), self.directory):
-            forget_link(self.cluster.name)
-        _empty(self.directory)
+        if is_same_directory(locate(self.cluster.name), self.directory):
+            remove_link(self.cluster.name)
+        _delete_cluster_files(self.directory)
         (self.directory / "lock").unlink(missing_ok=True)
         with contextlib.suppress(OSError):
             for place in directories:
@@ -329,7 +340,7 @@ class Workdir:
 
     def set_up_registry(self, *, is_any_port: bool) -> None:
         """Listen on the port of the schema registry: see `RegistryPort.set_up`."""
-        others = self._broker_ports.ports_of_others(self.cluster)
+        others = self._broker_ports.other_clusters_ports(self.cluster)
         if self.original is not None:  # the stored port is that of the original
             others.add(self.cluster.registry_port)
             self.cluster.registry_port = 0
@@ -399,7 +410,7 @@ def is_locked(data_dir: Path) -> bool:
     return fd is None
 
 
-def _lock(name: str, directory: Path) -> int:
+def _create_and_lock(name: str, directory: Path) -> int:
     """Create the directory if necessary, lock it, and return the descriptor of the lock file."""
     path = directory / "lock"
     while True:
@@ -407,15 +418,15 @@ def _lock(name: str, directory: Path) -> int:
             directory.mkdir(parents=True, exist_ok=True)
             fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as error:
-            hint = command(directory="PATH")
+            hint = start_command(directory="PATH")
             raise UsageError(f"cannot use {directory}", error.strerror or "", hint) from error
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             os.close(fd)
-            if (pid := holder(directory)) is None:
-                continue  # another process has only checked whether it is locked, as `holder` does
-            raise InUse(
+            if (pid := lock_holder_pid(directory)) is None:
+                continue  # Another process has only probed the lock, as `lock_holder_pid` does.
+            raise ClusterInUse(
                 f"{directory} is in use (pid {pid})",
                 f"a supervisor of cluster {name} uses it",
                 f"kcluster status -c {name}",
@@ -427,7 +438,7 @@ def _lock(name: str, directory: Path) -> int:
         os.close(fd)  # the previous owner of the lock has deleted the file: try again
 
 
-def _empty(directory: Path, *, begins_anew: bool = False) -> None:
+def _delete_cluster_files(directory: Path, *, begins_anew: bool = False) -> None:
     """Delete all files of a cluster except the lock file. Other files stay. When a cluster begins
     anew at the same place, it keeps its snapshots and certificates."""
     ours = {"coordinator", "logs"}

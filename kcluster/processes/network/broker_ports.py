@@ -10,18 +10,18 @@ import contextlib
 from collections import Counter
 from collections.abc import Sequence
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.processes.network.listeners import (
     broker_port_problem,
-    check_distinct,
-    forget_places,
-    place_others,
-    ports_of,
+    check_ports_distinct,
+    listener_ports,
+    map_listener_ports,
+    reset_port_mapping,
 )
-from kcluster.processes.network.ports import KeptPorts, port_holder, port_problem
+from kcluster.processes.network.ports import PortReservations, describe_port_owner, port_problem
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile, list_clusters, read_cluster
-from kcluster.supervisor_client.wording import ANY_PORT, command
+from kcluster.supervisor_client.wording import ANY_PORT, start_command
 
 FIRST_PORT = 19092
 PORT_BLOCK = 10
@@ -32,7 +32,7 @@ class BrokerPorts:
     """The brokers of one cluster. Their ports are reserved until `close`."""
 
     def __init__(self) -> None:
-        self._kept_ports = KeptPorts()
+        self._kept_ports = PortReservations()
 
     def close(self) -> None:
         self._kept_ports.close()
@@ -56,37 +56,37 @@ class BrokerPorts:
 
         Brokers are spread over `racks` in turn. When that is None, they keep their racks."""
         brokers = sorted(cluster.brokers, key=lambda broker: broker.id)
-        check_count(cluster, count)
+        check_broker_count(cluster, count)
         ids = [broker.id for broker in brokers]
         while len(ids) < count:
             ids.append(max(ids, default=cluster.first_id - 1) + 1)
-        others = self.ports_of_others(cluster)
+        others = self.other_clusters_ports(cluster)
         if wants_others:
             for broker in brokers:
-                others.update(ports_of(cluster, broker.port))
+                others.update(listener_ports(cluster, broker.port))
             for other in cluster.listeners:
                 other.advertised_port = 0  # traffic to this port is forwarded to the other cluster
         ports: list[int] = []
         if port is not None:
             if not 1 <= port <= 65536 - count:
                 raise InvalidInput(
-                    f"port {port} leaves no room for {counted(count, 'broker')}",
+                    f"port {port} leaves no room for {pluralize(count, 'broker')}",
                     "ports end at 65535",
-                    command(port=FIRST_PORT),
+                    start_command(port=FIRST_PORT),
                 )
-            forget_places(cluster)
+            reset_port_mapping(cluster)
             ports = [port + index for index in range(count)]
         elif brokers and not wants_others:
             ports = [broker.port for broker in brokers]
             while len(ports) < count:
-                ports.append(self._free_after(cluster, max(ports)))
-        problem = self._keep(cluster, ids, ports) if ports else None
+                ports.append(self._reserve_next_port(cluster, max(ports)))
+        problem = self._reserve_ports(cluster, ids, ports) if ports else None
         if not ports or (problem is not None and is_any_port):
-            forget_places(cluster)
+            reset_port_mapping(cluster)
             if is_any_port or wants_others:
-                self._move_others(cluster, count, others)
-            ports = self._free_block(cluster, count, others)
-            problem = self._keep(cluster, ids, ports)
+                self._move_other_listeners(cluster, count, others)
+            ports = self._reserve_free_block(cluster, count, others)
+            problem = self._reserve_ports(cluster, ids, ports)
         if problem is not None:
             raise problem
         taken: list[BrokerEntry] = []
@@ -96,7 +96,7 @@ class BrokerPorts:
             elif index < len(brokers):
                 rack = brokers[index].rack
             else:
-                rack = _rack_for_another(taken)
+                rack = _least_used_rack(taken)
             taken.append(BrokerEntry(id, number, rack))
         cluster.brokers = taken
 
@@ -106,8 +106,8 @@ class BrokerPorts:
         brokers = cluster.brokers
         broker = BrokerEntry(
             max(broker.id for broker in brokers) + 1,
-            self._free_after(cluster, max(broker.port for broker in brokers)),
-            _rack_for_another(brokers) if rack is None else rack,
+            self._reserve_next_port(cluster, max(broker.port for broker in brokers)),
+            _least_used_rack(brokers) if rack is None else rack,
         )
         brokers.append(broker)
         return broker
@@ -125,30 +125,32 @@ class BrokerPorts:
         distance = next((ports[old.id] - old.port for old in saved if old.id in ports), 0)
         for old in saved:
             if old.id not in ports:
-                port = self._free_after(cluster, old.port + distance - 1)
+                port = self._reserve_next_port(cluster, old.port + distance - 1)
                 cluster.brokers.append(BrokerEntry(old.id, port, old.rack))
         cluster.brokers.sort(key=lambda broker: broker.id)
 
     def remove(self, cluster: ClusterFile, id: int) -> None:
         for broker in cluster.brokers:
             if broker.id == id:
-                self._give_up(cluster, [broker.port])
+                self._release_ports(cluster, [broker.port])
         cluster.brokers = [broker for broker in cluster.brokers if broker.id != id]
 
-    def _keep(
+    def _reserve_ports(
         self, cluster: ClusterFile, ids: Sequence[int], ports: Sequence[int]
     ) -> UsageError | None:
         """Reserve these ports, one for each broker, and the matching ports of the other listeners.
         When one is not free, none is reserved, and the reason is returned. Raises UsageError when
         two listeners would use the same port."""
-        place_others(cluster, ports[0])
-        check_distinct(cluster, ports)
+        map_listener_ports(cluster, ports[0])
+        check_ports_distinct(cluster, ports)
         for id, port in zip(ids, ports, strict=True):
             refused = [
-                number for number in ports_of(cluster, port) if not self._kept_ports.keep(number)
+                number
+                for number in listener_ports(cluster, port)
+                if not self._kept_ports.reserve(number)
             ]
             if refused:
-                holder = port_holder(refused[0])
+                holder = describe_port_owner(refused[0])
                 state = "belongs to another cluster, whose broker does not run now"
                 if holder:
                     state = f"is in use{holder}"
@@ -158,20 +160,20 @@ class BrokerPorts:
                 # them, and is just starting, could not do so then.
                 problem = broker_port_problem(cluster, port)
             if problem is not None:
-                self._give_up(cluster, ports)
+                self._release_ports(cluster, ports)
                 return UsageError(problem, f"broker {id} needs it", ANY_PORT.text)
         return None
 
-    def _give_up(self, cluster: ClusterFile, ports: Sequence[int]) -> None:
+    def _release_ports(self, cluster: ClusterFile, ports: Sequence[int]) -> None:
         for port in ports:
-            for number in ports_of(cluster, port):
-                self._kept_ports.give_up(number)
+            for number in listener_ports(cluster, port):
+                self._kept_ports.release(number)
 
-    def _free_block(self, cluster: ClusterFile, count: int, others: set[int]) -> list[int]:
+    def _reserve_free_block(self, cluster: ClusterFile, count: int, others: set[int]) -> list[int]:
         start = FIRST_PORT
         while start + count <= 65536:
             block = range(start, start + count)
-            if others.isdisjoint(block) and self._keep_all(cluster, block):
+            if others.isdisjoint(block) and self._try_reserve_all(cluster, block):
                 return list(block)
             start += PORT_BLOCK * -(-count // PORT_BLOCK)
         raise UsageError(
@@ -180,44 +182,44 @@ class BrokerPorts:
             "kcluster ls",
         )
 
-    def _move_others(self, cluster: ClusterFile, count: int, taken: set[int]) -> None:
+    def _move_other_listeners(self, cluster: ClusterFile, count: int, taken: set[int]) -> None:
         """Move each other listener to the next `count` consecutive ports that are free."""
         for other in cluster.listeners:
             for start in range(other.port, 65536 - count, PORT_BLOCK):
                 block = range(start, start + count)
                 if taken.isdisjoint(block) and all(
-                    self._kept_ports.keep(port) and port_problem(other.host, port) is None
+                    self._kept_ports.reserve(port) and port_problem(other.host, port) is None
                     for port in block
                 ):
                     other.port = start
                     break
                 for port in block:
-                    self._kept_ports.give_up(port)
+                    self._kept_ports.release(port)
 
-    def _free_after(self, cluster: ClusterFile, port: int) -> int:
-        taken = self.ports_of_others(cluster)
+    def _reserve_next_port(self, cluster: ClusterFile, port: int) -> int:
+        taken = self.other_clusters_ports(cluster)
         for broker in cluster.brokers:
-            taken.update(ports_of(cluster, broker.port))
+            taken.update(listener_ports(cluster, broker.port))
         for candidate in range(port + 1, 65536):
-            ports = ports_of(cluster, candidate)
+            ports = listener_ports(cluster, candidate)
             if (
                 max(ports) < 65536
                 and taken.isdisjoint(ports)
-                and self._keep_all(cluster, [candidate])
+                and self._try_reserve_all(cluster, [candidate])
             ):
                 return candidate
         raise UsageError(f"no free port above {port}", "", ANY_PORT.text)
 
-    def _keep_all(self, cluster: ClusterFile, ports: Sequence[int]) -> bool:
+    def _try_reserve_all(self, cluster: ClusterFile, ports: Sequence[int]) -> bool:
         """Reserve these ports if all are free. Otherwise reserves none and returns False."""
         for port in ports:
-            needed = ports_of(cluster, port)
-            if not all(map(self._kept_ports.keep, needed)) or broker_port_problem(cluster, port):
-                self._give_up(cluster, ports)
+            needed = listener_ports(cluster, port)
+            if not all(map(self._kept_ports.reserve, needed)) or broker_port_problem(cluster, port):
+                self._release_ports(cluster, ports)
                 return False
         return True
 
-    def ports_of_others(self, cluster: ClusterFile) -> set[int]:
+    def other_clusters_ports(self, cluster: ClusterFile) -> set[int]:
         """The ports that other clusters have stored, whether they run or not."""
         ports = set()
         for name, directory in list_clusters():
@@ -227,22 +229,22 @@ class BrokerPorts:
                     if other is not None:
                         ports.add(other.registry_port)
                         for broker in other.brokers:
-                            ports.update(ports_of(other, broker.port))
+                            ports.update(listener_ports(other, broker.port))
         return ports
 
 
-def _rack_for_another(brokers: Sequence[BrokerEntry]) -> str:
+def _least_used_rack(brokers: Sequence[BrokerEntry]) -> str:
     """The rack with the fewest brokers, or the first one of several."""
     counts = Counter(broker.rack for broker in brokers)
     return min(counts, key=counts.__getitem__, default="")
 
 
-def check_count(cluster: ClusterFile, count: int) -> None:
+def check_broker_count(cluster: ClusterFile, count: int) -> None:
     """Raise UsageError if a start asks for fewer brokers than the cluster has."""
     if count < len(cluster.brokers):
         raise UsageError(
-            f"cluster {cluster.name} has {counted(len(cluster.brokers), 'broker')}, not {count}",
+            f"cluster {cluster.name} has {pluralize(len(cluster.brokers), 'broker')}, not {count}",
             "a broker can only be removed while the cluster runs, as its replicas move first",
-            f"{command(name=cluster.name)} starts all of them; then kcluster remove-broker"
+            f"{start_command(name=cluster.name)} starts all of them; then kcluster remove-broker"
             f" {max(broker.id for broker in cluster.brokers)} -c {cluster.name}",
         )

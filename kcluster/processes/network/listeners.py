@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import address_text
+from kcluster.basics.model import format_address
 from kcluster.core.turn import Listener
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.processes.network.ports import port_problem
@@ -22,11 +22,11 @@ from kcluster.supervisor_client.find import ClusterFile
 from kcluster.supervisor_client.listeners import (
     WILDCARDS,
     OtherListener,
-    check_advertise,
+    parse_advertise,
     parse_listen,
     split_hosts,
 )
-from kcluster.supervisor_client.wording import command, option
+from kcluster.supervisor_client.wording import option_name, start_command
 from kcluster.wire.bus.control import Up
 from kcluster.world import platform
 from kcluster.world.tcp.acceptor import Bind
@@ -36,32 +36,36 @@ BRIDGES: Final = re.compile(r"docker\d+|docker_gwbridge|br-[0-9a-f]{12}|podman\d
 Bridges of other programs are not used, because they may lead to other machines."""
 
 
-def binds(cluster: ClusterFile, port: int) -> list[Bind]:
+def broker_binds(cluster: ClusterFile, port: int) -> list[Bind]:
     """All sockets of the broker whose first listener has this port."""
-    sockets = _binds([*cluster.hosts, *cluster.bridges], port, cluster.advertise, 0)
-    for other in _placed(cluster):
+    sockets = _listener_binds([*cluster.hosts, *cluster.bridges], port, cluster.advertise, 0)
+    for other in _listeners_with_ports(cluster):
         distance = other.port - other.first_port
         advertised_distance = (other.advertised_port or other.port) - other.first_port
-        sockets += _binds([other.host], port + distance, other.advertise, advertised_distance)
+        sockets += _listener_binds(
+            [other.host], port + distance, other.advertise, advertised_distance
+        )
     return sockets
 
 
 def all_hosts(cluster: ClusterFile) -> list[str]:
     """The addresses on which any listener of the brokers listens."""
-    return _expanded(
+    return _expand_hosts(
         [*cluster.hosts, *cluster.bridges, *(other.host for other in cluster.listeners)]
     )
 
 
-def _binds(hosts: Sequence[str], port: int, advertise: str, port_offset: int) -> list[Bind]:
+def _listener_binds(
+    hosts: Sequence[str], port: int, advertise: str, port_offset: int
+) -> list[Bind]:
     """The sockets of one listener."""
-    hosts = _expanded(hosts)
+    hosts = _expand_hosts(hosts)
     has_ipv4_loopback = "127.0.0.1" in hosts or "0.0.0.0" in hosts
     listener = Listener(advertise, port_offset, has_ipv4_loopback)
     return [Bind(host, port, listener) for host in hosts]
 
 
-def _expanded(hosts: Sequence[str]) -> list[str]:
+def _expand_hosts(hosts: Sequence[str]) -> list[str]:
     """The addresses to bind: each once, and none that a wildcard address includes. `::1` is added
     to 127.0.0.1, because many programs resolve `localhost` to `::1` first, and some (Node.js 17 to
     19) do not try another address."""
@@ -82,24 +86,27 @@ def _expanded(hosts: Sequence[str]) -> list[str]:
 # --- ports ----------------------------------------------------------------------------------
 
 
-def ports_of(cluster: ClusterFile, port: int) -> list[int]:
+def listener_ports(cluster: ClusterFile, port: int) -> list[int]:
     """All ports of the broker whose first listener has this port."""
-    return [port, *(port + other.port - other.first_port for other in _placed(cluster))]
+    return [
+        port,
+        *(port + other.port - other.first_port for other in _listeners_with_ports(cluster)),
+    ]
 
 
-def _placed(cluster: ClusterFile) -> list[OtherListener]:
+def _listeners_with_ports(cluster: ClusterFile) -> list[OtherListener]:
     return [other for other in cluster.listeners if other.first_port]
 
 
-def forget_places(cluster: ClusterFile) -> None:
+def reset_port_mapping(cluster: ClusterFile) -> None:
     """Detach the ports of the other listeners from those of the first listener, so that they stay
     when the first listener moves. Call this before the move, and `map_listener_ports` after it."""
     for other in cluster.listeners:
         other.first_port = 0
 
 
-def place_others(cluster: ClusterFile, first_port: int) -> None:
-    """Set the ports of new listeners, and of all after `forget_places`. The broker whose first
+def map_listener_ports(cluster: ClusterFile, first_port: int) -> None:
+    """Set the ports of new listeners, and of all after `reset_port_mapping`. The broker whose first
     listener has `first_port` gets the port that the user gave; other ports follow in order."""
     for other in cluster.listeners:
         other.first_port = other.first_port or first_port
@@ -107,14 +114,14 @@ def place_others(cluster: ClusterFile, first_port: int) -> None:
 
 def broker_port_problem(cluster: ClusterFile, port: int) -> str | None:
     """Why a broker with this port on its first listener could not listen. None when it could."""
-    for bind in binds(cluster, port):
+    for bind in broker_binds(cluster, port):
         problem = port_problem(bind.host, bind.port)
         if problem is not None:
             return f"port {bind.port} {problem}"
     return None
 
 
-def check_distinct(cluster: ClusterFile, ports: Sequence[int]) -> None:
+def check_ports_distinct(cluster: ClusterFile, ports: Sequence[int]) -> None:
     """Raises UsageError when two listeners of the cluster would use the same port, or a port above
     65535."""
     taken = set(ports)
@@ -126,33 +133,34 @@ def check_distinct(cluster: ClusterFile, ports: Sequence[int]) -> None:
                 f"port {min(clash)} belongs to another listener" if clash else "ports end at 65535"
             )
             raise InvalidInput(
-                f"{option('listen')} {other.text}: its ports would be {min(needed)} to {max(needed)}",
+                f"{option_name('listen')} {other.text}: its ports would be"
+                f" {min(needed)} to {max(needed)}",
                 f"{what}; each broker has a port of its own on each listener",
-                f"kcluster up --listen {_elsewhere(other, ports)}",
+                f"kcluster up --listen {_suggest_listener(other, ports)}",
             )
         taken.update(needed)
 
 
-def _elsewhere(other: OtherListener, ports: Sequence[int]) -> str:
+def _suggest_listener(other: OtherListener, ports: Sequence[int]) -> str:
     port = 29092 if 29092 not in ports else 39092
     advertised = other.text.partition("=")[2]
-    return address_text(other.host, port) + (f"={advertised}" if advertised else "")
+    return format_address(other.host, port) + (f"={advertised}" if advertised else "")
 
 
-def checked_listeners(up: Up) -> Up:
+def normalize_listeners(up: Up) -> Up:
     """The request with `host`, `advertise` and `listen` as cluster.json stores them. Raises
     UsageError when one is not valid. An empty string in `listen` stands for no listener."""
     return msgspec.structs.replace(
         up,
         host=None if up.host is None else ",".join(split_hosts(up.host)),
-        advertise=up.advertise and check_advertise(up.advertise),
+        advertise=up.advertise and parse_advertise(up.advertise),
         listen=up.listen and [parse_listen(text).text for text in up.listen if text],
     )
 
 
 def apply_listener_options(cluster: ClusterFile, up: Up) -> None:
-    """Replace the stored options with those of `up`, which `checked_listeners` has returned. Raises
-    UsageError for addresses that this machine does not have."""
+    """Replace the stored options with those of `up`, which `normalize_listeners` has returned.
+    Raises UsageError for addresses that this machine does not have."""
     if up.host is not None:
         cluster.host = up.host
     if up.advertise is not None:
@@ -162,7 +170,7 @@ def apply_listener_options(cluster: ClusterFile, up: Up) -> None:
     if up.listen is not None:
         cluster.listeners = [parse_listen(text) for text in up.listen]
     check_hosts(cluster)
-    cluster.bridges = bridges() if cluster.has_containers else []
+    cluster.bridges = container_bridges() if cluster.has_containers else []
 
 
 # --- addresses of this machine --------------------------------------------------------------
@@ -182,30 +190,31 @@ def check_hosts(cluster: ClusterFile) -> None:
             if isinstance(error, socket.gaierror):
                 why = f"the name cannot be resolved: {error.strerror}"
             elif error.errno in (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
-                why = f"its addresses are {', '.join(own_addresses())}"
+                why = f"its addresses are {', '.join(local_addresses())}"
             else:
                 why = error.strerror or str(error)
             raise UsageError(
-                f"{option(name)} {host}: that is not an address of this machine",
+                f"{option_name(name)} {host}: that is not an address of this machine",
                 why,
-                f"{command(host='127.0.0.1')}, or {option('host')} 0.0.0.0 for all addresses",
+                f"{start_command(host='127.0.0.1')}, or {option_name('host')}"
+                " 0.0.0.0 for all addresses",
             ) from None
 
 
-def own_addresses() -> list[str]:
-    return [address for _, address in _interfaces()]
+def local_addresses() -> list[str]:
+    return [address for _, address in _interface_addresses()]
 
 
-def bridges() -> list[str]:
+def container_bridges() -> list[str]:
     """Addresses of this machine on the networks of its containers. Raises UsageError when there are
     none."""
-    addresses = [address for name, address in _interfaces() if BRIDGES.fullmatch(name)]
+    addresses = [address for name, address in _interface_addresses() if BRIDGES.fullmatch(name)]
     addresses.sort(key=lambda address: ":" in address)  # IPv4 first
     if not addresses:
         # The virtual machines of a Mac forward to its loopback address.
         host = "0.0.0.0" if platform.IS_LINUX else "127.0.0.1"
         raise UsageError(
-            f"{option('containers')}: there is no bridge of Docker or Podman on this machine",
+            f"{option_name('containers')}: there is no bridge of Docker or Podman on this machine",
             "Docker is not running, or its containers are in a virtual machine (Docker Desktop) "
             "or in a network of the user's own (rootless)",
             f"kcluster up --no-containers --listen {host}:29092=host.docker.internal",
@@ -213,7 +222,7 @@ def bridges() -> list[str]:
     return addresses
 
 
-def _interfaces() -> Iterator[tuple[str, str]]:
+def _interface_addresses() -> Iterator[tuple[str, str]]:
     """(interface, address) of this machine. Additional networks of Docker (`br-...`) come last,
     because they may be removed. Link-local addresses are left out: they need an interface."""
     import psutil  # noqa: PLC0415 - 36 ms that only few starts need
@@ -230,7 +239,7 @@ def _interfaces() -> Iterator[tuple[str, str]]:
 # --- notes that `up` prints -----------------------------------------------------------------
 
 
-def notes(cluster: ClusterFile) -> list[str]:
+def describe_remote_access(cluster: ClusterFile) -> list[str]:
     """How containers and other machines reach the cluster, with a warning when there is no
     authentication. Empty when only programs on this machine can reach it."""
     opened = [host for host in cluster.hosts if not _is_loopback(host)]
@@ -238,7 +247,7 @@ def notes(cluster: ClusterFile) -> list[str]:
     if any(host in WILDCARDS for host in opened):
         addresses = [
             (bool(BRIDGES.fullmatch(name)), address)
-            for name, address in _interfaces()
+            for name, address in _interface_addresses()
             if not _is_loopback(address) and (":" not in address or "::" in opened)
         ]
         inner = [address for is_bridge, address in addresses if is_bridge]
@@ -251,11 +260,11 @@ def notes(cluster: ClusterFile) -> list[str]:
     if cluster.advertise:
         routes = []
     ports = [broker.port for broker in cluster.brokers]
-    lines = [f"from {who}: {_bootstrap(address, ports)}" for who, address in routes]
+    lines = [f"from {who}: {_bootstrap_servers(address, ports)}" for who, address in routes]
     for other in cluster.listeners:
         if other.advertise:
             distance = (other.advertised_port or other.port) - other.first_port
-            servers = _bootstrap(other.advertise, [port + distance for port in ports])
+            servers = _bootstrap_servers(other.advertise, [port + distance for port in ports])
             lines.append(f"from where {other.advertise} leads to this machine: {servers}")
         if not _is_loopback(other.host):
             opened.append(other.host)
@@ -265,11 +274,11 @@ def notes(cluster: ClusterFile) -> list[str]:
             who = ["every machine that can reach this one"]
         elif opened:
             who.append(f"every machine that can reach {', '.join(dict.fromkeys(opened))}")
-        lines += _warnings(cluster, " and ".join(who))
+        lines += _security_warnings(cluster, " and ".join(who))
     return lines
 
 
-def _warnings(cluster: ClusterFile, who: str) -> list[str]:
+def _security_warnings(cluster: ClusterFile, who: str) -> list[str]:
     """Return warnings about missing authentication or encryption. `who` describes the machines and
     containers that can connect."""
     security = cluster.security
@@ -299,5 +308,5 @@ def _is_loopback(host: str) -> bool:
     return host in ("::1", "localhost") or host.startswith("127.")
 
 
-def _bootstrap(host: str, ports: Sequence[int]) -> str:
-    return ",".join(address_text(host, port) for port in ports)
+def _bootstrap_servers(host: str, ports: Sequence[int]) -> str:
+    return ",".join(format_address(host, port) for port in ports)

@@ -16,7 +16,7 @@ CLAIMS = "/tmp/kcluster-ports-{uid}"
 """The directory with the files that reserve ports on systems other than Linux."""
 
 
-class KeptPorts:
+class PortReservations:
     """Reserves the ports of a cluster until it is stopped, so that no other cluster takes one
     before the brokers listen or while one of them is down.
 
@@ -28,31 +28,31 @@ class KeptPorts:
     def __init__(self) -> None:
         self._kept: dict[int, socket.socket | BinaryIO] = {}
 
-    def keep(self, port: int) -> bool:
+    def reserve(self, port: int) -> bool:
         """Reserve the port. False when another cluster has reserved it."""
         if port in self._kept:
             return True
         try:
-            self._kept[port] = _claim(claim_name(port))
+            self._kept[port] = _acquire_named_lock(port_lock_name(port))
         except OSError as error:
             return error.errno not in (errno.EADDRINUSE, errno.EWOULDBLOCK)
         return True
 
-    def give_up(self, port: int) -> None:
+    def release(self, port: int) -> None:
         if port in self._kept:
             self._kept.pop(port).close()
 
     def close(self) -> None:
         """Release all ports."""
         for port in list(self._kept):
-            self.give_up(port)
+            self.release(port)
 
 
-def claim_name(port: int) -> str:
+def port_lock_name(port: int) -> str:
     return f"kcluster-port-{port}"
 
 
-def _claim(name: str) -> socket.socket | BinaryIO:
+def _acquire_named_lock(name: str) -> socket.socket | BinaryIO:
     """Take this name until the result is closed. Raises OSError when another process has it."""
     if platform.IS_LINUX:
         claim = socket.socket(socket.AF_UNIX)
@@ -81,17 +81,17 @@ def port_problem(host: str, port: int, *, names_holder: bool = True) -> str | No
     Linux refuses an address when another program listens on the wildcard, and the other way round.
     macOS lets both listen (in_pcbbind in bsd/netinet/in_pcb.c of xnu), and each would get some of
     the connections. So both addresses are tried there."""
-    for address in (host,) if platform.IS_LINUX else (host, _counterpart(host)):
+    for address in (host,) if platform.IS_LINUX else (host, _overlapping_address(host)):
         error = _bind_error(address, port)
         if error is None or error.errno in ABSENT:
             continue
         if error.errno == errno.EADDRINUSE:
-            return f"is in use{port_holder(port) if names_holder else ''}"
+            return f"is in use{describe_port_owner(port) if names_holder else ''}"
         return f"cannot be used on {address}: {error.strerror}"
     return None
 
 
-def _counterpart(host: str) -> str:
+def _overlapping_address(host: str) -> str:
     """The loopback address for a wildcard, and the wildcard for any other address."""
     wildcard, loopback = ("::", "::1") if ":" in host else ("0.0.0.0", "127.0.0.1")
     return loopback if host == wildcard else wildcard
@@ -112,7 +112,7 @@ def _bind_error(host: str, port: int) -> OSError | None:
     return None
 
 
-def port_holder(port: int) -> str:
+def describe_port_owner(port: int) -> str:
     """The process that uses the port, as " (pid 812, java)". Empty when that cannot be found."""
     try:
         import psutil  # noqa: PLC0415 - takes 36 ms

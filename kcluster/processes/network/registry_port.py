@@ -13,7 +13,7 @@ from typing import Final
 
 from kcluster.errors import UsageError
 from kcluster.processes.network.listeners import all_hosts
-from kcluster.processes.network.ports import KeptPorts, port_holder, port_problem
+from kcluster.processes.network.ports import PortReservations, describe_port_owner, port_problem
 from kcluster.supervisor_client.find import ClusterFile
 from kcluster.supervisor_client.wording import ANY_PORT
 from kcluster.world.tcp.acceptor import ABSENT, BACKLOG
@@ -26,7 +26,7 @@ class RegistryPort:
     """The port of one cluster's registry. It is reserved until `close`."""
 
     def __init__(self) -> None:
-        self._kept_ports = KeptPorts()
+        self._kept_ports = PortReservations()
         self._sockets: list[socket.socket] = []
 
     def set_up(self, cluster: ClusterFile, others: Collection[int], *, is_any_port: bool) -> None:
@@ -34,27 +34,27 @@ class RegistryPort:
         port that is not among those of `others`, and store it. The same happens with `is_any_port`
         when the stored port is in use; otherwise that raises UsageError."""
         if port := cluster.registry_port:
-            problem = self._take(cluster, port)
+            problem = self._try_port(cluster, port)
             if problem is None:
                 return
             if not is_any_port:
-                what = f"port {port} {problem}{port_holder(port)}"
+                what = f"port {port} {problem}{describe_port_owner(port)}"
                 raise UsageError(what, "the schema registry needs it", ANY_PORT.text)
         for port in range(FIRST_PORT, 65536):
-            if port not in others and self._take(cluster, port) is None:
+            if port not in others and self._try_port(cluster, port) is None:
                 return
         raise UsageError(f"no free port above {FIRST_PORT}", "the schema registry needs one")
 
-    def _take(self, cluster: ClusterFile, port: int) -> str | None:
+    def _try_port(self, cluster: ClusterFile, port: int) -> str | None:
         """Reserve the port and listen on it. Returns why it cannot be used, or None on success."""
-        if not self._kept_ports.keep(port):
+        if not self._kept_ports.reserve(port):
             return "belongs to another cluster or to a broker"
-        if is_free(cluster, port):
+        if is_registry_port_free(cluster, port):
             cluster.registry_port = port
             with contextlib.suppress(OSError):  # another program has taken it in the meantime
                 self.listen(cluster)
                 return None
-        self._kept_ports.give_up(port)
+        self._kept_ports.release(port)
         return "is in use"
 
     def listen(self, cluster: ClusterFile) -> list[socket.socket]:
@@ -81,6 +81,6 @@ class RegistryPort:
         self._kept_ports.close()
 
 
-def is_free(cluster: ClusterFile, port: int) -> bool:
+def is_registry_port_free(cluster: ClusterFile, port: int) -> bool:
     """Whether the registry of this cluster could listen on the port."""
     return not any(port_problem(host, port, names_holder=False) for host in all_hosts(cluster))

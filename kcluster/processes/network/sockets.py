@@ -35,7 +35,7 @@ TRIES = 5
 
 
 class SocketDirectory:
-    """A locked socket directory. `make_sockets` creates it."""
+    """A locked socket directory. `make_socket_directory` creates it."""
 
     def __init__(self, path: Path, lock_fd: int) -> None:
         self.path = path
@@ -44,12 +44,12 @@ class SocketDirectory:
     def restore(self) -> bool:
         """Create the directory again if it was deleted. False when that is not possible, for
         example because another directory has its name."""
-        if _is_at(self._lock_fd, self.path):
+        if _still_has_path(self._lock_fd, self.path):
             return True
         with contextlib.suppress(OSError):
             self.path.parent.mkdir(parents=True, exist_ok=True)
             self.path.mkdir(mode=0o700)
-            lock_fd = _lock(self.path)
+            lock_fd = _lock_new_directory(self.path)
             if lock_fd is not None:
                 os.close(self._lock_fd)
                 self._lock_fd = lock_fd
@@ -61,15 +61,15 @@ class SocketDirectory:
         os.close(self._lock_fd)
 
 
-def make_sockets() -> SocketDirectory:
+def make_socket_directory() -> SocketDirectory:
     """Create a socket directory. Raises UsageError when there is no suitable place."""
-    for base in bases():
+    for base in socket_parent_dirs():
         if len(os.fsencode(base)) + 10 > SOCKET_PATH_MAX:
             continue
         with contextlib.suppress(OSError):
             for _ in range(TRIES):
                 path = Path(tempfile.mkdtemp(prefix=PREFIX, dir=base))
-                lock_fd = _lock(path)
+                lock_fd = _lock_new_directory(path)
                 if lock_fd is not None:
                     return SocketDirectory(path, lock_fd)
     raise UsageError(
@@ -77,9 +77,9 @@ def make_sockets() -> SocketDirectory:
     )
 
 
-def remove_abandoned() -> None:
+def remove_orphaned_sockets() -> None:
     """Remove the socket directories of this user's supervisors that have exited."""
-    for path in _directories(PREFIX):
+    for path in _owned_directories(PREFIX):
         with contextlib.suppress(OSError):
             lock_fd = platform.lock_directory(path)
             if lock_fd is not None:
@@ -95,7 +95,7 @@ def remove_old_sockets(path: str, supervisor_pid: int) -> None:
         shutil.rmtree(path, ignore_errors=True)
 
 
-def left_by_older_versions() -> list[Path]:
+def find_legacy_sockets() -> list[Path]:
     """Directories of older versions in which no process of this network namespace listens. They are
     not removed automatically, because a process in a container may use them."""
     try:
@@ -105,20 +105,20 @@ def left_by_older_versions() -> list[Path]:
     bound = {tuple(line.split("/")[-2:]) for line in lines}
     return sorted(
         path
-        for path in _directories(OLD_PREFIX)
+        for path in _owned_directories(OLD_PREFIX)
         if (path / "control").is_socket() and (path.name, "control") not in bound
     )
 
 
-def bases() -> list[str]:
+def socket_parent_dirs() -> list[str]:
     """Possible parents of the directory, the preferred one first."""
     places = (os.environ.get("KCLUSTER_SOCKETS"), tempfile.gettempdir(), "/tmp")
     return list(dict.fromkeys(place for place in places if place))
 
 
-def _directories(prefix: str) -> Iterator[Path]:
+def _owned_directories(prefix: str) -> Iterator[Path]:
     """Directories of this user whose names begin with `prefix`."""
-    for base in bases():
+    for base in socket_parent_dirs():
         with contextlib.suppress(OSError), os.scandir(base) as entries:
             for entry in entries:
                 if (
@@ -129,19 +129,19 @@ def _directories(prefix: str) -> Iterator[Path]:
                     yield Path(entry.path)
 
 
-def _lock(path: Path) -> int | None:
+def _lock_new_directory(path: Path) -> int | None:
     """Lock the directory and return the descriptor. None when another supervisor has removed the
-    new directory before it was locked: see `remove_abandoned`."""
+    new directory before it was locked: see `remove_orphaned_sockets`."""
     with contextlib.suppress(FileNotFoundError):
         lock_fd = platform.lock_directory(path)
-        if lock_fd is not None and _is_at(lock_fd, path):
+        if lock_fd is not None and _still_has_path(lock_fd, path):
             return lock_fd
         if lock_fd is not None:
             os.close(lock_fd)
     return None
 
 
-def _is_at(fd: int, path: Path) -> bool:
+def _still_has_path(fd: int, path: Path) -> bool:
     """Whether the open directory still has this path."""
     try:
         return os.path.samestat(os.fstat(fd), path.stat())

@@ -10,7 +10,7 @@ from random import SystemRandom
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.processes.datadir.token_keys import SETTING, TokenKeys
 from kcluster.processes.servers.server import ServerRuntime
-from kcluster.world.slow_work import SlowWork
+from kcluster.world.slow_work import SlowWorkThread
 
 SECRET_BYTES = 32
 
@@ -21,19 +21,19 @@ def require_authentication(core: BrokerCore, runtime: ServerRuntime, security_di
     has_tokens = "OAUTHBEARER" in core.state.security.mechanisms
     url = core.state.settings.text(SETTING) if has_tokens else ""
     try:
-        secret = salt_secret(security_dir)
+        secret = load_salt_secret(security_dir)
     except OSError as error:  # the broker also has to start on a full disk
         runtime.write_log(f"salts for unknown users will change at the next start: {error}")
         secret = os.urandom(SECRET_BYTES)
     core.require_authentication(
         SystemRandom(),
-        SlowWork(runtime.loop, runtime.post).begin,
+        SlowWorkThread(runtime.loop, runtime.post).begin,
         TokenKeys(url, runtime.write_log).read,
         secret.hex(),
     )
 
 
-def salt_secret(security_dir: Path) -> bytes:
+def load_salt_secret(security_dir: Path) -> bytes:
     """The secret from which all brokers of a cluster make up the salts of unknown users. The first
     broker that needs it writes it to a file. Raises OSError."""
     security_dir.mkdir(0o700, exist_ok=True)

@@ -7,16 +7,16 @@ import time
 from pathlib import Path
 from random import Random
 
-from kcluster.basics.model import address_text
+from kcluster.basics.model import format_address
 from kcluster.config import LONG_MAX, Settings
 from kcluster.core.broker.broker import BrokerCore
 from kcluster.core.turn import Turn
 from kcluster.processes.servers import recovering
-from kcluster.processes.servers.server import ServerArguments, ServerRuntime, main_of
-from kcluster.processes.servers.shutdown_marker import record_reported, restart_kind
+from kcluster.processes.servers.server import ServerArguments, ServerRuntime, server_main
+from kcluster.processes.servers.shutdown_marker import clear_lossy_mark, detect_restart_kind
 from kcluster.wire.bus.servers import Recovering
 from kcluster.world import platform
-from kcluster.world.descriptors import shares
+from kcluster.world.descriptors import divide_descriptors
 from kcluster.world.shortages import find_shortages
 from kcluster.world.tcp.kafka_server import KafkaServer
 
@@ -29,7 +29,7 @@ def run(arguments: ServerArguments) -> int:
     runtime = ServerRuntime(arguments)
     data_dir = Path(arguments.data_dir)
     boot_id = platform.boot_id(portable=arguments.is_portable)
-    restart = restart_kind(data_dir, boot_id)
+    restart = detect_restart_kind(data_dir, boot_id)
     settings = Settings(arguments.options)
     world = runtime.world
     world.server = KafkaServer(
@@ -37,12 +37,14 @@ def run(arguments: ServerArguments) -> int:
         runtime.loop,
         world.disk,
         request_bytes_max=settings.int("socket.request.max.bytes"),
-        queued_bytes_max=limit(settings.int("queued.max.request.bytes") or -1),
+        queued_bytes_max=negative_as_unlimited(settings.int("queued.max.request.bytes") or -1),
         connections_max=lambda: settings.int("max.connections"),
-        descriptors_max=lambda: shares(platform.file_limit()).clients,
-        idle_ms=limit(settings.int("connections.max.idle.ms")),
+        descriptors_max=lambda: divide_descriptors(platform.file_limit()).clients,
+        idle_ms=negative_as_unlimited(settings.int("connections.max.idle.ms")),
         has_authentication=bool(arguments.security.mechanisms),
-        authentication_bytes_max=limit(settings.int("sasl.server.max.receive.size")),
+        authentication_bytes_max=negative_as_unlimited(
+            settings.int("sasl.server.max.receive.size")
+        ),
         say=runtime.write_log,
     )
     if arguments.follows_silent_end:
@@ -51,7 +53,7 @@ def run(arguments: ServerArguments) -> int:
         world.server.acceptor.close()
     if arguments.security.has_tls:
         _use_tls(world.server, arguments, settings)
-    settings.identity = identity(arguments)
+    settings.identity = identity_settings(arguments)
     core = BrokerCore(
         arguments.id,
         arguments.incarnation,
@@ -87,52 +89,55 @@ def run(arguments: ServerArguments) -> int:
 
     def check_registration() -> None:
         if core.epoch >= 0:
-            record_reported(data_dir, boot_id)
+            clear_lossy_mark(data_dir, boot_id)
         else:
             runtime.loop.call_later(REGISTRATION_POLL_S, check_registration)
 
     if restart == "lossy":
         runtime.loop.call_later(REGISTRATION_POLL_S, check_registration)
 
-    def start(turn: Turn) -> None:
-        def report(done_bytes: int, total_bytes: int) -> None:
+    def start_core(turn: Turn) -> None:
+        def report_recovery(done_bytes: int, total_bytes: int) -> None:
             runtime.send_to_supervisor(
                 Recovering(arguments.id, arguments.incarnation, done_bytes, total_bytes)
             )
 
-        with recovering.report_progress(world.disk, data_dir, report):
+        with recovering.report_progress(world.disk, data_dir, report_recovery):
             core.start(turn)
 
-    return runtime.run(core, begin=start, stood_still_ms=settings.int("broker.session.timeout.ms"))
+    return runtime.run(
+        core, begin=start_core, stood_still_ms=settings.int("broker.session.timeout.ms")
+    )
 
 
 def _use_tls(server: KafkaServer, arguments: ServerArguments, settings: Settings) -> None:
-    from kcluster.config.principal_rules import parse_rules, user_of  # noqa: PLC0415 - rarely used
+    from kcluster.config.principal_rules import parse_rules, user_of_subject  # noqa: PLC0415 - rarely used
     from kcluster.wire.certificate_names import subject_of  # noqa: PLC0415
-    from kcluster.world.tcp.handshakes import Certificates  # noqa: PLC0415
+    from kcluster.world.tcp.handshakes import BrokerTlsConfig  # noqa: PLC0415
 
     # As in Kafka (ChannelBuilders.create), clients that authenticate show no certificate.
     client_auth = "none" if arguments.security.mechanisms else settings.text("ssl.client.auth")
     # Stored rules may be invalid. They then refuse certificates, and do not stop the broker.
     rules = settings.text("ssl.principal.mapping.rules")
-    server.encrypt(
-        Certificates(Path(arguments.security_dir), client_auth),
-        lambda certificate: user_of(parse_rules(rules), subject_of(certificate)),
+    server.enable_tls(
+        BrokerTlsConfig(Path(arguments.security_dir), client_auth),
+        lambda certificate: user_of_subject(parse_rules(rules), subject_of(certificate)),
     )
 
 
-def limit(value: int) -> int:
+def negative_as_unlimited(value: int) -> int:
     """Convert a Kafka setting in which a negative number means no limit."""
     return value if value >= 0 else LONG_MAX
 
 
-def identity(arguments: ServerArguments) -> dict[str, str]:
+def identity_settings(arguments: ServerArguments) -> dict[str, str]:
     """Return the broker settings that follow from the process arguments, such as `node.id` and
     `listeners`, for `Settings.identity`."""
     protocol = arguments.security.protocol
-    listeners = [f"{protocol}://{address_text(bind.host, bind.port)}" for bind in arguments.binds]
+    listeners = [f"{protocol}://{format_address(bind.host, bind.port)}" for bind in arguments.binds]
+    address = format_address(arguments.advertise, arguments.port)
     return {
-        "advertised.listeners": f"{protocol}://{address_text(arguments.advertise, arguments.port)}",
+        "advertised.listeners": f"{protocol}://{address}",
         "broker.id": str(arguments.id),
         "broker.rack": arguments.rack,
         "listeners": ",".join(listeners),
@@ -143,4 +148,4 @@ def identity(arguments: ServerArguments) -> dict[str, str]:
 
 
 if __name__ == "__main__":
-    main_of(run)
+    server_main(run)

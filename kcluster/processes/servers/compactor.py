@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import os
 
-from kcluster.core.log.compaction.cleaning import carry_out
+from kcluster.core.log.compaction.cleaning import run_compactor
 from kcluster.core.turn import Synced
 from kcluster.errors import DiskError
-from kcluster.processes.servers.server import ServerArguments, main_of
+from kcluster.processes.servers.server import ServerArguments, server_main
 from kcluster.world import platform
 from kcluster.world.disk import RealDisk
 
@@ -29,11 +29,11 @@ The compactor then works for as long as it has rested, up to this time."""
 
 def run(arguments: ServerArguments) -> int:
     platform.name_process(f"kc-compact-{arguments.id}")
-    platform.give_way()
+    platform.lower_priority()
     disk = RealDisk(arguments.data_dir, portable=arguments.is_portable)
-    disk.on_synced = _synced
-    with platform.in_slices(WORK_S, REST_S, LONGEST_S):
-        for operation in carry_out(disk):
+    disk.on_synced = _raise_on_sync_error
+    with platform.run_with_pauses(WORK_S, REST_S, LONGEST_S):
+        for operation in run_compactor(disk):
             if os.getppid() != arguments.parent:
                 # Some systems do not end the children of a process with it.
                 return EXIT_ORPHANED
@@ -45,7 +45,7 @@ def run(arguments: ServerArguments) -> int:
     return 0
 
 
-def _synced(event: Synced) -> None:
+def _raise_on_sync_error(event: Synced) -> None:
     """Raise DiskError if a sync has failed. `RealDisk` calls this directly, because this process
     has no event loop."""
     if event.errno:
@@ -53,4 +53,4 @@ def _synced(event: Synced) -> None:
 
 
 if __name__ == "__main__":
-    main_of(run)
+    server_main(run)

@@ -7,7 +7,7 @@ from random import Random
 
 from kcluster.config import Settings
 from kcluster.core.controller.controller import ControllerCore
-from kcluster.processes.servers.server import ServerArguments, ServerRuntime, main_of
+from kcluster.processes.servers.server import ServerArguments, ServerRuntime, server_main
 from kcluster.world import platform
 
 
@@ -28,12 +28,14 @@ def run(arguments: ServerArguments) -> int:
     if arguments.security.mechanisms:
         from kcluster.processes.servers import first_user  # noqa: PLC0415 - rarely needed
 
-        core.first_users = lambda image: first_user.missing(image, Path(arguments.security_dir))
+        core.first_users = lambda image: first_user.missing_admin_records(
+            image, Path(arguments.security_dir)
+        )
     # The first turn loads the metadata log, so there is nothing to begin with.
-    return runtime.run(core, begin=lambda turn: None, stood_still_ms=unnoticed_ms(settings))
+    return runtime.run(core, begin=lambda turn: None, stood_still_ms=tolerated_stall_ms(settings))
 
 
-def unnoticed_ms(settings: Settings) -> int:
+def tolerated_stall_ms(settings: Settings) -> int:
     """Return how long the controller may be stalled before it restarts the session timeouts of all
     brokers.
 
@@ -44,4 +46,4 @@ def unnoticed_ms(settings: Settings) -> int:
 
 
 if __name__ == "__main__":
-    main_of(run)
+    server_main(run)

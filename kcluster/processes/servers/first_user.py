@@ -20,12 +20,12 @@ from kcluster.supervisor_client.passwords import (
 )
 
 
-def missing(image: ClusterImage, security_dir: Path) -> list[Record]:
+def missing_admin_records(image: ClusterImage, security_dir: Path) -> list[Record]:
     """Return the metadata records that create the user `admin`, or none if the cluster has this
     user. The password is the one in its file, or a new one, which is written there."""
     if ADMIN in image.credentials:
         return []
-    from kcluster.core.sasl.scram import ITERATIONS, SALT_BYTES, credential_of, salted_password  # noqa: PLC0415 - only at the first start
+    from kcluster.core.sasl.scram import ITERATIONS, SALT_BYTES, derive_credential, salted_password  # noqa: PLC0415 - only at the first start
 
     password = read_password(security_dir, ADMIN)
     if password is None:
@@ -35,6 +35,6 @@ def missing(image: ClusterImage, security_dir: Path) -> list[Record]:
     for mechanism in ScramMechanism:
         salt = os.urandom(SALT_BYTES)
         salted = salted_password(password, salt, ITERATIONS, mechanism)
-        credential = credential_of(salted, salt, ITERATIONS, mechanism)
+        credential = derive_credential(salted, salt, ITERATIONS, mechanism)
         records.append(ScramCredentialChanged(ADMIN, mechanism, credential))
     return records

@@ -35,19 +35,19 @@ class RecoveryProgress(msgspec.Struct, eq=False, dict=True):
     def __post_init__(self) -> None:
         self._next_s = self._clock() + REPORT_S
 
-    def reads(self, path: str, position: int, size: int) -> None:
+    def on_read(self, path: str, position: int, size: int) -> None:
         now = self._clock()
         if now < self._next_s:
             return
         if not self._begins:
-            self._measure()
+            self._measure_segments()
         self._next_s = now + REPORT_S
         if (begin := self._begins.get(path)) is not None:
             # Recovery may read a batch twice, and the reported progress must not fall.
             self._done = max(self._done, min(begin + position + size, self._total))
         self._report(self._done, self._total)
 
-    def _measure(self) -> None:
+    def _measure_segments(self) -> None:
         for path in sorted(self._directory.glob("*/*.log")):
             self._begins[str(path.relative_to(self._directory))] = self._total
             self._total += path.stat().st_size
@@ -61,11 +61,11 @@ def report_progress(
     progress = RecoveryProgress(directory, report)
     read = disk.read
 
-    def watched(path: str, position: int, size: int) -> bytes:
-        progress.reads(path, position, size)
+    def read_and_report(path: str, position: int, size: int) -> bytes:
+        progress.on_read(path, position, size)
         return read(path, position, size)
 
-    disk.read = watched  # type: ignore[method-assign]
+    disk.read = read_and_report  # type: ignore[method-assign]
     try:
         yield
     finally:

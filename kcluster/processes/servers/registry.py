@@ -14,7 +14,7 @@ import threading
 from pathlib import Path
 from typing import Final
 
-from kcluster.processes.servers.server import ServerArguments, main_of
+from kcluster.processes.servers.server import ServerArguments, server_main
 from kcluster.world import platform
 
 LISTENERS_MAX: Final = 253
@@ -26,7 +26,7 @@ EXIT_ORPHANED: Final = 1
 def run(arguments: ServerArguments) -> int:
     platform.name_process("kc-registry")
     log = logging.StreamHandler()
-    log.setFormatter(_LogLines())
+    log.setFormatter(_TimestampFormatter())
     logging.basicConfig(level=logging.INFO, handlers=[log])
     supervisor = socket.socket(socket.AF_UNIX)
     supervisor.connect(arguments.endpoint)
@@ -42,14 +42,14 @@ def run(arguments: ServerArguments) -> int:
     allowed = cluster.options.get("schema.registry.allowed.hosts", "")
     gate = None
     if cluster.security != Security():
-        from kcluster.registry.access import Gate  # noqa: PLC0415 - it imports ssl
+        from kcluster.registry.access import RegistryAccessControl  # noqa: PLC0415 - it imports ssl
 
-        gate = Gate(directory, cluster)
+        gate = RegistryAccessControl(directory, cluster)
 
     _, descriptors, _, _ = socket.recv_fds(supervisor, 1, LISTENERS_MAX)
-    threading.Thread(target=_end_with, args=(supervisor,), daemon=True).start()
+    threading.Thread(target=_exit_with_supervisor, args=(supervisor,), daemon=True).start()
 
-    def ready() -> None:
+    def report_ready() -> None:
         logging.getLogger("kcluster.registry").info("serves %s", cluster.registry_url)
         supervisor.sendall(b".")
 
@@ -58,13 +58,13 @@ def run(arguments: ServerArguments) -> int:
         # As the cluster's owner, over ZeroMQ, to which no authentication, ACL or quota applies.
         lambda: Target(cluster=cluster.name),
         tls=gate.tls if gate is not None else None,
-        check=gate.check if gate is not None else None,
+        check=gate.check_request if gate is not None else None,
         names=[*cluster.hosts, cluster.advertise, *allowed.split(",")],
-        on_ready=ready,
+        on_ready=report_ready,
     )
 
 
-def _end_with(supervisor: socket.socket) -> None:
+def _exit_with_supervisor(supervisor: socket.socket) -> None:
     """Exit when the supervisor has exited, also on systems where the kernel does not enforce
     that."""
     try:
@@ -73,7 +73,7 @@ def _end_with(supervisor: socket.socket) -> None:
         os._exit(EXIT_ORPHANED)
 
 
-class _LogLines(logging.Formatter):
+class _TimestampFormatter(logging.Formatter):
     """Begins each message with the time in ms, by which `kcluster logs` merges the logs."""
 
     def format(self, record: logging.LogRecord) -> str:
@@ -81,4 +81,4 @@ class _LogLines(logging.Formatter):
 
 
 if __name__ == "__main__":
-    main_of(run)
+    server_main(run)

@@ -27,7 +27,7 @@ from kcluster.core import traces
 from kcluster.core.traces import Trace
 from kcluster.core.turn import Core, Event, Received, Send, Turn
 from kcluster.errors import KclusterError, UsageError
-from kcluster.processes.datadir.small_files import make_private, write_lock
+from kcluster.processes.datadir.small_files import acquire_lock_file, make_private
 from kcluster.processes.inherited import reset_signals
 from kcluster.processes.supervisor.server_process import EXIT_REFUSED
 from kcluster.wire.bus.faults import FaultsSet, SetFaults
@@ -87,7 +87,7 @@ class ServerArguments(msgspec.Struct, frozen=True):
     """Whether to use the fall-backs for systems other than Linux: there, and in tests."""
 
 
-def enter(arguments: ServerArguments) -> None:
+def set_up_process(arguments: ServerArguments) -> None:
     """Set up a new process. Must be called before anything else."""
     platform.new_session()
     is_killed_with_parent = not arguments.is_portable and platform.die_with_parent(arguments.parent)
@@ -99,7 +99,7 @@ def enter(arguments: ServerArguments) -> None:
     platform.keep_freed_memory()
 
 
-class StoppingCore(Core, Protocol):
+class StoppableCore(Core, Protocol):
     """A state machine that says when its process may exit."""
 
     @property
@@ -118,7 +118,7 @@ class ServerRuntime:
         lock = platform.lock_directory(directory)
         if lock is None:
             raise UsageError(f"{arguments.data_dir} is in use by another process")
-        self._locks = lock, write_lock(directory / "lock")
+        self._locks = lock, acquire_lock_file(directory / "lock")
         self.loop = new_loop()
         self.log = TraceLog(arguments.log_path)
         self.bus = Bus(
@@ -156,7 +156,7 @@ class ServerRuntime:
 
     def run(
         self,
-        core: StoppingCore,
+        core: StoppableCore,
         begin: Callable[[Turn], None] | None,
         stood_still_ms: int,
     ) -> int:
@@ -174,7 +174,7 @@ class ServerRuntime:
             self.world,
             self.loop,
             stood_still_ms=stood_still_ms,
-            on_bug=self._bug,
+            on_bug=self._exit_on_fatal_error,
             after_turn=after_turn,
         )
         self._driver = driver
@@ -183,7 +183,7 @@ class ServerRuntime:
         driver.start(begin)
         if arguments.is_portable:
             self.loop.call_later(PARENT_POLL_S, self._check_parent)
-        TurnDriver.freeze()
+        TurnDriver.freeze_gc()
         if not core.has_stopped:
             self.loop.run_forever()
         driver.stop()
@@ -195,9 +195,9 @@ class ServerRuntime:
         self.bus.send([Send(SUPERVISOR, message)])
 
     def _set_faults(self, message: SetFaults) -> None:
-        from kcluster.world.faults import carry_out  # noqa: PLC0415 - rarely needed
+        from kcluster.world.faults import apply_faults  # noqa: PLC0415 - rarely needed
 
-        carry_out(self.world, message.faults)
+        apply_faults(self.world, message.faults)
         self.send_to_supervisor(FaultsSet(message.revision))
 
     def _send_traces(self, wall_ms: int, emitted: Sequence[Trace]) -> None:
@@ -209,7 +209,7 @@ class ServerRuntime:
         """SIGTERM causes a controlled shutdown, as the message `Stop` of the supervisor does."""
         self.post(Received(SUPERVISOR, self.arguments.supervisor.incarnation, Stop(True)))
 
-    def _bug(self, error: BaseException) -> None:
+    def _exit_on_fatal_error(self, error: BaseException) -> None:
         """Report an unexpected error and exit at once. Acknowledged records are on disk
         already, and nothing that the failed turn has computed may be sent."""
         is_refused = isinstance(error, UsageError)
@@ -228,11 +228,11 @@ class ServerRuntime:
         self.loop.call_later(PARENT_POLL_S, self._check_parent)
 
 
-def leave(run: Callable[[ServerArguments], int], arguments: ServerArguments) -> int:
+def run_server(run: Callable[[ServerArguments], int], arguments: ServerArguments) -> int:
     """Set up the process, run the server, and return its exit code. Errors are written to its
     log."""
     try:
-        enter(arguments)
+        set_up_process(arguments)
         return run(arguments)
     except (KclusterError, OSError) as error:
         print(f"cannot run: {error}", file=sys.stderr, flush=True)  # noqa: T201 - its log
@@ -243,11 +243,11 @@ def leave(run: Callable[[ServerArguments], int], arguments: ServerArguments) -> 
         return EXIT_BUG
 
 
-def main_of(run: Callable[[ServerArguments], int]) -> None:
+def server_main(run: Callable[[ServerArguments], int]) -> None:
     """`python -m kcluster.processes.<server> <arguments as JSON>` starts a server without a
     zygote."""
     arguments = msgspec.json.decode(sys.argv[1], type=ServerArguments)
-    code = leave(run, arguments)
+    code = run_server(run, arguments)
     sys.stderr.flush()
     os._exit(code)
 

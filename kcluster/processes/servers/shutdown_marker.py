@@ -20,12 +20,12 @@ BOOT_ID_FILE = ".kcluster_boot_id"
 _LOSSY = "\nlossy"
 
 
-def restart_kind(directory: Path, boot_id: str) -> str:
+def detect_restart_kind(directory: Path, boot_id: str) -> str:
     """Return how the broker last stopped: "clean", "crash" (only the process died) or "lossy"
     (unsynced data may be lost). Call it once at each start, while the directory is locked. The
     broker removes the marker before it writes anything else.
 
-    The result stays lossy at further starts until `record_reported` is called. Otherwise a broker
+    The result stays lossy at further starts until `clear_lossy_mark` is called. Otherwise a broker
     that ends before it has registered would be trusted at its next start (INV-11)."""
     boot_file = directory / BOOT_ID_FILE
     marker = directory / CLEAN_MARKER
@@ -46,13 +46,13 @@ def restart_kind(directory: Path, boot_id: str) -> str:
     return kind
 
 
-def distrust(directory: Path) -> None:
+def mark_possibly_lossy(directory: Path) -> None:
     """Make the next start count as lossy, unless the broker was stopped cleanly. Used for copies of
     a cluster, whose files may have changed while they were copied."""
     (directory / BOOT_ID_FILE).unlink(missing_ok=True)
 
 
-def record_reported(directory: Path, boot_id: str) -> None:
+def clear_lossy_mark(directory: Path, boot_id: str) -> None:
     """Stop treating further starts as lossy. Call this when the controller has recorded that the
     broker's restart was lossy."""
     replace_file(directory / BOOT_ID_FILE, boot_id.encode(), durable=True)

@@ -42,7 +42,7 @@ import msgspec
 
 from kcluster.basics import interpreter
 from kcluster.processes.inherited import close_input_and_output
-from kcluster.processes.servers.server import ServerArguments, leave
+from kcluster.processes.servers.server import ServerArguments, run_server
 from kcluster.world import platform
 from kcluster.world.turn_driver import EXIT_BUG
 
@@ -129,7 +129,7 @@ def _serve_requests(
         for line in lines:
             match _decoder.decode(line):
                 case Speak(log_path):
-                    _redirect(log_path, 2)
+                    _redirect_to_log(log_path, 2)
                 case Start() as start:
                     importlib.import_module(start.entry)
                     if start.arguments.security.has_tls:
@@ -144,10 +144,10 @@ def _serve_requests(
                         pid = children.start(start)
                     except OSError:
                         pid = 0
-                    respond(channel, Started(pid))
+                    send_to_supervisor(channel, Started(pid))
 
 
-def respond(channel: socket.socket, message: Started | Ended) -> None:
+def send_to_supervisor(channel: socket.socket, message: Started | Ended) -> None:
     channel.sendall(msgspec.json.encode(message) + b"\n")
 
 
@@ -170,8 +170,8 @@ class OrphanedChildren:
                 middle = os.getpid()
                 pid = os.fork()
                 if pid == 0:
-                    self._await_parent(middle)
-                    _become(start)
+                    self._await_reparenting(middle)
+                    _become_server(start)
                 os.write(writer, str(pid).encode())
             finally:
                 os._exit(0)
@@ -181,7 +181,7 @@ class OrphanedChildren:
         os.waitpid(middle, 0)
         return pid
 
-    def _await_parent(self, middle: int) -> None:
+    def _await_reparenting(self, middle: int) -> None:
         while (parent := os.getppid()) != self._supervisor:
             if parent != middle:
                 os._exit(1)  # the supervisor has ended
@@ -209,22 +209,22 @@ class GuardedChildren:
         both = [channel.fileno(), self._signals]
         while channel.fileno() not in select.select(both, [], [])[0]:
             os.read(self._signals, READ_BYTES)
-            self._report_ends()
+            self._report_exits()
 
-    def _report_ends(self) -> None:
+    def _report_exits(self) -> None:
         while self._pids:
             pid, status = os.waitpid(-1, os.WNOHANG)
             if not pid:
                 return
             self._pids.discard(pid)
-            respond(self._channel, Ended(pid, status))
+            send_to_supervisor(self._channel, Ended(pid, status))
 
     def start(self, start: Start) -> int:
         if start.may_fork and platform.may_fork():
             pid = os.fork()
             if pid == 0:
                 signal.set_wakeup_fd(-1)
-                _become(start)
+                _become_server(start)
         else:
             pid = start_interpreter(start.entry, start.arguments)
         self._pids.add(pid)
@@ -232,19 +232,19 @@ class GuardedChildren:
 
     def close(self) -> None:
         """Kill all servers. Their pids cannot belong to other programs, because a process keeps its
-        pid until `_report_ends` has collected its status."""
+        pid until `_report_exits` has collected its status."""
         for pid in self._pids:
             os.kill(pid, signal.SIGKILL)
 
 
-def _become(start: Start) -> NoReturn:
+def _become_server(start: Start) -> NoReturn:
     """Turn this process, which was just forked, into the server."""
     code = EXIT_BUG
     try:
         gc.enable()
-        _redirect(start.arguments.log_path, 1, 2)
+        _redirect_to_log(start.arguments.log_path, 1, 2)
         os.closerange(3, 256)
-        code = leave(importlib.import_module(start.entry).run, start.arguments)
+        code = run_server(importlib.import_module(start.entry).run, start.arguments)
         sys.stdout.flush()
         sys.stderr.flush()
     except BaseException:
@@ -256,24 +256,24 @@ def _become(start: Start) -> NoReturn:
 def start_interpreter(entry: str, arguments: ServerArguments) -> int:
     """Start a server that shares nothing with this process. The caller has to collect its exit
     status."""
-    command = interpreter.command(entry, msgspec.json.encode(arguments).decode())
+    command = interpreter.python_command(entry, msgspec.json.encode(arguments).decode())
     with Path(arguments.log_path).open("ab") as log:
         return _start_process(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
-def start_itself(channel: socket.socket, entries: Sequence[str]) -> int:
+def spawn_zygote(channel: socket.socket, entries: Sequence[str]) -> int:
     """Start the guard as a new interpreter, when the supervisor may not fork it."""
-    command = interpreter.command(__name__, str(channel.fileno()), *entries)
+    command = interpreter.python_command(__name__, str(channel.fileno()), *entries)
     return _start_process(command, pass_fds=[channel.fileno()])
 
 
 def _start_process(command: Sequence[str], **options: Any) -> int:
-    process = subprocess.Popen(command, env=interpreter.environment(), **options)
+    process = subprocess.Popen(command, env=interpreter.child_environment(), **options)
     process.returncode = 0  # `Popen` must not collect it
     return process.pid
 
 
-def _redirect(log_path: str, *descriptors: int) -> None:
+def _redirect_to_log(log_path: str, *descriptors: int) -> None:
     log = os.open(log_path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
     for descriptor in descriptors:
         os.dup2(log, descriptor)

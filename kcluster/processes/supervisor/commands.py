@@ -15,17 +15,17 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR, REGISTRY, process_of_id
+from kcluster.basics.model import COORDINATOR, REGISTRY, bus_address_of_id
 from kcluster.errors import InvalidInput, NotFound, NotRunning, UsageError
 from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.servers.server import FAULT_INJECTION, has_faulty_disks
 from kcluster.processes.supervisor.clock import ClockCommands
 from kcluster.processes.supervisor.event_texts import Fields
 from kcluster.processes.supervisor.server_process import ServerProcess
-from kcluster.processes.supervisor.snapshots import Snapshots
+from kcluster.processes.supervisor.snapshots import SnapshotCommands
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.processes.supervisor.waiting import now_ms
-from kcluster.supervisor_client.process_commands import process_names, words_of
+from kcluster.supervisor_client.process_commands import format_process_command, process_names
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import DiskFault, LinkFault
@@ -39,18 +39,20 @@ EVENTS_KEPT = 10_000
 are in the journal."""
 
 
-class Commands:
+class CommandHandler:
     """Carries out commands on a supervisor. `ended` is set when the cluster has been stopped."""
 
     def __init__(self, supervisor: Supervisor) -> None:
         self._supervisor = supervisor
         self._events: deque[ClusterEvent] = deque(maxlen=EVENTS_KEPT)
         self.on_events: Callable[[Sequence[ClusterEvent]], None] = lambda events: None
-        self._snapshots = Snapshots(supervisor)
+        self._snapshots = SnapshotCommands(supervisor)
         self._clock = ClockCommands(supervisor, self.events_after)
         self.ended = asyncio.Event()
         supervisor.on_events = self._add_events
-        supervisor.faults.on_over = lambda number: supervisor.spawn(self._fault_over(number))
+        supervisor.faults.on_over = lambda number: supervisor.spawn(
+            self._heal_expired_fault(number)
+        )
 
     def events_after(self, seq: int) -> list[ClusterEvent]:
         """Events with a higher sequence number, as far as they are in memory."""
@@ -64,46 +66,46 @@ class Commands:
         """Run a command and return its response. A UsageError or a failed start becomes a `Refused`
         response."""
         try:
-            return await self._carry_out(command)
+            return await self._dispatch_command(command)
         except UsageError as error:
-            return c.Refused.of(error)
+            return c.Refused.from_error(error)
         except StartFailed as failed:
-            return self._not_started(failed)
+            return self._start_failure_response(failed)
 
-    async def _carry_out(self, command: c.Command) -> c.Response:
+    async def _dispatch_command(self, command: c.Command) -> c.Response:
         supervisor = self._supervisor
         if supervisor.phase == "stopping" and not isinstance(command, c.Describe | c.Down):
-            raise NotRunning("the cluster is being stopped", "", self._hint("up"))
+            raise NotRunning("the cluster is being stopped", "", self._command_hint("up"))
         if ids := getattr(command, "ids", None):
-            ids = [process_of_id(id, supervisor.processes) for id in ids]
-            self._check_known([*ids, *getattr(command, "paused", ())])
+            ids = [bus_address_of_id(id, supervisor.processes) for id in ids]
+            self._check_ids_exist([*ids, *getattr(command, "paused", ())])
             command = msgspec.structs.replace(command, ids=ids)
         match command:
             case c.Describe() | c.Watch():
                 return self.describe()
             case c.Kill():
-                return await self._kill(command)
+                return await self._kill_processes(command)
             case c.Start():
-                return await self._start(command)
+                return await self._start_processes(command)
             case c.Stop():
-                return await self._stop(command)
+                return await self._stop_processes(command)
             case c.Restart():
-                await self._stop(c.Stop(command.ids, command.timeout_ms))
-                return await self._start(c.Start(command.ids, command.timeout_ms))
+                await self._stop_processes(c.Stop(command.ids, command.timeout_ms))
+                return await self._start_processes(c.Start(command.ids, command.timeout_ms))
             case c.Pause():
-                return self._pause(command)
+                return self._pause_processes(command)
             case c.Resume():
-                return self._resume(command)
+                return self._resume_processes(command)
             case c.SetFault():
                 return await self._set_fault(command)
             case c.Heal():
-                return await self._heal(command)
+                return await self._heal_faults(command)
             case c.DescribeFault():
                 return supervisor.faults.describe(command.number)
             case c.AddBroker():
-                return await self._add(command)
+                return await self._add_broker(command)
             case c.RemoveBroker():
-                return await self._remove(command)
+                return await self._remove_brokers(command)
             case c.SaveSnapshot() | c.RestoreSnapshot():
                 return await self._snapshots.carry_out(command)
             case c.AdvanceClock():
@@ -115,12 +117,16 @@ class Commands:
             case c.Follow():
                 return c.NewEvents(self.events_after(command.after))
 
-    def working(self) -> c.Working:
+    def startup_progress(self) -> c.Working:
         """The progress of brokers that recover their logs, or wait for the end of a session."""
         supervisor = self._supervisor
         running = [process for process in supervisor.processes.values() if process.has_process]
         return c.Working(
-            [c.Recovery(broker.id, *broker.recovered) for broker in running if broker.recovered],
+            [
+                c.BrokerRecovery(broker.id, *broker.recovered)
+                for broker in running
+                if broker.recovered
+            ],
             {
                 broker.id: left_ms
                 for broker in running
@@ -171,7 +177,7 @@ class Commands:
 
     # --- commands -------------------------------------------------------------------------
 
-    async def _kill(self, command: c.Kill) -> c.Done:
+    async def _kill_processes(self, command: c.Kill) -> c.Done:
         supervisor = self._supervisor
         processes = supervisor.processes
         self._require_running(command.ids)
@@ -181,28 +187,28 @@ class Commands:
             raise InvalidInput(
                 "only a broker can be killed silently",
                 "no process acts on the end of the coordinator",
-                self._hint("kill-broker --coordinator"),
+                self._command_hint("kill-broker --coordinator"),
             )
         paused = [processes[id] for id in command.paused if processes[id].state == "running"]
         if not paused:
-            return await self._signal(command)
+            return await self._signal_processes(command)
         # The kernel accepts messages for a paused process. Without the fault, the process would
         # read them when it goes on, until it comes to the message that their sender has died.
         link = LinkFault(command.ids, [peer.id for peer in paused], is_one_way=True, drop=True)
         fault = supervisor.faults.begin(link, None)
         try:
-            await supervisor.faults.confirmed()
+            await supervisor.faults.await_confirmation()
             for process in paused:
                 if process.state == "running":
                     supervisor.pause(process, None)
             await asyncio.sleep(command.paused_ms / 1000)
-            return await self._signal(command)
+            return await self._signal_processes(command)
         finally:
             supervisor.faults.end([fault.number], "FaultEnded", "ended with the kill")
             for process in paused:
                 self._resume_if_paused(process)
 
-    async def _signal(self, command: c.Kill) -> c.Done:
+    async def _signal_processes(self, command: c.Kill) -> c.Done:
         supervisor = self._supervisor
         processes = supervisor.processes
         is_deadly = command.signal in DEADLY
@@ -214,7 +220,7 @@ class Commands:
             process.ends_silently |= command.is_silent and id != COORDINATOR
             if command.loses_power:
                 supervisor.lose_power(process)
-            moments.append(_moment("signalled", process))
+            moments.append(_event_timestamp("signalled", process))
             supervisor.signal(process, command.signal)
             name = signal.Signals(command.signal).name
             at_ns = moments[-1].monotonic_ns
@@ -227,46 +233,46 @@ class Commands:
         deadline = now_ms() + command.timeout_ms
         for id in command.ids:
             if await supervisor.wait_ended([id], deadline):
-                moments.append(_death(processes[id]))
-                await supervisor.power_is_lost(id)
+                moments.append(_exit_timestamp(processes[id]))
+                await supervisor.await_power_loss(id)
                 if command.restart_after_ms is not None:
                     supervisor.restart_later(id, command.restart_after_ms)
         return c.Done(command.ids, moments)
 
-    async def _start(self, command: c.Start) -> c.Done:
+    async def _start_processes(self, command: c.Start) -> c.Done:
         supervisor = self._supervisor
         deadline = now_ms() + command.timeout_ms
         started = [supervisor.processes[id] for id in command.ids]
         for process in started:
             if process.state == "paused":
-                hint = self._hint(words_of(c.Resume([process.id])))
+                hint = self._command_hint(format_process_command(c.Resume([process.id])))
                 raise UsageError(f"{process_name(process.id)} is paused, not stopped", "", hint)
-        if late := await self._await_ends(started, deadline):
+        if late := await self._await_exits(started, deadline):
             raise StartFailed(supervisor.processes[late[0]], "it is still being stopped")
         under_way = [process.id for process in started if process.state == "starting"]
         if supervisor.phase == "stopping":
-            raise NotRunning("the cluster is being stopped", "", self._hint("up"))
-        await self._launch(started)
-        moments = [_moment("started", process) for process in started]
+            raise NotRunning("the cluster is being stopped", "", self._command_hint("up"))
+        await self._launch_missing(started)
+        moments = [_event_timestamp("started", process) for process in started]
         if command.waits_until_ready:
             for process in started:
                 try:
-                    await supervisor.ready(process, deadline, command.timeout_ms)
+                    await supervisor.await_ready(process, deadline, command.timeout_ms)
                 except StartFailed:
                     if process.id not in under_way or process.state in ("killed", "stopped"):
                         raise
                     # The failed start had begun before this command. Its cause may be gone by now,
                     # so try once more.
-                    await self._launch([process])
-                    await supervisor.ready(process, deadline, command.timeout_ms)
-                moments.append(_moment("ready", process))
+                    await self._launch_missing([process])
+                    await supervisor.await_ready(process, deadline, command.timeout_ms)
+                moments.append(_event_timestamp("ready", process))
         return c.Done(command.ids, moments)
 
-    async def _launch(self, processes: Sequence[ServerProcess]) -> None:
+    async def _launch_missing(self, processes: Sequence[ServerProcess]) -> None:
         """Start the processes that neither run nor are being started."""
         await asyncio.gather(*map(self._supervisor.launch_if_ended, processes))
 
-    async def _await_ends(
+    async def _await_exits(
         self, processes: Sequence[ServerProcess], deadline: int | None
     ) -> list[int]:
         """Wait for the exits that commands have requested, and return the ids of the processes that
@@ -276,7 +282,7 @@ class Commands:
             processes, lambda process: not process.is_ending, deadline
         )
 
-    async def _stop(self, command: c.Stop, fields: Fields | None = None) -> c.Done:
+    async def _stop_processes(self, command: c.Stop, fields: Fields | None = None) -> c.Done:
         """Stop processes. `fields` are added to the event about each of them."""
         supervisor = self._supervisor
         moments = []
@@ -288,42 +294,42 @@ class Commands:
         for process in alive:
             process.commanded_end = "stopped"
             self._resume_if_paused(process)
-            moments.append(_moment("asked", process))
+            moments.append(_event_timestamp("asked", process))
             # The event comes first: `kcluster why` looks for the cause before its effects.
             supervisor.record_event("chaos", "Asked", "stop requested", process, fields=fields)
             supervisor.stop(process, controlled=True)
-        if await self._await_ends(alive, now_ms() + command.timeout_ms):
+        if await self._await_exits(alive, now_ms() + command.timeout_ms):
             for process in alive:
                 if process.is_ending:
                     supervisor.signal(process, signal.SIGKILL)
-            await self._await_ends(alive, None)
-        moments += map(_death, alive)
+            await self._await_exits(alive, None)
+        moments += map(_exit_timestamp, alive)
         return c.Done(command.ids, moments)
 
-    def _pause(self, command: c.Pause) -> c.Done:
+    def _pause_processes(self, command: c.Pause) -> c.Done:
         processes = self._require_running(command.ids)
         for process in processes:
             self._supervisor.pause(process, command.for_ms)
-        return c.Done(command.ids, [_moment("paused", process) for process in processes])
+        return c.Done(command.ids, [_event_timestamp("paused", process) for process in processes])
 
-    def _resume(self, command: c.Resume) -> c.Done:
+    def _resume_processes(self, command: c.Resume) -> c.Done:
         processes = self._require_running(command.ids)
         for process in processes:
             self._resume_if_paused(process)
-        return c.Done(command.ids, [_moment("resumed", process) for process in processes])
+        return c.Done(command.ids, [_event_timestamp("resumed", process) for process in processes])
 
     async def _set_fault(self, command: c.SetFault) -> c.Done:
         supervisor = self._supervisor
         fault = command.fault.of_processes(supervisor.processes)
-        self._check_known(fault.ids)
+        self._check_ids_exist(fault.ids)
         fault.check()
         if isinstance(fault, DiskFault):
             self._check_faulty_disks()
         shown = supervisor.faults.begin(fault, command.for_ms)
-        await supervisor.faults.confirmed()
+        await supervisor.faults.await_confirmation()
         return c.Done(fault.ids, faults=[shown])
 
-    async def _heal(self, command: c.Heal, how: str = "healed") -> c.Done:
+    async def _heal_faults(self, command: c.Heal, how: str = "healed") -> c.Done:
         supervisor = self._supervisor
         faults = supervisor.faults
         if unknown := [
@@ -331,11 +337,11 @@ class Commands:
         ]:
             active = ", ".join(str(fault.number) for fault in faults.shown)
             why = f"active faults: {active}" if active else "no fault is active"
-            hint = self._hint("fault ls")
+            hint = self._command_hint("fault ls")
             raise NotFound(f"there is no fault {unknown[0]}", why, hint)
         numbers = command.numbers or [fault.number for fault in faults.shown]
         healed = faults.end(numbers, "FaultHealed", how)
-        await faults.confirmed()
+        await faults.await_confirmation()
         processes = supervisor.processes.values()
         is_all = not command.numbers
         paused = [process for process in processes if is_all and process.state == "paused"]
@@ -350,51 +356,53 @@ class Commands:
         # The coordinator ends when it cannot write, and waits longer from one restart to the next.
         # Brokers need it for their shutdown, so start it first.
         failed = [process for process in hit if process.state == "failed"]
-        await self._launch(failed)
+        await self._launch_missing(failed)
         stopped = [
             broker.id for broker in hit if broker.has_stopped_logs and broker.state == "running"
         ]
         if stopped:
-            await self._stop(c.Stop(stopped, command.timeout_ms), {"is_repair": True})
+            await self._stop_processes(c.Stop(stopped, command.timeout_ms), {"is_repair": True})
         stopped += [process.id for process in failed]
         if stopped:
-            await self._start(c.Start(stopped, command.timeout_ms))
+            await self._start_processes(c.Start(stopped, command.timeout_ms))
         if is_all and (registry := supervisor.registry) is not None and supervisor.phase == "up":
             registry.start()
             deadline = now_ms() + command.timeout_ms
-            await supervisor.ready(registry.process, deadline, command.timeout_ms)
+            await supervisor.await_ready(registry.process, deadline, command.timeout_ms)
         ids = [process.id for process in paused] + stopped
         return c.Done(ids, faults=[entry.shown for entry in healed])
 
-    async def _fault_over(self, number: int) -> None:
+    async def _heal_expired_fault(self, number: int) -> None:
         """Heal a fault whose duration has passed. Errors are ignored, because a broker that does
         not start again reports that itself."""
         with contextlib.suppress(StartFailed, UsageError):
-            await self._heal(c.Heal([number]), "its time is over")
+            await self._heal_faults(c.Heal([number]), "its time is over")
 
-    async def _add(self, command: c.AddBroker) -> c.Done:
+    async def _add_broker(self, command: c.AddBroker) -> c.Done:
         supervisor = self._supervisor
         broker = supervisor.workdir.add_broker(command.rack)
         supervisor.workdir.save()
         supervisor.processes[broker.id] = ServerProcess(broker.id)
-        return await self._start(c.Start([broker.id], command.timeout_ms))
+        return await self._start_processes(c.Start([broker.id], command.timeout_ms))
 
-    async def _remove(self, command: c.RemoveBroker) -> c.Done:
+    async def _remove_brokers(self, command: c.RemoveBroker) -> c.Done:
         supervisor = self._supervisor
         if len(supervisor.processes) - len(set(command.ids)) < 2:
             why = "a cluster needs at least one broker"
-            raise UsageError("the last broker cannot be removed", why, self._hint("purge"))
-        done = await self._stop(c.Stop(command.ids, command.timeout_ms))
+            raise UsageError("the last broker cannot be removed", why, self._command_hint("purge"))
+        done = await self._stop_processes(c.Stop(command.ids, command.timeout_ms))
         # Removing a broker deletes its data, so metadata must say first that it has no replicas.
-        held = await supervisor.metadata.replicas_of(command.ids, now_ms() + command.timeout_ms)
+        held = await supervisor.metadata.partitions_on_brokers(
+            command.ids, now_ms() + command.timeout_ms
+        )
         if held is None or held:
             named = ", ".join(map(str, command.ids))
             why = "the coordinator does not respond"
             if held:
                 why = f"it still has a replica of {held[0]}"
-            raise UsageError(f"broker {named} cannot be removed", why, self._hint("status"))
+            raise UsageError(f"broker {named} cannot be removed", why, self._command_hint("status"))
         for id in command.ids:
-            supervisor.remove(id)
+            supervisor.remove_broker(id)
         return done
 
     def _resume_if_paused(self, process: ServerProcess) -> None:
@@ -403,17 +411,17 @@ class Commands:
 
     # --- refusals -------------------------------------------------------------------------
 
-    def _hint(self, words: str) -> str:
+    def _command_hint(self, words: str) -> str:
         """A command line for this cluster."""
         return f"kcluster {words} -c {self._supervisor.workdir.cluster.name}"
 
-    def _check_known(self, ids: list[int]) -> None:
+    def _check_ids_exist(self, ids: list[int]) -> None:
         """Raises UsageError unless the cluster has all these processes."""
         processes, name = self._supervisor.processes, self._supervisor.workdir.cluster.name
         if unknown := ", ".join(str(id) for id in ids if id not in processes):
             valid = ", ".join(str(id) for id in sorted(processes) if id != COORDINATOR)
             what = f"no broker {unknown} in cluster {name}"
-            raise NotFound(what, f"its brokers are {valid}", self._hint("status"))
+            raise NotFound(what, f"its brokers are {valid}", self._command_hint("status"))
 
     def _require_running(self, ids: list[int]) -> list[ServerProcess]:
         """The processes with these ids. Raises UsageError when one has ended."""
@@ -423,7 +431,7 @@ class Commands:
                 why = f"it is {process.state}"
                 if process.state == "failed" and process.last_end:
                     why = f"it has failed ({process.last_end})"
-                hint = self._hint(words_of(c.Start([process.id])))
+                hint = self._command_hint(format_process_command(c.Start([process.id])))
                 raise UsageError(f"{process_names([process.id])} is not running", why, hint)
         return processes
 
@@ -433,10 +441,11 @@ class Commands:
             raise UsageError(
                 "the disks of this cluster cannot have faults",
                 f"it was started with {FAULT_INJECTION}=false",
-                f"{self._hint('down')}, then {self._hint('up')} -X {FAULT_INJECTION}=true",
+                f"{self._command_hint('down')}, then {self._command_hint('up')}"
+                f" -X {FAULT_INJECTION}=true",
             )
 
-    def _not_started(self, failed: StartFailed) -> c.Refused:
+    def _start_failure_response(self, failed: StartFailed) -> c.Refused:
         """Return the response for a process that did not start. A broker has to register with the
         coordinator before it is ready. So a coordinator that does not run, or a fault of the
         broker, is named as the reason."""
@@ -445,20 +454,22 @@ class Commands:
         what = f"{process_names([process.id])} did not start"
         if process.id == REGISTRY:
             what = "the schema registry did not start"
-            return c.Refused(what, failed.reason, self._hint("logs registry"))
-        if faults := supervisor.faults.of(process.id):
+            return c.Refused(what, failed.reason, self._command_hint("logs registry"))
+        if faults := supervisor.faults.faults_of_process(process.id):
             why = f"{failed.reason}, with fault {faults[0].number}: {faults[0].text}"
-            return c.Refused(what, why, self._hint(f"heal {faults[0].number}"))
+            return c.Refused(what, why, self._command_hint(f"heal {faults[0].number}"))
         if process is coordinator or coordinator.state == "running":
             return c.Refused(what, failed.reason, f"tail {supervisor.workdir.log_path(process.id)}")
         why = f"{failed.reason}: it cannot register, because the coordinator is {coordinator.state}"
-        return c.Refused(what, why, self._hint(words_of(c.Start([COORDINATOR]))))
+        return c.Refused(
+            what, why, self._command_hint(format_process_command(c.Start([COORDINATOR])))
+        )
 
 
-def _moment(event: str, process: ServerProcess) -> c.Moment:
-    return c.Moment(event, process.id, process.incarnation, time.monotonic_ns())
+def _event_timestamp(event: str, process: ServerProcess) -> c.ProcessEvent:
+    return c.ProcessEvent(event, process.id, process.incarnation, time.monotonic_ns())
 
 
-def _death(process: ServerProcess) -> c.Moment:
+def _exit_timestamp(process: ServerProcess) -> c.ProcessEvent:
     is_silent = process.silent_end_ms > 0
-    return c.Moment("died", process.id, process.incarnation, process.ended_ns, is_silent)
+    return c.ProcessEvent("died", process.id, process.incarnation, process.ended_ns, is_silent)

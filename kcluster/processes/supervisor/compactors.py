@@ -22,13 +22,13 @@ import msgspec
 from kcluster.processes.servers.server import ServerArguments
 from kcluster.processes.servers.zygote import ENTRIES
 from kcluster.processes.supervisor.spawner import Spawner
-from kcluster.processes.supervisor.waiting import Waiting
+from kcluster.processes.supervisor.waiting import ProcessWaiters
 
 EXIT_NOT_STARTED = 71
 """The exit code reported for a process that could not be created (EX_OSERR of sysexits.h)."""
 
 
-class Compactor(msgspec.Struct):
+class CompactorProcess(msgspec.Struct):
     number: int
     """The number of the job."""
     incarnation: int
@@ -38,9 +38,9 @@ class Compactor(msgspec.Struct):
     is_cancelled: bool = False
 
 
-class Compactors(msgspec.Struct, eq=False):
+class CompactorPool(msgspec.Struct, eq=False):
     spawner: Spawner
-    waiting: Waiting
+    waiting: ProcessWaiters
     """Wakes the tasks that wait for the end of a compactor, by the id of its broker."""
     on_begin: Callable[[int], None]
     """Called with a broker id when the compactor of that broker may start. It must call `fork`."""
@@ -49,9 +49,9 @@ class Compactors(msgspec.Struct, eq=False):
     has ended. The status is an exit code, or minus the number of the signal that ended it."""
     at_once: int
     """At most this many compactors run."""
-    _queue: dict[int, Compactor] = {}
+    _queue: dict[int, CompactorProcess] = {}
     """Waiting compactors by broker id, in the order of the requests."""
-    _running: dict[int, Compactor] = {}
+    _running: dict[int, CompactorProcess] = {}
     _last: dict[int, tuple[int, int, int]] = {}
     """By broker id: the (incarnation, job number, status) of the last one that ended."""
 
@@ -62,10 +62,10 @@ class Compactors(msgspec.Struct, eq=False):
         if last is not None and last[:2] == (incarnation, number):
             self.on_end(id, *last)
         elif id not in self._running:
-            self._queue[id] = Compactor(number, incarnation)
-            self._next()
+            self._queue[id] = CompactorProcess(number, incarnation)
+            self._start_queued()
 
-    def _next(self) -> None:
+    def _start_queued(self) -> None:
         while self._queue and len(self._running) < self.at_once:
             id = next(iter(self._queue))
             self._running[id] = self._queue.pop(id)
@@ -76,11 +76,13 @@ class Compactors(msgspec.Struct, eq=False):
         compactor = self._running[id]
         try:
             compactor.pid = await self.spawner.spawn(
-                ENTRIES["compactor"], arguments, lambda status: self._died(id, compactor, status)
+                ENTRIES["compactor"],
+                arguments,
+                lambda status: self._on_process_exit(id, compactor, status),
             )
         except OSError:
             # The system cannot create another process now. The supervisor goes on.
-            self._over(id, compactor, EXIT_NOT_STARTED)
+            self._finish_job(id, compactor, EXIT_NOT_STARTED)
             return
         if compactor.is_cancelled:
             self._kill(compactor)
@@ -93,7 +95,7 @@ class Compactors(msgspec.Struct, eq=False):
             compactor.is_cancelled = True
             self._kill(compactor)
 
-    def _kill(self, compactor: Compactor) -> None:
+    def _kill(self, compactor: CompactorProcess) -> None:
         if compactor.pid:
             # The process is not reaped yet, so the pid cannot belong to another program.
             with contextlib.suppress(ProcessLookupError):
@@ -105,13 +107,13 @@ class Compactors(msgspec.Struct, eq=False):
         while running := [id for id in ids if id in self._running]:
             await self.waiting.wait(running, None)
 
-    def _died(self, id: int, compactor: Compactor, status: int) -> None:
+    def _on_process_exit(self, id: int, compactor: CompactorProcess, status: int) -> None:
         code = os.waitstatus_to_exitcode(status) if status >= 0 else -signal.SIGKILL
-        self._over(id, compactor, code)
+        self._finish_job(id, compactor, code)
 
-    def _over(self, id: int, compactor: Compactor, code: int) -> None:
+    def _finish_job(self, id: int, compactor: CompactorProcess, code: int) -> None:
         del self._running[id]
         self._last[id] = compactor.incarnation, compactor.number, code
         self.on_end(id, compactor.incarnation, compactor.number, code)
-        self._next()
-        self.waiting.changed(id)
+        self._start_queued()
+        self.waiting.notify_change(id)

@@ -17,7 +17,7 @@ import msgspec
 import zmq
 
 from kcluster.basics.limits import LIMITS
-from kcluster.processes.supervisor.commands import Commands
+from kcluster.processes.supervisor.commands import CommandHandler
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.world.bus import is_bound
@@ -36,7 +36,7 @@ WORKING_S = 0.5
 """How often a client that waits for a start receives the progress of the brokers."""
 
 
-class _Follower(msgspec.Struct):
+class _Subscriber(msgspec.Struct):
     """A client that follows events or watches processes."""
 
     number: int
@@ -50,7 +50,9 @@ class _Follower(msgspec.Struct):
 class ControlServer:
     """Serves the supervisor's ROUTER socket on the event loop."""
 
-    def __init__(self, endpoint: str, commands: Commands, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(
+        self, endpoint: str, commands: CommandHandler, loop: asyncio.AbstractEventLoop
+    ) -> None:
         self._context = zmq.Context()
         self._socket = self._context.socket(zmq.ROUTER)
         self._socket.setsockopt(zmq.LINGER, 500)
@@ -61,15 +63,15 @@ class ControlServer:
         self._commands = commands
         self._loop = loop
         self._tasks: set[asyncio.Task[None]] = set()
-        self._followers: dict[bytes, _Follower] = {}
-        self._watchers: dict[bytes, _Follower] = {}
+        self._followers: dict[bytes, _Subscriber] = {}
+        self._watchers: dict[bytes, _Subscriber] = {}
         self._watch_handle: asyncio.TimerHandle | None = None
         commands.on_events = self._send_events
         self._decoder = msgspec.msgpack.Decoder(c.NumberedRequest)
         self._encoder = msgspec.msgpack.Encoder()
         self._fd: int = self._socket.getsockopt(zmq.FD)  # type: ignore[assignment]
-        loop.add_reader(self._fd, self._drain)
-        loop.call_soon(self._drain)
+        loop.add_reader(self._fd, self._drain_socket)
+        loop.call_soon(self._drain_socket)
 
     def close(self) -> None:
         if self._watch_handle is not None:
@@ -83,7 +85,7 @@ class ControlServer:
         if not is_bound(self.endpoint):
             self._socket.bind(self.endpoint)
 
-    def _drain(self) -> None:
+    def _drain_socket(self) -> None:
         """Read all messages: ZeroMQ's descriptor signals changes, not that messages are left."""
         while int(self._socket.getsockopt(zmq.EVENTS)) & zmq.POLLIN:
             identity, *frames = self._socket.recv_multipart(zmq.NOBLOCK)
@@ -92,41 +94,41 @@ class ControlServer:
             except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
                 continue  # not from a client of kcluster
             if isinstance(request.command, c.Follow):
-                self._follow(identity, request.number, request.command)
+                self._subscribe_to_events(identity, request.number, request.command)
             elif isinstance(request.command, c.Watch):
-                self._watch(identity, request.number, request.command)
+                self._subscribe_to_status(identity, request.number, request.command)
             else:
-                task = self._loop.create_task(self._respond(identity, request))
+                task = self._loop.create_task(self._handle_request(identity, request))
                 self._tasks.add(task)
                 task.add_done_callback(self._tasks.discard)
 
-    def _follow(self, identity: bytes, number: int, command: c.Follow) -> None:
+    def _subscribe_to_events(self, identity: bytes, number: int, command: c.Follow) -> None:
         """Add a follower or extend its lease. It receives the events that it has missed."""
         if identity not in self._followers and len(self._followers) >= FOLLOWERS_MAX:
-            self._send(identity, number, c.Refused("too many clients follow the events"))
+            self._send_response(identity, number, c.Refused("too many clients follow the events"))
             return
         until_s = self._loop.time() + min(command.lease_ms, LEASE_MS_MAX) / 1000
-        self._followers[identity] = _Follower(number, until_s)
+        self._followers[identity] = _Subscriber(number, until_s)
         missed = self._commands.events_after(command.after) if command.after >= 0 else []
-        self._send(identity, number, c.NewEvents(missed))
+        self._send_response(identity, number, c.NewEvents(missed))
 
     def _send_events(self, events: Sequence[ClusterEvent]) -> None:
-        self._send_all(self._followers, c.NewEvents(list(events)))
+        self._broadcast(self._followers, c.NewEvents(list(events)))
         if self._watchers and any(event.type in OF_PROCESSES for event in events):
             # Later, because the change that caused the event is still being carried out.
             self._loop.call_soon(self._send_description)
 
-    def _watch(self, identity: bytes, number: int, command: c.Watch) -> None:
+    def _subscribe_to_status(self, identity: bytes, number: int, command: c.Watch) -> None:
         """Add a watcher, which gets a response at once, or extend its lease."""
         watcher = self._watchers.get(identity)
         if watcher is None and len(self._watchers) >= FOLLOWERS_MAX:
-            self._send(identity, number, c.Refused("too many clients watch the processes"))
+            self._send_response(identity, number, c.Refused("too many clients watch the processes"))
             return
         until_s = self._loop.time() + min(command.lease_ms, LEASE_MS_MAX) / 1000
         interval_s = max(command.interval_ms, WATCH_MS_MIN) / 1000
-        self._watchers[identity] = _Follower(number, until_s, interval_s)
+        self._watchers[identity] = _Subscriber(number, until_s, interval_s)
         if watcher is None or watcher.number != number:
-            self._send(identity, number, self._commands.describe())
+            self._send_response(identity, number, self._commands.describe())
         if self._watch_handle is None:
             self._watch_handle = self._loop.call_later(interval_s, self._watch_due)
 
@@ -140,9 +142,9 @@ class ControlServer:
 
     def _send_description(self) -> None:
         if self._watchers:
-            self._send_all(self._watchers, self._commands.describe())
+            self._broadcast(self._watchers, self._commands.describe())
 
-    def _send_all(self, followers: dict[bytes, _Follower], response: c.Response) -> None:
+    def _broadcast(self, followers: dict[bytes, _Subscriber], response: c.Response) -> None:
         """Send `response` to all subscribers whose leases have not expired, and remove the
         others."""
         if not followers:
@@ -152,28 +154,28 @@ class ControlServer:
             if follower.until_s < now_s:
                 del followers[identity]
             else:
-                self._send(identity, follower.number, response)
-        self._drain()
+                self._send_response(identity, follower.number, response)
+        self._drain_socket()
 
-    def _send(self, identity: bytes, number: int, response: c.Response) -> None:
+    def _send_response(self, identity: bytes, number: int, response: c.Response) -> None:
         """Send a response. It is dropped when the client has ended or does not read."""
         frames = [identity, self._encoder.encode(c.NumberedResponse(number, response))]
         with contextlib.suppress(zmq.Again):
             self._socket.send_multipart(frames, zmq.NOBLOCK)
 
-    async def _send_recoveries(self, identity: bytes, number: int) -> None:
+    async def _send_startup_progress(self, identity: bytes, number: int) -> None:
         """Send the progress of brokers to a client that waits for a start, until cancelled."""
         while True:
             await asyncio.sleep(WORKING_S)
-            working = self._commands.working()
+            working = self._commands.startup_progress()
             if working.recoveries or working.sessions_left_ms:
-                self._send(identity, number, working)
-                self._drain()
+                self._send_response(identity, number, working)
+                self._drain_socket()
 
-    async def _respond(self, identity: bytes, request: c.NumberedRequest) -> None:
+    async def _handle_request(self, identity: bytes, request: c.NumberedRequest) -> None:
         reports = None
         if isinstance(request.command, STARTS):
-            reports = self._loop.create_task(self._send_recoveries(identity, request.number))
+            reports = self._loop.create_task(self._send_startup_progress(identity, request.number))
         try:
             response = await self._commands.carry_out(request.command)
         except Exception as error:
@@ -191,4 +193,4 @@ class ControlServer:
             [identity, self._encoder.encode(c.NumberedResponse(request.number, response))]
         )
         # Sending resets the descriptor, so messages that arrived in the meantime are read here.
-        self._drain()
+        self._drain_socket()

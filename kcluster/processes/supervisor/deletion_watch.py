@@ -14,7 +14,7 @@ import asyncio
 
 import msgspec
 
-from kcluster.processes.supervisor.commands import Commands
+from kcluster.processes.supervisor.commands import CommandHandler
 from kcluster.processes.supervisor.control_server import ControlServer
 from kcluster.processes.supervisor.supervisor import Supervisor
 from kcluster.wire.bus.control import Refused
@@ -25,7 +25,7 @@ LOOK_S = 1.0
 
 class DeletionWatch(msgspec.Struct, eq=False, dict=True):
     _supervisor: Supervisor
-    _commands: Commands
+    _commands: CommandHandler
     _control: ControlServer
     _loop: asyncio.AbstractEventLoop
     _was_in_place: bool = True
@@ -34,17 +34,17 @@ class DeletionWatch(msgspec.Struct, eq=False, dict=True):
     """Why this class has stopped the cluster; None when it has not."""
 
     def __post_init__(self) -> None:
-        self._handle = self._loop.call_later(LOOK_S, self._check)
+        self._handle = self._loop.call_later(LOOK_S, self._check_for_deletion)
 
     def close(self) -> None:
         self._handle.cancel()
 
-    def _check(self) -> None:
-        self._handle = self._loop.call_later(LOOK_S, self._check)
+    def _check_for_deletion(self) -> None:
+        self._handle = self._loop.call_later(LOOK_S, self._check_for_deletion)
         supervisor = self._supervisor
         is_in_place = supervisor.workdir.is_in_place()
         if not is_in_place and not self._was_in_place:  # for a second now
-            supervisor.spawn(self._end())
+            supervisor.spawn(self._stop_cluster())
         self._was_in_place = is_in_place
         servers = [
             process.endpoint for process in supervisor.processes.values() if process.endpoint
@@ -57,10 +57,10 @@ class DeletionWatch(msgspec.Struct, eq=False, dict=True):
         if not is_reachable and supervisor.workdir.restore_sockets():
             self._control.bind_again()
             supervisor.bus.bind_again()
-            supervisor.announce()  # each server then binds its socket again
+            supervisor.announce_processes()  # each server then binds its socket again
         self._was_reachable = is_reachable
 
-    async def _end(self) -> None:
+    async def _stop_cluster(self) -> None:
         self._handle.cancel()
         workdir = self._supervisor.workdir
         self.problem = Refused(

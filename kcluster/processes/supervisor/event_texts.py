@@ -11,18 +11,25 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 
-from kcluster.basics.model import COORDINATOR, NO_LEADER, SUPERVISOR, counted, printable, time_text
+from kcluster.basics.model import (
+    COORDINATOR,
+    NO_LEADER,
+    SUPERVISOR,
+    format_duration,
+    pluralize,
+    printable,
+)
 from kcluster.core import traces as t
 from kcluster.core.rebalance_texts import (
-    letters_text,
-    member_text,
-    move_text,
-    offsets_text,
-    pause_text,
-    return_text,
-    share_change_text,
+    describe_dead_letters,
+    describe_member_change,
+    describe_move,
+    describe_pauses,
+    describe_return_cause,
+    describe_share_change,
+    format_offset_range,
 )
-from kcluster.wire.bus.events import ClusterEvent, isr_text, leader_text, replicas_text
+from kcluster.wire.bus.events import ClusterEvent, format_isr, format_leader, format_replicas
 
 Fields = dict[str, str | int | bool | list[int]]
 
@@ -77,10 +84,10 @@ class EventRecorder:
     ) -> None:
         """Record something that the supervisor itself did or saw."""
         action = ClusterEvent(
-            self._number(), at_ms, monotonic_ns, SUPERVISOR, incarnation, type, event, text,
+            self._take_seq(), at_ms, monotonic_ns, SUPERVISOR, incarnation, type, event, text,
             broker=broker, fields=fields or {},
         )  # fmt: skip
-        self._keep([action])
+        self._publish_events([action])
 
     def add_traces(
         self,
@@ -95,7 +102,7 @@ class EventRecorder:
         for trace in traces:
             if process != COORDINATOR and isinstance(trace, CONTROLLER_DECISIONS):
                 continue
-            described = describe(trace)
+            described = describe_trace(trace)
             if described is None:
                 continue
             type, text = described
@@ -108,32 +115,32 @@ class EventRecorder:
             broker = fields.get("broker_id", -1)
             events.append(
                 ClusterEvent(
-                    self._number(), wall_ms, monotonic_ns, process, incarnation, type,
+                    self._take_seq(), wall_ms, monotonic_ns, process, incarnation, type,
                     trace.__class__.__name__, printable(text), topic, partition, broker, fields,
                 )
             )  # fmt: skip
         if events:
-            self._keep(events)
+            self._publish_events(events)
 
-    def _keep(self, events: Sequence[ClusterEvent]) -> None:
+    def _publish_events(self, events: Sequence[ClusterEvent]) -> None:
         self.counts.update(event.event for event in events)
         self._on_events(events)
 
-    def _number(self) -> int:
+    def _take_seq(self) -> int:
         self.next_seq += 1
         return self.next_seq - 1
 
 
-def describe(trace: t.Trace) -> tuple[str, str] | None:
+def describe_trace(trace: t.Trace) -> tuple[str, str] | None:
     """The event type and the text for users. None when the trace is not worth an event."""
     match trace:
         case t.Elected(_, _, before, leader, epoch, source, _):
-            text = f"leader {leader_text(before)} → {leader_text(leader)}, epoch {epoch}"
+            text = f"leader {format_leader(before)} → {format_leader(leader)}, epoch {epoch}"
             return "election", f"{text}, {SOURCES.get(source, source)}".rstrip(", ")
         case t.IsrShrunk(_, _, before, isr, cause):
-            return "isr", f"{isr_text(before)} → {isr_text(isr)}, {CAUSES.get(cause, cause)}"
+            return "isr", f"{format_isr(before)} → {format_isr(isr)}, {CAUSES.get(cause, cause)}"
         case t.IsrExpanded(_, _, before, isr):
-            return "isr", f"{isr_text(before)} → {isr_text(isr)}"
+            return "isr", f"{format_isr(before)} → {format_isr(isr)}"
         case t.IsrRefused(_, _, error):
             return "isr", f"the controller refused a change: {error}"
         case t.FellBehind(_, _, broker, _, end, leader_end, behind):
@@ -153,17 +160,17 @@ def describe(trace: t.Trace) -> tuple[str, str] | None:
                 return "role", f"has no leader to follow in epoch {epoch}"
             return "role", f"follows broker {leader} in epoch {epoch}"
         case t.ReassignmentStarted(_, _, before, target, adding, removing):
-            changes = [f"adds {replicas_text(adding)}"] if adding else []
-            changes += [f"removes {replicas_text(removing)}"] if removing else []
+            changes = [f"adds {format_replicas(adding)}"] if adding else []
+            changes += [f"removes {format_replicas(removing)}"] if removing else []
             how = f", {' and '.join(changes)}" if changes else ""
-            moved = f"{replicas_text(before)} → {replicas_text(target)}"
+            moved = f"{format_replicas(before)} → {format_replicas(target)}"
             return "reassign", f"started: replicas {moved}{how}"
         case t.ReassignmentCompleted(_, _, replicas, gone, _, _):
-            removed = f", removed {replicas_text(gone)}" if gone else ""
-            return "reassign", f"complete: replicas {replicas_text(replicas)}{removed}"
+            removed = f", removed {format_replicas(gone)}" if gone else ""
+            return "reassign", f"complete: replicas {format_replicas(replicas)}{removed}"
         case t.ReassignmentCancelled(_, _, replicas, gone, _, _):
-            not_added = f"{replicas_text(gone)} not added"
-            return "reassign", f"cancelled: replicas {replicas_text(replicas)}, {not_added}"
+            not_added = f"{format_replicas(gone)} not added"
+            return "reassign", f"cancelled: replicas {format_replicas(replicas)}, {not_added}"
         case t.ReplicaMovedAway(_, _, end):
             return "reassign", f"deletes its replica, which was moved; log end offset {end}"
         case t.BrokerFenced(_, cause, silent):
@@ -177,26 +184,31 @@ def describe(trace: t.Trace) -> tuple[str, str] | None:
         case t.Truncated(_, _, start, end):
             return "log", f"truncated from {start} to {end}"
         case t.LogRecovered(_, _, end, cut):
-            removed = f", {counted(cut, 'invalid byte')} removed" if cut else ""
+            removed = f", {pluralize(cut, 'invalid byte')} removed" if cut else ""
             return "log", f"recovered, log end offset {end}{removed}"
         case t.LogOffline(_, _, cause):
             return "log", f"offline: {cause}"
         case t.SegmentRolled(_, _, base):
             return "segment", f"new segment at offset {base}"
         case t.SegmentDeleted(_, _, base, size, cause):
-            return "retention", f"deleted segment {base}: {cause}, {counted(size, 'byte')}"
+            return "retention", f"deleted segment {base}: {cause}, {pluralize(size, 'byte')}"
         case t.LogCompacted(_, _, end, before, after):
             return "compaction", f"compacted up to offset {end}: {before} → {after} bytes"
         case t.ClockAdvanced(by, ahead):
-            return "clock", f"moved forward by {time_text(by)}, now {time_text(ahead)} ahead"
+            return (
+                "clock",
+                f"moved forward by {format_duration(by)}, now {format_duration(ahead)} ahead",
+            )
         case t.TopicCreated(_, partitions, replicas):
-            count_text = counted(partitions, "partition")
+            count_text = pluralize(partitions, "partition")
             return "topic", f"created: {count_text}, replication factor {replicas}"
         case t.PartitionsAdded(_, before, partitions):
-            added = counted(partitions - before, "partition")
+            added = pluralize(partitions - before, "partition")
             return "topic", f"{added} added, {partitions:,} in total"
         case t.ReadingBegun(client, topic, _, offset, partitions):
-            what = f"from offset {offset}" if partitions == 1 else counted(partitions, "partition")
+            what = (
+                f"from offset {offset}" if partitions == 1 else pluralize(partitions, "partition")
+            )
             if not topic:
                 what += " of several topics"
             who = f"client {client}" if client else "a client without an id"
@@ -215,50 +227,55 @@ def describe(trace: t.Trace) -> tuple[str, str] | None:
         case t.GroupsLoaded(partition, groups, took):
             if not groups:
                 return None
-            loaded = counted(groups, "group")
+            loaded = pluralize(groups, "group")
             return "group", f"{loaded} loaded from partition {partition} in {took} ms"
         case t.GroupRebalancing(group, generation, cause):
             return "group", f"{group} rebalances after generation {generation}: {cause}"
         case t.GroupGeneration(group, generation, members, protocol):
             assignor = f", assignor {protocol}" if protocol else ""
-            joined = counted(members, "member")
+            joined = pluralize(members, "member")
             return "group", f"{group} generation {generation}: {joined}{assignor}"
         case t.GroupStable(group, generation, members):
-            joined = counted(members, "member")
+            joined = pluralize(members, "member")
             return "group", f"{group} stable in generation {generation}, {joined}"
         case t.GroupEpoch(group, epoch, cause):
             return "group", f"{group} starts epoch {epoch}{': ' if cause else ''}{cause}"
         case t.GroupAssigned(group, epoch, members, assignor):
-            joined = counted(members, "member")
+            joined = pluralize(members, "member")
             return "group", f"{group} assigned in epoch {epoch}: {joined}, assignor {assignor}"
         case t.MemberChanged(group):
-            return "member", f"{group}: {member_text(trace)}"
+            return "member", f"{group}: {describe_member_change(trace)}"
         case t.PartitionsMoved(group):
-            return "member", f"{group}: {move_text(trace)}"
+            return "member", f"{group}: {describe_move(trace)}"
         case t.GroupSettled(group):
-            return "member", f"{group} has rebalanced: {pause_text(trace)}"
+            return "member", f"{group} has rebalanced: {describe_pauses(trace)}"
         case t.GroupConverted(group, protocol, members):
-            joined = counted(members, "member")
+            joined = pluralize(members, "member")
             return "group", f"{group} now uses the {protocol} protocol, {joined}"
         case t.ShareGroupChanged(group, epoch, members):
-            joined = counted(members, "member")
-            return "group", f"{group} starts epoch {epoch}, {joined}: {share_change_text(trace)}"
+            joined = pluralize(members, "member")
+            return (
+                "group",
+                f"{group} starts epoch {epoch}, {joined}: {describe_share_change(trace)}",
+            )
         case t.RecordsReturned(_, _, group, first, last, count, limit, member, cause, is_archived):
-            what = f"{offsets_text(first, last)} {'archived' if is_archived else 'came back'}"
-            why = return_text(cause, member)
+            what = (
+                f"{format_offset_range(first, last)} {'archived' if is_archived else 'came back'}"
+            )
+            why = describe_return_cause(cause, member)
             return "share", f"{group}: {what} after delivery {count} of {limit}: {why}"
         case t.DeadLettersWritten(_, _, group):
-            return "share", f"{group}: archived {letters_text(trace)}"
+            return "share", f"{group}: archived {describe_dead_letters(trace)}"
         case t.GroupDeleted(group):
             return "group", f"{group} deleted"
         case t.OffsetsExpired(group, count):
-            return "group", f"{counted(count, 'offset')} of {group} expired"
+            return "group", f"{pluralize(count, 'offset')} of {group} expired"
         case t.TransactionCommitted(id, partitions):
-            return "transaction", f"{id} committed, {counted(partitions, 'partition')}"
+            return "transaction", f"{id} committed, {pluralize(partitions, 'partition')}"
         case t.TransactionAborted(id, partitions):
-            return "transaction", f"{id} aborted, {counted(partitions, 'partition')}"
+            return "transaction", f"{id} aborted, {pluralize(partitions, 'partition')}"
         case t.TransactionsEnded(committed, aborted):
-            more = counted(committed + aborted, "more transaction")
+            more = pluralize(committed + aborted, "more transaction")
             return "transaction", f"{more}: {committed:,} committed, {aborted:,} aborted"
         case t.TransactionTimedOut(id, timeout):
             cause = f"open for over {timeout} ms"

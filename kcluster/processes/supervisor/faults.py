@@ -19,7 +19,7 @@ import msgspec
 from kcluster.errors import NotFound, UsageError
 from kcluster.processes.supervisor.event_texts import Fields
 from kcluster.processes.supervisor.server_process import ServerProcess
-from kcluster.processes.supervisor.waiting import Waiting, now_ms, wall_ms
+from kcluster.processes.supervisor.waiting import ProcessWaiters, now_ms, wall_ms
 from kcluster.wire.bus.control import Done
 from kcluster.wire.bus.faults import (
     STRUCK_CLIENTS_MAX,
@@ -40,7 +40,7 @@ CONFIRM_MS: Final = 2_000
 """How long a change waits for processes to confirm it. One that hangs carries it out later."""
 
 
-class Active(msgspec.Struct):
+class TrackedFault(msgspec.Struct):
     fault: Fault
     shown: ActiveFault
     timer: asyncio.TimerHandle | None
@@ -48,9 +48,9 @@ class Active(msgspec.Struct):
     """How many requests count towards the `times` of a request fault."""
 
 
-class Faults(msgspec.Struct, eq=False):
+class FaultRegistry(msgspec.Struct, eq=False):
     processes: Mapping[int, ServerProcess]
-    waiting: Waiting
+    waiting: ProcessWaiters
     send_to: Callable[[Iterable[int], SetFaults], None]
     record: Callable[[str, str, Fields], None]
     """Gets the kind, the text and the fields of each event."""
@@ -59,16 +59,16 @@ class Faults(msgspec.Struct, eq=False):
     """Called when the time of a fault is over, to heal it."""
     last_number: int = 0
     """The number of the newest fault; 0 before the first."""
-    _active: dict[int, Active] = {}
+    _active: dict[int, TrackedFault] = {}
     """The active faults, by their numbers."""
-    _ended: dict[int, Active] = {}
+    _ended: dict[int, TrackedFault] = {}
     _revision: int = 0
 
     @property
     def shown(self) -> list[ActiveFault]:
         return [active.shown for active in self._active.values()]
 
-    def of(self, id: int) -> list[ActiveFault]:
+    def faults_of_process(self, id: int) -> list[ActiveFault]:
         """The active faults that name this process, or that it carries out."""
         return [
             active.shown
@@ -77,7 +77,7 @@ class Faults(msgspec.Struct, eq=False):
         ]
 
     def begin(self, fault: Fault, for_ms: int | None) -> ActiveFault:
-        """Begin a fault. `confirmed` waits until it has an effect. Raises UsageError when
+        """Begin a fault. `await_confirmation` waits until it has an effect. Raises UsageError when
         there are too many."""
         if len(self._active) >= ACTIVE_MAX:
             raise UsageError(
@@ -92,15 +92,17 @@ class Faults(msgspec.Struct, eq=False):
         )  # fmt: skip
         until = "" if for_ms is None else f", for {for_ms / 1000:g} s"
         is_slow_disk = isinstance(fault, DiskFault) and fault.delay_ms > 0
-        self.record("FaultSet", shown.text + until, _fields(shown) | {"is_slow_disk": is_slow_disk})
+        self.record(
+            "FaultSet", shown.text + until, _event_fields(shown) | {"is_slow_disk": is_slow_disk}
+        )
         timer = None
         if for_ms is not None:
             timer = self.loop.call_later(for_ms / 1000, lambda: self.on_over(number))
-        self._active[number] = Active(fault, shown, timer)
-        self.send()
+        self._active[number] = TrackedFault(fault, shown, timer)
+        self.send_changed_faults()
         return shown
 
-    def end(self, numbers: Iterable[int], event: str, how: str) -> list[Active]:
+    def end(self, numbers: Iterable[int], event: str, how: str) -> list[TrackedFault]:
         """End faults, and return those of `numbers` that were active. `event` is FaultHealed or
         FaultEnded, and `how` says why it ends."""
         ended = [self._active.pop(number) for number in numbers if number in self._active]
@@ -110,15 +112,15 @@ class Faults(msgspec.Struct, eq=False):
                 del self._ended[next(iter(self._ended))]
             if active.timer is not None:
                 active.timer.cancel()
-            self.record(event, f"{how}: {active.shown.text}", _fields(active.shown))
+            self.record(event, f"{how}: {active.shown.text}", _event_fields(active.shown))
         if ended:
-            self.send()
+            self.send_changed_faults()
         return ended
 
-    def end_all(self, event: str, how: str) -> list[Active]:
+    def end_all(self, event: str, how: str) -> list[TrackedFault]:
         return self.end(list(self._active), event, how)
 
-    def struck(self, news: FaultStruck) -> None:
+    def count_hits(self, news: FaultStruck) -> None:
         """Count the requests that a fault has hit, even if the fault has ended. End a fault that
         has hit as many requests as it should."""
         known = self._active.get(news.number) or self._ended.get(news.number)
@@ -140,7 +142,7 @@ class Faults(msgspec.Struct, eq=False):
             raise NotFound(f"there is no fault {number}", "", "kcluster fault ls")
         return Done([], faults=[known.shown], is_active=number in self._active)
 
-    def send(self) -> None:
+    def send_changed_faults(self) -> None:
         """Send all processes their faults, if these have changed since the last time."""
         self._revision += 1
         for id, process in self.processes.items():
@@ -154,7 +156,7 @@ class Faults(msgspec.Struct, eq=False):
                 process.faults = SetFaults(self._revision, relevant)
                 self.send_to([id], process.faults)
 
-    async def confirmed(self) -> None:
+    async def await_confirmation(self) -> None:
         """Wait until all running processes carry out their present faults, or CONFIRM_MS."""
         await self.waiting.wait_for_all(
             self.processes.values(),
@@ -163,7 +165,7 @@ class Faults(msgspec.Struct, eq=False):
         )
 
 
-def _fields(shown: ActiveFault) -> Fields:
+def _event_fields(shown: ActiveFault) -> Fields:
     return {
         "fault": shown.number, "kind": shown.kind, "target": shown.target, "effect": shown.effect,
     }  # fmt: skip

@@ -36,10 +36,10 @@ class MetadataRequests(msgspec.Struct, eq=False):
         if response is not None and not response.done():
             response.set_result(records.decode_all(bytes(payload[0])))
 
-    async def until_all_led(self, deadline: int) -> None:
+    async def await_all_leaders(self, deadline: int) -> None:
         """Wait until each partition has a leader, or until the deadline."""
         while now_ms() < deadline:
-            image = await self._image(deadline)
+            image = await self._fetch_image(deadline)
             if image is None or all(
                 state.leader != NO_LEADER
                 for topic in image.topics.values()
@@ -48,10 +48,10 @@ class MetadataRequests(msgspec.Struct, eq=False):
                 return
             await asyncio.sleep(LED_POLL_MS / 1000)
 
-    async def replicas_of(self, ids: Sequence[int], deadline: int) -> list[str] | None:
+    async def partitions_on_brokers(self, ids: Sequence[int], deadline: int) -> list[str] | None:
         """The partitions with a replica on one of these brokers. None when the coordinator does not
         respond."""
-        while (image := await self._image(min(deadline, now_ms() + RETRY_MS))) is None:
+        while (image := await self._fetch_image(min(deadline, now_ms() + RETRY_MS))) is None:
             if now_ms() >= deadline:
                 return None
         return [
@@ -61,7 +61,7 @@ class MetadataRequests(msgspec.Struct, eq=False):
             if not set(ids).isdisjoint(state.replicas)
         ]
 
-    async def _image(self, deadline: int) -> ClusterImage | None:
+    async def _fetch_image(self, deadline: int) -> ClusterImage | None:
         self._requests += 1
         response = self._loop.create_future()
         self._images[self._requests] = response

@@ -36,7 +36,7 @@ def lose_power(data_dir: Path, random: Random) -> list[str]:
         if synced >= size:
             continue
         if path.suffix == ".log":
-            _tear(path, max(synced, size - LOST_BYTES_MAX), size, random)
+            _damage_unsynced_tail(path, max(synced, size - LOST_BYTES_MAX), size, random)
             lost.append(f"{name}: {size - synced} bytes behind {synced}")
         elif random.random() < 0.3:
             # The file was replaced without a sync, so its new name may be durable before its bytes.
@@ -48,7 +48,7 @@ def lose_power(data_dir: Path, random: Random) -> list[str]:
     return lost
 
 
-def _tear(path: Path, kept: int, size: int, random: Random) -> None:
+def _damage_unsynced_tail(path: Path, kept: int, size: int, random: Random) -> None:
     """Damage a file behind its first `kept` bytes. Each page there stays, was never written
     (zeros), or is partly random; or all of them are missing."""
     if path.stat().st_nlink > 1:

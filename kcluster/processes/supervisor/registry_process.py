@@ -27,22 +27,22 @@ from kcluster.processes.supervisor.compactors import EXIT_NOT_STARTED
 from kcluster.processes.supervisor.event_texts import Fields
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import Spawner
-from kcluster.processes.supervisor.waiting import Waiting, now_ms, wall_ms
+from kcluster.processes.supervisor.waiting import ProcessWaiters, now_ms, wall_ms
 from kcluster.wire.bus.control import RegistryStatus
 from kcluster.world import process_table
 
 ENTRY: Final = "kcluster.processes.servers.registry"
 
 
-class Supervising(Protocol):
+class RegistrySupervisor(Protocol):
     """The part of `Supervisor` that the registry needs."""
 
     workdir: Workdir
     phase: str
-    waiting: Waiting
+    waiting: ProcessWaiters
     on_ready: Callable[[ServerProcess], None]
 
-    def arguments(self, process: ServerProcess, endpoint: str) -> ServerArguments: ...
+    def server_arguments(self, process: ServerProcess, endpoint: str) -> ServerArguments: ...
     def signal(self, process: ServerProcess, number: int) -> None: ...
     def spawn(self, work: Coroutine[object, object, None]) -> None: ...
     def log(self, text: str) -> None: ...
@@ -52,7 +52,7 @@ class Supervising(Protocol):
 class RegistryProcess:
     """The registry of a running cluster. Its methods must be called on the event loop."""
 
-    def __init__(self, supervisor: Supervising, spawner: Spawner) -> None:
+    def __init__(self, supervisor: RegistrySupervisor, spawner: Spawner) -> None:
         self.process = ServerProcess(REGISTRY)
         self._supervisor = supervisor
         self._workdir = supervisor.workdir
@@ -92,11 +92,11 @@ class RegistryProcess:
             self._restart.cancel()
 
     def _launch(self) -> None:
-        self.process.launched(self._workdir.next_incarnation(), now_ms(), wall_ms())
+        self.process.begin_incarnation(self._workdir.next_incarnation(), now_ms(), wall_ms())
         self.process.fork_is_risky = self._spawner.fork_is_risky
-        self._supervisor.spawn(self._run())
+        self._supervisor.spawn(self._run_process())
 
-    async def _run(self) -> None:
+    async def _run_process(self) -> None:
         """Start one registry process, and wait until it exits."""
         process, workdir = self.process, self._workdir
         workdir.restore_sockets()
@@ -105,10 +105,10 @@ class RegistryProcess:
         try:
             with socket.create_server(path, family=socket.AF_UNIX) as inbox:
                 listeners = workdir.registry_port.listen(workdir.cluster)
-                arguments = self._supervisor.arguments(process, path)
+                arguments = self._supervisor.server_arguments(process, path)
                 process.pid = await self._spawner.spawn(ENTRY, arguments, ended.set_result)
-                self._record("RegistryStarted", f"started, pid {process.pid}")
-                talk = self._loop.create_task(self._hand_over(inbox, listeners))
+                self._record_event("RegistryStarted", f"started, pid {process.pid}")
+                talk = self._loop.create_task(self._pass_listeners(inbox, listeners))
                 status = await asyncio.shield(ended)  # the spawner sets it in any case
                 talk.cancel()
                 await asyncio.wait([talk])
@@ -116,30 +116,34 @@ class RegistryProcess:
             process.failure = f"it cannot be started: {error.strerror or error}"
             status = EXIT_NOT_STARTED << 8
         workdir.remove_inbox(REGISTRY, process.incarnation)
-        self._ended(status)
+        self._on_process_exit(status)
 
-    async def _hand_over(self, inbox: socket.socket, listeners: list[socket.socket]) -> None:
+    async def _pass_listeners(self, inbox: socket.socket, listeners: list[socket.socket]) -> None:
         """Pass the sockets to the new process, and keep the connection until it is cancelled."""
         inbox.setblocking(False)
-        with contextlib.suppress(OSError):  # the process has ended, which `_run` learns, too
+        with contextlib.suppress(
+            OSError
+        ):  # the process has ended, which `_run_process` learns, too
             connection, _ = await self._loop.sock_accept(inbox)
             with connection:
                 socket.send_fds(connection, [b"."], [sock.fileno() for sock in listeners])
                 while await self._loop.sock_recv(connection, 1):
                     self.process.was_ready = True
-                    self.process.enter("running", wall_ms())
-                    self._record("RegistryReady", f"ready at {self._workdir.cluster.registry_url}")
+                    self.process.set_state("running", wall_ms())
+                    self._record_event(
+                        "RegistryReady", f"ready at {self._workdir.cluster.registry_url}"
+                    )
                     self._supervisor.on_ready(self.process)
 
-    def _ended(self, status: int) -> None:
+    def _on_process_exit(self, status: int) -> None:
         process, supervisor = self.process, self._supervisor
         policy = self._workdir.cluster.restart
-        delay_ms = process.process_ended(status, policy, now_ms(), wall_ms())
+        delay_ms = process.record_exit(status, policy, now_ms(), wall_ms())
         if process.commanded_end:
             process.last_end = "stopped by command"
         text = f"ended: {process.failure or process.last_end}"
         supervisor.log(f"registry {text}")
-        self._record("RegistryDied", text, how=process.last_end, reason=process.failure)
+        self._record_event("RegistryDied", text, how=process.last_end, reason=process.failure)
         if process.state == "starting":  # a fork may have caused the crash
             self._spawner.may_fork = False
             self._launch()
@@ -148,6 +152,6 @@ class RegistryProcess:
         elif not process.commanded_end:
             self._workdir.registry_port.stop_listening()  # nobody would handle waiting requests
 
-    def _record(self, event: str, text: str, **fields: str) -> None:
+    def _record_event(self, event: str, text: str, **fields: str) -> None:
         self._supervisor.record_event("process", event, text, fields={**fields})
-        self._supervisor.waiting.changed(REGISTRY)
+        self._supervisor.waiting.notify_change(REGISTRY)

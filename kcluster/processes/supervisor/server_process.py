@@ -101,7 +101,7 @@ class ServerProcess(msgspec.Struct):
         """Whether a command has stopped or killed the process, and it has not exited yet."""
         return self.is_active and bool(self.commanded_end)
 
-    def launched(self, incarnation: int, now_ms: int, wall_ms: int) -> None:
+    def begin_incarnation(self, incarnation: int, now_ms: int, wall_ms: int) -> None:
         assert not self.has_process, "the previous process has not ended"
         self.incarnation = incarnation
         self.endpoint = ""
@@ -112,19 +112,19 @@ class ServerProcess(msgspec.Struct):
         if self.state != "starting":  # else it is the second attempt of the same start
             self.starts += 1
         self.started_ms = now_ms
-        self.enter("starting", wall_ms)
+        self.set_state("starting", wall_ms)
 
-    def enter(self, state: str, wall_ms: int) -> None:
+    def set_state(self, state: str, wall_ms: int) -> None:
         self.state = state
         self.since_ms = wall_ms
 
-    def process_ended(self, status: int, policy: str, now_ms: int, wall_ms: int) -> int | None:
+    def record_exit(self, status: int, policy: str, now_ms: int, wall_ms: int) -> int | None:
         """Record that the process has exited with this `status` of waitpid(2). Returns the time in
         ms until its restart, or None when it is not to be restarted. In state "starting" it is to
         be started at once."""
         self.pid = 0
         self.endpoint = ""
-        self.last_end = end_text(status)
+        self.last_end = format_exit_status(status)
         if self.ends_silently and status != 0:
             self.silent_end_ms = self.silent_end_ms or now_ms
         elif self.commanded_end == "killed":
@@ -133,28 +133,28 @@ class ServerProcess(msgspec.Struct):
             self.silent_end_ms = 0
         if self.commanded_end:
             self.last_end += " by command"
-            self.enter(self.commanded_end, wall_ms)
+            self.set_state(self.commanded_end, wall_ms)
             if self.commanded_end == "killed" and policy == "always":
-                return self._backoff(now_ms)
+                return self._next_backoff_ms(now_ms)
             return None
         if status == 0:
-            self.enter("stopped", wall_ms)
-            return self._backoff(now_ms) if policy == "always" else None
+            self.set_state("stopped", wall_ms)
+            return self._next_backoff_ms(now_ms) if policy == "always" else None
         if self.fork_is_risky and not self.was_ready and has_crashed(status):
-            self.enter("starting", wall_ms)
+            self.set_state("starting", wall_ms)
             return 0
-        self.enter("failed", wall_ms)
+        self.set_state("failed", wall_ms)
         is_refused = os.WIFEXITED(status) and os.WEXITSTATUS(status) == EXIT_REFUSED
-        return None if policy == "no" or is_refused else self._backoff(now_ms)
+        return None if policy == "no" or is_refused else self._next_backoff_ms(now_ms)
 
-    def _backoff(self, now_ms: int) -> int:
+    def _next_backoff_ms(self, now_ms: int) -> int:
         if now_ms - self.started_ms >= HEALTHY_MS:
             self.failures = 0
         delay_ms: int = min(BACKOFF_FIRST_MS << min(self.failures, 16), BACKOFF_MAX_MS)
         self.failures += 1
         return delay_ms
 
-    def stalled(self, patience_ms: int) -> str:
+    def stall_reason(self, patience_ms: int) -> str:
         """Return the reason to report when the supervisor stops waiting for this process to
         start."""
         if self.recovered is None:
@@ -178,7 +178,7 @@ def has_crashed(status: int) -> bool:
     return status >= 0 and os.WIFSIGNALED(status) and os.WTERMSIG(status) in CRASHES
 
 
-def end_text(status: int) -> str:
+def format_exit_status(status: int) -> str:
     """Describes a status of waitpid(2). -1 stands for an unknown one."""
     if status == -1:
         return "ended"

@@ -38,7 +38,7 @@ SEAL_MS: Final = 1_000
 """How long a snapshot waits for brokers to begin new segments. It copies what is left."""
 
 
-class Snapshots:
+class SnapshotCommands:
     def __init__(self, supervisor: Supervisor) -> None:
         self._supervisor = supervisor
         self._lock = asyncio.Lock()
@@ -66,7 +66,7 @@ class Snapshots:
                 "kcluster snapshot ls",
             )  # fmt: skip
         await self._await_started(deadline)
-        await self._seal()
+        await self._roll_large_segments()
         await self._await_started(deadline)  # another process may have been started meanwhile
         processes = supervisor.processes
         names = {id: process_name(id) for id in processes}
@@ -82,13 +82,13 @@ class Snapshots:
             supervisor.workdir.cluster.like_kafka,
         )
         try:
-            with self._standing_still():
+            with self._pause_all_processes():
                 copied = files.copy_cluster(directory, list(names.values()), ready)
             if not supervisor.workdir.cluster.is_ephemeral:
                 await asyncio.to_thread(os.sync)
-            files.complete(copied, snapshot)
+            files.finish_save(copied, snapshot)
         except OSError as error:
-            raise _failed(f"snapshot {name} was not saved", error) from error
+            raise _snapshot_error(f"snapshot {name} was not saved", error) from error
 
     async def _await_started(self, deadline: int) -> None:
         """Wait until no process is starting. The pid of a new one may not be known yet."""
@@ -105,7 +105,7 @@ class Snapshots:
                 f"kcluster status -c {supervisor.workdir.cluster.name}",
             )
 
-    async def _seal(self) -> None:
+    async def _roll_large_segments(self) -> None:
         """Have the brokers begin new segments where much would have to be copied."""
         supervisor = self._supervisor
         self._seals += 1
@@ -120,7 +120,7 @@ class Snapshots:
         )
 
     @contextlib.contextmanager
-    def _standing_still(self) -> Iterator[None]:
+    def _pause_all_processes(self) -> Iterator[None]:
         """Pause all server processes during the `with` block. The supervisor's event loop waits,
         too, so no command can change their state."""
         running = [
@@ -154,26 +154,26 @@ class Snapshots:
             )
         ended = [id for id, process in supervisor.processes.items() if not process.is_active]
         try:
-            files.prepare(directory, snapshot, platform.boot_id())
+            files.prepare_restore(directory, snapshot, platform.boot_id())
             supervisor.phase = "starting"  # so that no process is restarted
             supervisor.faults.end_all("FaultEnded", "ended, because a snapshot is restored")
             text = f"restores the cluster from snapshot {name}"
             supervisor.record_event("process", "Restored", text, supervisor.processes[COORDINATOR])
-            await self._end_all()
-            files.commit(directory, snapshot)
+            await self._kill_all_processes()
+            files.commit_restore(directory, snapshot)
             ended = snapshot.ended
             self._restore_brokers(snapshot)
         except (OSError, CorruptLogError) as error:
-            raise _failed(f"snapshot {name} was not restored", error) from error
+            raise _snapshot_error(f"snapshot {name} was not restored", error) from error
         finally:
             if supervisor.phase == "starting":
                 try:
                     await supervisor.up(timeout_ms, ended)
                 finally:
                     supervisor.phase = "up"
-        supervisor.spawn(asyncio.to_thread(files.delete_old, directory))
+        supervisor.spawn(asyncio.to_thread(files.empty_trash, directory))
 
-    async def _end_all(self) -> None:
+    async def _kill_all_processes(self) -> None:
         supervisor = self._supervisor
         for id in supervisor.processes:
             supervisor.cancel_restart(id)
@@ -196,9 +196,9 @@ class Snapshots:
         for id in wanted - supervisor.processes.keys():
             supervisor.processes[id] = ServerProcess(id)
         for id in supervisor.processes.keys() - wanted - {COORDINATOR}:
-            supervisor.remove(id)
+            supervisor.remove_broker(id)
 
 
-def _failed(what: str, error: Exception) -> UsageError:
+def _snapshot_error(what: str, error: Exception) -> UsageError:
     why = error.strerror if isinstance(error, OSError) else None
     return UsageError(what, why or str(error), "kcluster snapshot ls")

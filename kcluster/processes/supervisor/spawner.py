@@ -61,7 +61,7 @@ class Spawner:
         ours, theirs = socket.socketpair()
         supervisor = os.getpid()
         if is_portable and not platform.may_fork():
-            pid = zygote.start_itself(theirs, entries)
+            pid = zygote.spawn_zygote(theirs, entries)
         elif not (pid := os.fork()):
             ours.close()
             os._exit(zygote.run(theirs, supervisor, entries, is_guard=is_portable))
@@ -77,8 +77,8 @@ class Spawner:
         """Connect with the zygote, which writes its errors to this file."""
         if self._channel is not None:
             reader, self._requests = await asyncio.open_unix_connection(sock=self._channel)
-            self._request(zygote.Speak(str(log_path)))
-            self._listener = asyncio.create_task(self._listen(reader))
+            self._send_to_zygote(zygote.Speak(str(log_path)))
+            self._listener = asyncio.create_task(self._read_zygote_messages(reader))
 
     async def spawn(self, entry: str, arguments: ServerArguments, on_exit: OnExit) -> int:
         """Start a server process, and return its pid. `on_exit` is called when it has ended. Raises
@@ -89,7 +89,7 @@ class Spawner:
         if self._requests is not None:
             response: asyncio.Future[int] = asyncio.get_running_loop().create_future()
             self._responses.append(response)
-            self._request(zygote.Start(entry, arguments, self.may_fork))
+            self._send_to_zygote(zygote.Start(entry, arguments, self.may_fork))
             with contextlib.suppress(ConnectionError):
                 pid = await response
                 if not pid:
@@ -97,11 +97,11 @@ class Spawner:
                 if ended := self._guarded.get(pid):
                     ended.add_done_callback(lambda _: on_exit(self._guarded.pop(pid).result()))
                 else:
-                    self._watch(pid, on_exit)
+                    self._watch_pid(pid, on_exit)
                 return pid
             arguments = msgspec.structs.replace(arguments, parent=os.getpid())
         pid = zygote.start_interpreter(entry, arguments)
-        self._watch(pid, on_exit)
+        self._watch_pid(pid, on_exit)
         return pid
 
     def close(self) -> None:
@@ -117,11 +117,11 @@ class Spawner:
             watch.close()
         self._watches.clear()
 
-    def _request(self, message: zygote.Start | zygote.Speak) -> None:
+    def _send_to_zygote(self, message: zygote.Start | zygote.Speak) -> None:
         assert self._requests is not None
         self._requests.write(msgspec.json.encode(message) + b"\n")
 
-    async def _listen(self, reader: asyncio.StreamReader) -> None:
+    async def _read_zygote_messages(self, reader: asyncio.StreamReader) -> None:
         with contextlib.suppress(ConnectionError):
             async for line in reader:
                 match _decoder.decode(line):
@@ -131,9 +131,9 @@ class Spawner:
                         self._responses.popleft().set_result(pid)
                     case Ended(pid, status):
                         self._guarded[pid].set_result(status)
-        self._zygote_ended()
+        self._on_zygote_exit()
 
-    def _zygote_ended(self) -> None:
+    def _on_zygote_exit(self) -> None:
         """Kill the children of a zygote that has exited, and fail the pending requests. Nobody else
         would report their exits, and a paused one would not exit by itself."""
         assert self._requests is not None
@@ -144,23 +144,23 @@ class Spawner:
             if not ended.done():
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
-                self._watch(pid, partial(_killed, ended))
+                self._watch_pid(pid, partial(_report_as_killed, ended))
         while self._responses:
             self._responses.popleft().set_exception(ConnectionError("the zygote has ended"))
 
-    def _watch(self, pid: int, on_exit: OnExit) -> None:
+    def _watch_pid(self, pid: int, on_exit: OnExit) -> None:
         """Call `on_exit` when the process exits. This is for processes whose exit the zygote does
         not report."""
 
-        def ended(pid: int, status: int) -> None:
+        def on_pid_exit(pid: int, status: int) -> None:
             del self._watches[pid]
             on_exit(status)
 
         loop = asyncio.get_running_loop()
-        self._watches[pid] = PidWatch(loop, pid, ended, portable=self._is_portable)
+        self._watches[pid] = PidWatch(loop, pid, on_pid_exit, portable=self._is_portable)
 
 
-def _killed(ended: asyncio.Future[int], status: int) -> None:
+def _report_as_killed(ended: asyncio.Future[int], status: int) -> None:
     """Report SIGKILL as the exit status of a server that outlived the zygote, because the system
     does not tell its real status."""
     ended.set_result(signal.SIGKILL)

@@ -23,24 +23,28 @@ import msgspec
 from kcluster.basics import extras
 from kcluster.basics.limits import DEFAULT_BROKERS
 from kcluster.basics.model import SUPERVISOR
-from kcluster.config.users import stored_warnings
+from kcluster.config.users import stored_setting_warnings
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.processes.datadir import certificates
-from kcluster.processes.datadir.links import InUse
+from kcluster.processes.datadir.links import ClusterInUse
 from kcluster.processes.datadir.small_files import open_log
 from kcluster.processes.datadir.workdir import Workdir, process_name
 from kcluster.processes.inherited import close_input_and_output
-from kcluster.processes.network.listeners import apply_listener_options, checked_listeners, notes
-from kcluster.processes.supervisor.commands import Commands
+from kcluster.processes.network.listeners import (
+    apply_listener_options,
+    describe_remote_access,
+    normalize_listeners,
+)
+from kcluster.processes.supervisor.commands import CommandHandler
 from kcluster.processes.supervisor.control_server import ControlServer
 from kcluster.processes.supervisor.deletion_watch import DeletionWatch
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import Spawner
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.supervisor_client.control import ControlClient
-from kcluster.supervisor_client.find import ClusterFile, holder, locate, read_cluster
+from kcluster.supervisor_client.find import ClusterFile, locate, lock_holder_pid, read_cluster
 from kcluster.supervisor_client.like_kafka import check_release, checked_release
-from kcluster.supervisor_client.wording import command, option, worded_for
+from kcluster.supervisor_client.wording import option_name, option_spelling_for, start_command
 from kcluster.wire.bus import control as c
 from kcluster.wire.security import Security
 from kcluster.world.process_table import PidWatch
@@ -58,7 +62,7 @@ LOG_LINES_SHOWN = 8
 """The number of log lines that are shown of a process that ended during its start."""
 
 
-class Starter:
+class StarterChannel:
     """Sends lines to the program that started the supervisor. When that has exited, they are
     dropped.
 
@@ -72,23 +76,23 @@ class Starter:
     def write(self, line: c.Line) -> None:
         """Write one line of JSON to the starter, and set `elapsed_ms` if it reports progress."""
         if isinstance(line, c.Progress):
-            if line.event != "up" and not _has_room():
+            if line.event != "up" and not _is_stdout_writable():
                 return
             elapsed_ms = round((time.monotonic_ns() - self._begin_ns) / 1e6, 1)
             line = msgspec.structs.replace(line, elapsed_ms=elapsed_ms)
         with contextlib.suppress(OSError):
             os.write(1, msgspec.json.encode(line) + b"\n")
 
-    def ready(self, process: ServerProcess) -> None:
+    def report_ready(self, process: ServerProcess) -> None:
         self.write(c.Progress("ready", process.id, f"pid {process.pid}"))
 
-    def recovering(self, process: ServerProcess) -> None:
+    def report_recovery(self, process: ServerProcess) -> None:
         if process.recovered is not None:
             done, total = process.recovered
             self.write(c.Progress("recovering", process.id, done_bytes=done, total_bytes=total))
 
 
-def _has_room() -> bool:
+def _is_stdout_writable() -> bool:
     """Whether our output takes a line without waiting. For a pipe, Linux says so when there is room
     for 4096 bytes (pipe(7), PIPE_BUF)."""
     return bool(select.select([], [1], [], 0)[1])
@@ -107,22 +111,22 @@ def serve(spawner: Spawner) -> int:
     # The starter may have written "stop" already. That is handled later.
     request, _, more = request.partition(b"\n")
     up = msgspec.json.decode(request, type=c.Up)
-    with worded_for(up.reader):
-        return _run(up, spawner, more)
+    with option_spelling_for(up.reader):
+        return _run_cluster(up, spawner, more)
 
 
-def _run(up: c.Up, spawner: Spawner, more: bytes) -> int:
+def _run_cluster(up: c.Up, spawner: Spawner, more: bytes) -> int:
     """Lock the cluster's directory, run the cluster, and return the exit code. `more` is what the
     starter has written after its request."""
-    starter = Starter()
+    starter = StarterChannel()
     try:
-        up = checked_request(up)
+        up = normalize_request(up)
         workdir = _claim_or_join(up, starter)
     except UsageError as error:
-        starter.write(c.Refused.of(error))
+        starter.write(c.Refused.from_error(error))
         return error.exit_code
     except OSError as error:
-        starter.write(_disk_refusal(up, error))
+        starter.write(_os_error_response(up, error))
         return 1
     if workdir is None:
         return 0
@@ -132,19 +136,21 @@ def _run(up: c.Up, spawner: Spawner, more: bytes) -> int:
     try:
         return asyncio.run(_supervise(up, workdir, spawner, starter, more))
     except OSError as error:
-        starter.write(_disk_refusal(up, error))
+        starter.write(_os_error_response(up, error))
         with contextlib.suppress(OSError):  # the log is on the same disk
             traceback.print_exc()
         return 1
 
 
-def checked_request(up: c.Up) -> c.Up:
+def normalize_request(up: c.Up) -> c.Up:
     """Return the request with its addresses and its release in their usual form. Raises
     UsageError."""
-    return msgspec.structs.replace(checked_listeners(up), like_kafka=checked_release(up.like_kafka))
+    return msgspec.structs.replace(
+        normalize_listeners(up), like_kafka=checked_release(up.like_kafka)
+    )
 
 
-def _disk_refusal(up: c.Up, error: OSError) -> c.Refused:
+def _os_error_response(up: c.Up, error: OSError) -> c.Refused:
     """The response when the operating system refuses something, for example because the disk is
     full or the directory belongs to another user."""
     where = f" at {error.filename}" if error.filename else ""
@@ -153,11 +159,11 @@ def _disk_refusal(up: c.Up, error: OSError) -> c.Refused:
         f"{error.strerror or error}{where}",
         "TMPDIR=PATH, a directory on another disk"
         if up.is_ephemeral
-        else command(name=up.name, directory="PATH"),
+        else start_command(name=up.name, directory="PATH"),
     )
 
 
-def _claim_or_join(up: c.Up, starter: Starter) -> Workdir | c.Running | None:
+def _claim_or_join(up: c.Up, starter: StarterChannel) -> Workdir | c.Running | None:
     """Take the directory of the cluster. When the cluster runs already, returns how it differs from
     the request. While another supervisor starts or stops the cluster, this waits; it returns None
     when the starter gives up."""
@@ -166,15 +172,15 @@ def _claim_or_join(up: c.Up, starter: Starter) -> Workdir | c.Running | None:
     has_told = False
     while True:
         try:
-            return _claim(up)
+            return _claim_and_configure(up)
         except UsageError as error:
             place = directory or locate(up.name)
-            pid = holder(place)
+            pid = lock_holder_pid(place)
             stored = read_cluster(place)
-            is_in_use = pid is not None or isinstance(error, InUse)
+            is_in_use = pid is not None or isinstance(error, ClusterInUse)
             if not is_in_use or (stored and stored.name != up.name):
                 raise
-            running = running_already(up, place, pid, stored)
+            running = describe_if_running(up, place, pid, stored)
             waited_s = time.monotonic() - begin_s
             if running is not None:
                 return running
@@ -188,7 +194,7 @@ def _claim_or_join(up: c.Up, starter: Starter) -> Workdir | c.Running | None:
             return None  # the starter has written "stop", or has ended
 
 
-def running_already(
+def describe_if_running(
     up: c.Up, directory: Path, pid: int | None, cluster: ClusterFile | None
 ) -> c.Running | None:
     """The cluster that runs in the directory under the supervisor `pid`. None while it starts or
@@ -200,12 +206,12 @@ def running_already(
             return None
     if not up.is_fresh:
         check_release(cluster, up.like_kafka)
-    differences = _differences(up, cluster)
-    hint = _other_number(up, cluster) if len(differences) == 1 else ""
+    differences = _list_option_differences(up, cluster)
+    hint = _broker_count_hint(up, cluster) if len(differences) == 1 else ""
     return c.Running(up.name, str(directory), cluster.bootstrap, differences, hint)
 
 
-def _claim(up: c.Up) -> Workdir:
+def _claim_and_configure(up: c.Up) -> Workdir:
     """Take the directory of the cluster, and set it up as requested."""
     workdir = Workdir.claim(
         up.name,
@@ -223,16 +229,16 @@ def _claim(up: c.Up) -> Workdir:
         cluster.restart = up.restart if up.restart is not None else cluster.restart
         cluster.options = up.options if up.options is not None else cluster.options
         cluster.transport = up.transport if up.transport is not None else cluster.transport
-        cluster.security = _security(up, cluster)
+        cluster.security = _resolve_security(up, cluster)
         has_registry = bool(cluster.registry_port) if up.has_registry is None else up.has_registry
         if has_registry:
-            extras.require("registry", "the schema registry")
+            extras.require_extra("registry", "the schema registry")
         if cluster.security.has_tls:
             # This can take long, and another program could take a port that was chosen before it.
-            certificates.prepare(
+            certificates.ensure_certificate(
                 workdir.security_dir,
-                certificates.hosts_of(cluster),
-                certificates.addresses_of(cluster),
+                certificates.certificate_hosts(cluster),
+                certificates.listen_addresses(cluster),
             )
         count = up.brokers or len(cluster.brokers) or DEFAULT_BROKERS
         workdir.set_up_brokers(count, up.port, is_any_port=up.is_any_port, racks=up.racks)
@@ -243,14 +249,14 @@ def _claim(up: c.Up) -> Workdir:
         cluster.supervisor_pid = os.getpid()
         cluster.control_endpoint = ""
         workdir.open_sockets()
-        workdir.settle()
+        workdir.commit_start()
     except (UsageError, OSError):
         workdir.abandon()
         raise
     return workdir
 
 
-def _security(up: c.Up, cluster: ClusterFile) -> Security:
+def _resolve_security(up: c.Up, cluster: ClusterFile) -> Security:
     """Return the requested security settings, with the stored ones as defaults. Raises UsageError
     when clients could bypass authentication."""
     stored = cluster.security
@@ -261,7 +267,7 @@ def _security(up: c.Up, cluster: ClusterFile) -> Security:
     )
     if cluster.transport == "tcp" and (wanted.mechanisms or wanted.has_acls):
         raise InvalidInput(
-            f"--transport tcp cannot be used with {option('auth')} or {option('acls')}",
+            f"--transport tcp cannot be used with {option_name('auth')} or {option_name('acls')}",
             "every user of this machine could connect to the ports between the cluster's processes,"
             " where nobody has to authenticate",
             f"kcluster up -c {up.name} --transport ipc",
@@ -279,12 +285,12 @@ def _set_first_id(up: c.Up, cluster: ClusterFile) -> None:
         raise UsageError(
             f"the broker ids of cluster {up.name} begin at {cluster.first_id}, not {up.first_id}",
             f"its brokers are {ids}, and a broker keeps its id",
-            command(name="OTHER", first_id=up.first_id),
+            start_command(name="OTHER", first_id=up.first_id),
         )
     cluster.first_id = up.first_id
 
 
-def _other_number(up: c.Up, cluster: ClusterFile) -> str:
+def _broker_count_hint(up: c.Up, cluster: ClusterFile) -> str:
     """The command that adds or removes one broker, when the request has another number of them."""
     if up.brokers is None or up.brokers == len(cluster.brokers):
         return ""
@@ -293,7 +299,7 @@ def _other_number(up: c.Up, cluster: ClusterFile) -> str:
     return f"kcluster remove-broker {cluster.brokers[-1].id} -c {up.name}"
 
 
-def _differences(up: c.Up, cluster: ClusterFile) -> list[str]:
+def _list_option_differences(up: c.Up, cluster: ClusterFile) -> list[str]:
     first_port = cluster.brokers[0].port if cluster.brokers else None
     pairs: list[tuple[str, object, object]] = [
         ("brokers", up.brokers, len(cluster.brokers)),
@@ -317,32 +323,33 @@ def _differences(up: c.Up, cluster: ClusterFile) -> list[str]:
         ),
         ("acls", up.has_acls, cluster.security.has_acls),
         ("schema-registry", up.has_registry, bool(cluster.registry_port)),
-        ("racks", _racks(up), ",".join(broker.rack for broker in cluster.brokers)),
+        ("racks", _requested_racks(up), ",".join(broker.rack for broker in cluster.brokers)),
         ("ephemeral", up.is_ephemeral or None, cluster.is_ephemeral),
         ("fresh", up.is_fresh or None, False),
     ]
     for key, value in (up.options or {}).items():
         pairs.append((f"-X {key}", value, cluster.options.get(key)))
     return [
-        f"{name}: requested {_shown(requested)}, running with {_shown(current)}"
+        f"{name}: requested {_format_option_value(requested)}, running with"
+        f" {_format_option_value(current)}"
         for name, requested, current in pairs
         if requested is not None and requested != current
     ]
 
 
-def _racks(up: c.Up) -> str | None:
+def _requested_racks(up: c.Up) -> str | None:
     """The requested rack of each broker, separated by commas."""
     if up.racks is None or up.brokers is None:
         return None if up.racks is None else ",".join(up.racks)
     return ",".join(up.racks[index % len(up.racks)] for index in range(up.brokers))
 
 
-def _shown(value: object) -> str:
+def _format_option_value(value: object) -> str:
     return "the default" if value is None else str(value)
 
 
 async def _supervise(
-    up: c.Up, workdir: Workdir, spawner: Spawner, starter: Starter, more: bytes
+    up: c.Up, workdir: Workdir, spawner: Spawner, starter: StarterChannel, more: bytes
 ) -> int:
     loop = asyncio.get_running_loop()
     cluster = workdir.cluster
@@ -354,17 +361,17 @@ async def _supervise(
         await spawner.start(workdir.log_path(SUPERVISOR))
         supervisor = Supervisor(workdir, spawner, loop)
         cluster.control_endpoint = workdir.control_endpoint()
-        commands = Commands(supervisor)
+        commands = CommandHandler(supervisor)
         control = ControlServer(cluster.control_endpoint, commands, loop)
         workdir.save()
     except OSError:  # the disk is full
         workdir.abandon()
         raise
     deletion_watch = DeletionWatch(supervisor, commands, control, loop)
-    stops = _StopRequests(supervisor, commands, loop)
+    stops = _StopRequestHandler(supervisor, commands, loop)
     stops.listen(in_foreground=not up.is_detached)
-    supervisor.on_ready = starter.ready
-    supervisor.on_recovery = starter.recovering
+    supervisor.on_ready = starter.report_ready
+    supervisor.on_recovery = starter.report_recovery
     refused = None
     was_too_slow = False
     starting = asyncio.ensure_future(supervisor.up(up.timeout_ms))
@@ -372,7 +379,11 @@ async def _supervise(
     stops.read_lines(more)
     try:
         await starting
-        messages = [*notes(cluster), *stored_warnings(cluster.options), *workdir.notes]
+        messages = [
+            *describe_remote_access(cluster),
+            *stored_setting_warnings(cluster.options),
+            *workdir.notes,
+        ]
         if cluster.security.text:
             messages.insert(
                 0, f"security: {cluster.security.text}; for clients: kcluster env --help"
@@ -384,7 +395,7 @@ async def _supervise(
         directory = str(workdir.directory)
         starter.write(c.Progress("up", text=directory, bootstrap=cluster.bootstrap, notes=messages))
     except StartFailed as failed:
-        refused = _start_refusal(failed, workdir)
+        refused = _start_failure_response(failed, workdir)
         was_too_slow = failed.process.has_process
         await supervisor.down(0, is_forced=True)
         commands.ended.set()
@@ -399,10 +410,10 @@ async def _supervise(
     if refused is None:
         workdir.release()
     else:
-        workdir.withdraw()
+        workdir.roll_back_start()
         if not workdir.log_path(SUPERVISOR).exists():
             # The files of the cluster are deleted. What is left to examine is the machine.
-            longer = command(timeout=max(1, up.timeout_ms // 500))
+            longer = start_command(timeout=max(1, up.timeout_ms // 500))
             refused = msgspec.structs.replace(
                 refused, hint=longer if was_too_slow else "kcluster doctor"
             )
@@ -413,7 +424,7 @@ async def _supervise(
     return 0
 
 
-def _start_refusal(failed: StartFailed, workdir: Workdir) -> c.Refused:
+def _start_failure_response(failed: StartFailed, workdir: Workdir) -> c.Refused:
     name = process_name(failed.process.id)
     path = workdir.log_path(failed.process.id)
     lines = []
@@ -423,12 +434,12 @@ def _start_refusal(failed: StartFailed, workdir: Workdir) -> c.Refused:
     return c.Refused(f"{name} did not start", why, f"less {path}")
 
 
-class _StopRequests(msgspec.Struct, eq=False):
+class _StopRequestHandler(msgspec.Struct, eq=False):
     """Stops the cluster on a signal. In the foreground, also when the starter requests it or
     exits."""
 
     _supervisor: Supervisor
-    _commands: Commands
+    _commands: CommandHandler
     _loop: asyncio.AbstractEventLoop
     _requests: int = 0
     _unread: bytes = b""
@@ -436,7 +447,7 @@ class _StopRequests(msgspec.Struct, eq=False):
 
     def listen(self, *, in_foreground: bool) -> None:
         for number in (signal.SIGTERM, signal.SIGINT):
-            self._loop.add_signal_handler(number, self._stop)
+            self._loop.add_signal_handler(number, self._request_stop)
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
         signal.signal(signal.SIGPIPE, signal.SIG_IGN)
         if in_foreground:
@@ -444,13 +455,13 @@ class _StopRequests(msgspec.Struct, eq=False):
             # A child that the starter has forked may keep our standard input open, as with Python's
             # `multiprocessing`. So the end of the starter's process is watched, too.
             if starter := os.getppid():  # 0 when it is outside of our container
-                PidWatch(self._loop, starter, lambda pid, status: self._stop())
+                PidWatch(self._loop, starter, lambda pid, status: self._request_stop())
 
     def _read_input(self) -> None:
         data = os.read(0, 256)
         if not data:
             self._loop.remove_reader(0)
-            self._stop()
+            self._request_stop()
             return
         self.read_lines(data)
 
@@ -460,16 +471,16 @@ class _StopRequests(msgspec.Struct, eq=False):
             if line == b"kill":
                 self._requests += 1
             if line in (b"stop", b"kill"):
-                self._stop()
+                self._request_stop()
 
-    def _stop(self) -> None:
+    def _request_stop(self) -> None:
         """Stop the cluster: cleanly at the first request, and by killing all processes at the
         second."""
         self._requests += 1
         if self.starting is not None:
             self.starting.cancel()
-        self._supervisor.spawn(self._end(is_forced=self._requests > 1))
+        self._supervisor.spawn(self._stop_cluster(is_forced=self._requests > 1))
 
-    async def _end(self, *, is_forced: bool) -> None:
+    async def _stop_cluster(self, *, is_forced: bool) -> None:
         await self._supervisor.down(STOP_TIMEOUT_MS, is_forced=is_forced)
         self._commands.ended.set()

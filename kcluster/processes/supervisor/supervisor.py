@@ -30,22 +30,22 @@ from random import Random
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR, SUPERVISOR, counted, time_text
+from kcluster.basics.model import COORDINATOR, SUPERVISOR, format_duration, pluralize
 from kcluster.core import traces
 from kcluster.core.turn import Event, Received, Send
 from kcluster.processes.datadir.journal import Journal
 from kcluster.processes.datadir.workdir import Workdir, process_name
-from kcluster.processes.network.listeners import binds
+from kcluster.processes.network.listeners import broker_binds
 from kcluster.processes.servers.server import ServerArguments
 from kcluster.processes.servers.zygote import ENTRIES
-from kcluster.processes.supervisor.compactors import EXIT_NOT_STARTED, Compactors
+from kcluster.processes.supervisor.compactors import EXIT_NOT_STARTED, CompactorPool
 from kcluster.processes.supervisor.event_texts import EventRecorder, Fields
-from kcluster.processes.supervisor.faults import Faults
+from kcluster.processes.supervisor.faults import FaultRegistry
 from kcluster.processes.supervisor.metadata_requests import MetadataRequests
 from kcluster.processes.supervisor.registry_process import RegistryProcess
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import Spawner
-from kcluster.processes.supervisor.waiting import Waiting, now_ms, wall_ms
+from kcluster.processes.supervisor.waiting import ProcessWaiters, now_ms, wall_ms
 from kcluster.wire.bus.clock_moves import ClockMoved
 from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 from kcluster.wire.bus.faults import FaultsSet, FaultStruck
@@ -102,22 +102,22 @@ class Supervisor:
         self.on_recovery: Callable[[ServerProcess], None] = lambda process: None
         self._spawner = spawner
         self._loop = loop
-        self.compactors = Compactors(
+        self.compactors = CompactorPool(
             spawner,
-            Waiting(loop),
+            ProcessWaiters(loop),
             self._begin_compaction,
-            self._compaction_ended,
-            at_once=max(1, platform.processors() // 2),
+            self._on_compaction_exit,
+            at_once=max(1, platform.usable_cpu_count() // 2),
         )
         self._restarts: dict[int, asyncio.TimerHandle] = {}
         self._power_losses: dict[int, asyncio.Task[None]] = {}
         self._resumes: dict[int, asyncio.TimerHandle] = {}
-        self.waiting = Waiting(loop)
+        self.waiting = ProcessWaiters(loop)
         self.metadata = MetadataRequests(lambda request: self.send([COORDINATOR], request), loop)
         self.journal = Journal(workdir.directory / "logs", workdir.cluster.first_id)
         self.on_events: Callable[[Sequence[ClusterEvent]], None] = lambda events: None
-        self.recorder = EventRecorder(self.journal.next_seq, self._keep)
-        self.faults = Faults(
+        self.recorder = EventRecorder(self.journal.next_seq, self._store_events)
+        self.faults = FaultRegistry(
             self.processes,
             self.waiting,
             self.send,
@@ -129,7 +129,7 @@ class Supervisor:
         self.bus = Bus(
             SUPERVISOR, self.incarnation, workdir.endpoint(SUPERVISOR, self.incarnation), loop
         )
-        self.bus.start(self._received)
+        self.bus.start(self._on_bus_event)
         self.registry: RegistryProcess | None = None
         if workdir.cluster.registry_port:
             self.registry = RegistryProcess(self, spawner)
@@ -148,8 +148,10 @@ class Supervisor:
         if self.registry is not None:
             self.registry.start()
             started.append(self.registry.process)
-        await asyncio.gather(*(self.ready(process, deadline, timeout_ms) for process in started))
-        await self.metadata.until_all_led(now_ms() + LED_TIMEOUT_MS)
+        await asyncio.gather(
+            *(self.await_ready(process, deadline, timeout_ms) for process in started)
+        )
+        await self.metadata.await_all_leaders(now_ms() + LED_TIMEOUT_MS)
         self.phase = "up"
 
     async def down(self, timeout_ms: int, *, is_forced: bool = False) -> None:
@@ -199,21 +201,21 @@ class Supervisor:
         self.cancel_restart(process.id)
         self.workdir.restore_sockets()
         incarnation = self.workdir.next_incarnation()
-        process.launched(incarnation, now_ms(), wall_ms())
+        process.begin_incarnation(incarnation, now_ms(), wall_ms())
         process.ends_silently = bool(self.workdir.cluster.like_kafka) and process.id != COORDINATOR
         # The broker recovers its logs, so no compactor may still work in its directory.
         await self.compactors.wait_ended([process.id])
-        await self.power_is_lost(process.id)
-        arguments = self.arguments(process)
+        await self.await_power_loss(process.id)
+        arguments = self.server_arguments(process)
         entry = ENTRIES["coordinator" if process.id == COORDINATOR else "broker"]
         process.fork_is_risky = self._spawner.fork_is_risky
         try:
             process.pid = await self._spawner.spawn(
-                entry, arguments, lambda status: self._process_ended(process, incarnation, status)
+                entry, arguments, lambda status: self._on_process_exit(process, incarnation, status)
             )
         except OSError as error:
             process.failure = f"no process can be created: {error.strerror}"
-            self._process_ended(process, incarnation, EXIT_NOT_STARTED << 8)
+            self._on_process_exit(process, incarnation, EXIT_NOT_STARTED << 8)
             return
         self.record_event("process", "Started", f"started, pid {process.pid}", process)
         if self.phase == "stopping" or process.commanded_end:
@@ -222,7 +224,7 @@ class Supervisor:
             self.signal(process, signal.SIGKILL)
         elif process.endpoint:
             # The process has already sent `Bound`, before the zygote reported its pid.
-            self.announce()
+            self.announce_processes()
             if process.was_ready:
                 self._record_ready(process)
 
@@ -230,9 +232,9 @@ class Supervisor:
         """Record that the process is ready, once it has reported that and its pid is known."""
         self.record_event("process", "Ready", "ready", process)
         self.on_ready(process)
-        self.waiting.changed(process.id)
+        self.waiting.notify_change(process.id)
 
-    def arguments(self, process: ServerProcess, endpoint: str = "") -> ServerArguments:
+    def server_arguments(self, process: ServerProcess, endpoint: str = "") -> ServerArguments:
         """The arguments for the current incarnation. `endpoint` replaces its address on the bus."""
         cluster = self.workdir.cluster
         broker = next((broker for broker in cluster.brokers if broker.id == process.id), None)
@@ -245,7 +247,7 @@ class Supervisor:
             supervisor=ProcessState(
                 SUPERVISOR, self.incarnation, self.bus.endpoint, os.getpid(), "running"
             ),
-            binds=binds(cluster, broker.port) if broker is not None else [],
+            binds=broker_binds(cluster, broker.port) if broker is not None else [],
             port=broker.port if broker is not None else 0,
             rack=broker.rack if broker is not None else "",
             advertise=cluster.local_host if broker is not None else "",
@@ -258,24 +260,24 @@ class Supervisor:
         )
 
     def _begin_compaction(self, id: int) -> None:
-        self.spawn(self.compactors.fork(id, self.arguments(self.processes[id])))
+        self.spawn(self.compactors.fork(id, self.server_arguments(self.processes[id])))
 
-    def _compaction_ended(self, id: int, incarnation: int, number: int, status: int) -> None:
+    def _on_compaction_exit(self, id: int, incarnation: int, number: int, status: int) -> None:
         process = self.processes.get(id)
         if process is not None and process.has_process and process.incarnation == incarnation:
             self.send([id], CompactionEnded(number, status))
 
-    def _process_ended(self, process: ServerProcess, incarnation: int, status: int) -> None:
+    def _on_process_exit(self, process: ServerProcess, incarnation: int, status: int) -> None:
         """Handle the exit of a server process. The other processes are told before anything
         else."""
         process.ended_ns = time.monotonic_ns()
         self._cancel_resume(process.id)
         others = [other for other in self.processes.values() if other is not process]
         process.ends_silently &= self.phase == "up"
-        delay_ms = process.process_ended(status, self.workdir.cluster.restart, now_ms(), wall_ms())
+        delay_ms = process.record_exit(status, self.workdir.cluster.restart, now_ms(), wall_ms())
         if self.phase != "stopping" and not process.silent_end_ms:
             self.send((other.id for other in others), Died(process.id, incarnation))
-        self.announce()
+        self.announce_processes()
         self.compactors.kill(process.id)
         self.workdir.remove_inbox(process.id, incarnation)
         reason = f" ({process.failure})" if process.failure else ""
@@ -285,7 +287,7 @@ class Supervisor:
         how["is_commanded"] = bool(process.commanded_end)
         if self.session_left_ms(process):
             how["is_silent"] = True
-            session = time_text(self.workdir.cluster.session_ms)
+            session = format_duration(self.workdir.cluster.session_ms)
             text += f", silently: the controller waits until its session of {session} has ended"
         self.record_event("process", "Died", text, process, process.ended_ns, how)
         if process.state == "starting":
@@ -294,7 +296,7 @@ class Supervisor:
             self.spawn(self.launch(process))
         elif delay_ms is not None and self.phase == "up":
             self.restart_later(process.id, delay_ms)
-        self.waiting.changed(process.id)
+        self.waiting.notify_change(process.id)
 
     def session_left_ms(self, process: ServerProcess) -> int:
         """Return how much longer the session of a dead broker can last if the controller was not
@@ -308,10 +310,10 @@ class Supervisor:
     def restart_later(self, id: int, delay_ms: int) -> None:
         self.cancel_restart(id)
         self._restarts[id] = self._loop.call_later(
-            delay_ms / 1000, lambda: self.spawn(self._start_again(id))
+            delay_ms / 1000, lambda: self.spawn(self._restart_process(id))
         )
 
-    async def _start_again(self, id: int) -> None:
+    async def _restart_process(self, id: int) -> None:
         self._restarts.pop(id, None)
         if self.phase == "up":
             await self.launch_if_ended(self.processes[id])
@@ -330,7 +332,7 @@ class Supervisor:
         if handle := self._resumes.pop(id, None):
             handle.cancel()
 
-    async def ready(self, process: ServerProcess, deadline: int, patience_ms: int) -> None:
+    async def await_ready(self, process: ServerProcess, deadline: int, patience_ms: int) -> None:
         """Wait until the process is ready. Raises StartFailed when it exits instead, or is not
         ready by `deadline`. While it recovers its logs it may take longer, as long as it makes
         progress at least every `patience_ms`. The rest of its last session does not count
@@ -339,13 +341,13 @@ class Supervisor:
         start = process.starts
         while not (process.starts == start and process.was_ready):
             if process.starts != start or process.state in ("failed", "killed", "stopped"):
-                raise StartFailed(process, await self._reason(process))
+                raise StartFailed(process, await self._await_exit_reason(process))
             if process.recovered is not None:
                 deadline = max(deadline, process.moved_ms + patience_ms)
             if not await self.waiting.wait([process.id], deadline) and deadline <= now_ms():
-                raise StartFailed(process, process.stalled(patience_ms))
+                raise StartFailed(process, process.stall_reason(patience_ms))
 
-    async def _reason(self, process: ServerProcess) -> str:
+    async def _await_exit_reason(self, process: ServerProcess) -> str:
         """Return why a process has exited. Wait briefly for its own message about that, which may
         arrive after the kernel has reported the exit."""
         await self.waiting.wait_for_all(
@@ -369,21 +371,21 @@ class Supervisor:
     def lose_power(self, process: ServerProcess) -> None:
         """Damage the files of a process as a power failure may, as soon as it has exited. It does
         not start again before that. The caller kills it."""
-        self._power_losses[process.id] = self._loop.create_task(self._lose_power(process))
+        self._power_losses[process.id] = self._loop.create_task(self._drop_unsynced_data(process))
 
-    async def _lose_power(self, process: ServerProcess) -> None:
+    async def _drop_unsynced_data(self, process: ServerProcess) -> None:
         from kcluster.processes.supervisor.power_failure import lose_power  # noqa: PLC0415 - rarely needed
 
         await self.waiting.wait_for_all([process], lambda p: not p.has_process)
         await self.compactors.wait_ended([process.id])
         try:
             lost = await asyncio.to_thread(lose_power, self.workdir.data_dir(process.id), Random())
-            text = f"lost power, and with it unsynced data of {counted(len(lost), 'file')}"
+            text = f"lost power, and with it unsynced data of {pluralize(len(lost), 'file')}"
         except OSError as error:
             text = f"lost power, but its data could not be changed: {error}"
         self.record_event("chaos", "PowerLost", text, process)
 
-    async def power_is_lost(self, id: int) -> None:
+    async def await_power_loss(self, id: int) -> None:
         """Wait until a simulated power failure (`lose_power`) has finished changing the files of
         the process."""
         if task := self._power_losses.get(id):
@@ -399,26 +401,26 @@ class Supervisor:
     def mark_stopped(self, process: ServerProcess) -> None:
         """Record that a process which has failed or was killed is not to be restarted."""
         if process.state in ("failed", "killed"):
-            process.enter("stopped", wall_ms())
+            process.set_state("stopped", wall_ms())
 
-    def remove(self, id: int) -> None:
+    def remove_broker(self, id: int) -> None:
         """Remove a broker, which must not run, from the cluster."""
         self.cancel_restart(id)
         process = self.processes.pop(id)
         assert not process.has_process, "a broker is stopped before it is removed"
         self.workdir.remove_broker(id)
         self.record_event("process", "Removed", "removed from the cluster", process)
-        self.announce()
+        self.announce_processes()
 
     def pause(self, process: ServerProcess, for_ms: int | None) -> None:
         self._cancel_resume(process.id)
         self.signal(process, signal.SIGSTOP)
-        process.enter("paused", wall_ms())
+        process.set_state("paused", wall_ms())
         until = f" for {for_ms} ms" if for_ms is not None else ""
         self.record_event(
             "chaos", "Paused", f"SIGSTOP sent{until}", process, fields={"for_ms": for_ms or 0}
         )
-        self.announce()
+        self.announce_processes()
         if for_ms is not None:
             self._resumes[process.id] = self._loop.call_later(
                 for_ms / 1000, lambda: self.resume(process)
@@ -429,13 +431,13 @@ class Supervisor:
         self.signal(process, signal.SIGCONT)
         if process.state == "paused":
             self.record_event("chaos", "Resumed", "SIGCONT sent", process)
-            process.enter("running" if process.was_ready else "starting", wall_ms())
-            self.announce()
-            self.waiting.changed(process.id)
+            process.set_state("running" if process.was_ready else "starting", wall_ms())
+            self.announce_processes()
+            self.waiting.notify_change(process.id)
 
     # --- the bus --------------------------------------------------------------------------
 
-    def _received(self, event: Event) -> None:
+    def _on_bus_event(self, event: Event) -> None:
         if not isinstance(event, Received):
             return
         process = self.processes.get(event.source)
@@ -445,14 +447,14 @@ class Supervisor:
             case Bound(_, incarnation, endpoint) if process and process.incarnation == incarnation:
                 if process.state == "starting":
                     process.endpoint = endpoint
-                    self.announce()
+                    self.announce_processes()
             case Ready(_, incarnation) if process and process.incarnation == incarnation:
                 process.was_ready, process.recovered = True, None
                 if process.state in ("starting", "paused"):  # it may have ended meanwhile
                     process.silent_end_ms = 0
                 if process.state == "starting":
-                    process.enter("running", wall_ms())
-                    self.announce()
+                    process.set_state("running", wall_ms())
+                    self.announce_processes()
                 if process.has_process:
                     self._record_ready(process)
             case StartCompaction(id, incarnation, number) if (
@@ -469,29 +471,29 @@ class Supervisor:
             ):
                 process.recovered, process.moved_ms = (done, total), now_ms()
                 self.on_recovery(process)
-                self.waiting.changed(process.id)
+                self.waiting.notify_change(process.id)
             case Sealed(number) if process:
                 process.sealed = number
-                self.waiting.changed(process.id)
+                self.waiting.notify_change(process.id)
             case FaultsSet(revision) if process and process.incarnation == event.source_epoch:
                 process.faults_set = revision
-                self.waiting.changed(process.id)
+                self.waiting.notify_change(process.id)
             case FaultStruck() as news:
-                self.faults.struck(news)
+                self.faults.count_hits(news)
             case ClockMoved(number, ahead_ms) if process:
                 process.clock_moved, process.ahead_ms = number, ahead_ms
-                self.waiting.changed(process.id)
+                self.waiting.notify_change(process.id)
             case Failed(_, incarnation, reason) if process and process.incarnation == incarnation:
                 process.failure = reason
-                self.waiting.changed(process.id)
+                self.waiting.notify_change(process.id)
 
     def send(self, ids: Iterable[int], message: Message) -> None:
         self.bus.send([Send(id, message) for id in ids if self.processes[id].endpoint])
 
-    def announce(self) -> None:
+    def announce_processes(self) -> None:
         states = [process.as_state() for process in self.processes.values()]
-        self.bus.peers_changed(states)
-        self.faults.send()
+        self.bus.update_peers(states)
+        self.faults.send_changed_faults()
         self.send(self.processes, Announce(states))
 
     def record_event(
@@ -519,7 +521,7 @@ class Supervisor:
             fields=fields,
         )
 
-    def _keep(self, events: Sequence[ClusterEvent]) -> None:
+    def _store_events(self, events: Sequence[ClusterEvent]) -> None:
         self.journal.append(events)
         for event in events:
             if event.event == "LogOffline":
@@ -535,9 +537,9 @@ class Supervisor:
     def spawn(self, work: Coroutine[object, object, None]) -> None:
         task = self._loop.create_task(work)
         self._tasks.add(task)
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_task_done)
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
         """Exit the supervisor if a background task has raised an exception, because nothing awaits
         these tasks."""
         self._tasks.discard(task)

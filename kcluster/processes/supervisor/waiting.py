@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable
 from kcluster.processes.supervisor.server_process import ServerProcess
 
 
-class Waiting:
+class ProcessWaiters:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._waiters: dict[int, list[asyncio.Future[None]]] = {}
@@ -46,7 +46,7 @@ class Waiting:
                 break
         return pending
 
-    def changed(self, id: int) -> None:
+    def notify_change(self, id: int) -> None:
         """Wake up all tasks that wait for a change of this process."""
         for waiter in self._waiters.get(id, []):
             if not waiter.done():

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from kcluster.registry.formats.avro_types import STEPS_MAX, Type, listed
+from kcluster.registry.formats.avro_types import STEPS_MAX, AvroType, abbreviate_names
 from kcluster.registry.formats.schema import DEPTH_MAX
 
 REASONS_MAX: Final = 100
@@ -29,9 +29,9 @@ class _TooComplex(Exception):
     pass
 
 
-def incompatibilities(reader: Type, writer: Type) -> list[str]:
+def incompatibilities(reader: AvroType, writer: AvroType) -> list[str]:
     try:
-        reasons = _Comparison().reasons(reader, writer, 0)
+        reasons = _AvroComparison().find_incompatibilities(reader, writer, 0)
     except _TooComplex:
         return [
             f"the schemas are too complex to compare in {STEPS_MAX:,} steps and {DEPTH_MAX} levels"
@@ -40,13 +40,13 @@ def incompatibilities(reader: Type, writer: Type) -> list[str]:
     return [f"{top}{path}: {reason}" for path, reason in reasons]
 
 
-class _Comparison:
+class _AvroComparison:
     def __init__(self) -> None:
         self._steps = 0
-        self._found: dict[tuple[Type, Type], _Reasons] = {}
-        self._branches: dict[Type, dict[str, list[Type]]] = {}
+        self._found: dict[tuple[AvroType, AvroType], _Reasons] = {}
+        self._branches: dict[AvroType, dict[str, list[AvroType]]] = {}
 
-    def reasons(self, reader: Type, writer: Type, depth: int) -> _Reasons:
+    def find_incompatibilities(self, reader: AvroType, writer: AvroType, depth: int) -> _Reasons:
         pair = reader, writer
         if reader is writer:
             return []
@@ -59,12 +59,17 @@ class _Comparison:
             self._found[pair] = self._compare(reader, writer, depth + 1)[:REASONS_MAX]
         return self._found[pair]
 
-    def _compare(self, reader: Type, writer: Type, depth: int) -> _Reasons:
+    def _compare(self, reader: AvroType, writer: AvroType, depth: int) -> _Reasons:
         if writer.kind == "union":
-            return [why for branch in writer.inner for why in self.reasons(reader, branch, depth)]
+            return [
+                why
+                for branch in writer.inner
+                for why in self.find_incompatibilities(reader, branch, depth)
+            ]
         if reader.kind == "union":
             tried = [
-                self.reasons(branch, writer, depth) for branch in self._fitting(reader, writer)
+                self.find_incompatibilities(branch, writer, depth)
+                for branch in self._matching_branches(reader, writer)
             ]
             if not tried:
                 return [
@@ -76,10 +81,10 @@ class _Comparison:
                 return []
             return [("", f"the reader's {reader} cannot read the writer's {writer}")]
         if reader.inner:
-            inner = self.reasons(reader.inner[0], writer.inner[0], depth)
+            inner = self.find_incompatibilities(reader.inner[0], writer.inner[0], depth)
             return [(f"[]{path}", reason) for path, reason in inner]
         reasons = []
-        if _key(reader) != _key(writer) and writer.name not in reader.aliases:
+        if _match_key(reader) != _match_key(writer) and writer.name not in reader.aliases:
             reasons.append(
                 f"the reader's {reader} has no alias for the writer's name {writer.name}"
             )
@@ -89,19 +94,25 @@ class _Comparison:
         if missing and reader.default_symbol is None:
             reasons.append(
                 f"the reader's {reader} has no default, and lacks the writer's "
-                f"{listed(sorted(missing))}"
+                f"{abbreviate_names(sorted(missing))}"
             )
-        return [("", reason) for reason in reasons] + self._fields(reader, writer, depth)
+        return [("", reason) for reason in reasons] + self._compare_fields(reader, writer, depth)
 
-    def _fields(self, reader: Type, writer: Type, depth: int) -> _Reasons:
+    def _compare_fields(self, reader: AvroType, writer: AvroType, depth: int) -> _Reasons:
         reasons: _Reasons = []
         for name, field in reader.fields.items():
             self._steps += len(field.aliases)
             names = [alias for alias in (name, *field.aliases) if alias in writer.fields]
             if len(set(names)) > 1:
-                inner = [("", f"the reader's field matches several of the writer: {listed(names)}")]
+                inner = [
+                    (
+                        "",
+                        "the reader's field matches several of the writer:"
+                        f" {abbreviate_names(names)}",
+                    )
+                ]
             elif names:
-                inner = self.reasons(field.type, writer.fields[names[0]].type, depth)
+                inner = self.find_incompatibilities(field.type, writer.fields[names[0]].type, depth)
             elif field.has_default:
                 continue
             else:
@@ -111,20 +122,20 @@ class _Comparison:
             ]
         return reasons
 
-    def _fitting(self, union: Type, writer: Type) -> list[Type]:
+    def _matching_branches(self, union: AvroType, writer: AvroType) -> list[AvroType]:
         """The branches whose kind and name fit. An index keeps large unions quick to compare."""
         if union not in self._branches:
             index = self._branches[union] = {}
             for branch in union.inner:
                 self._steps += 1 + len(branch.aliases)
                 aliases = [f"alias {alias}" for alias in branch.aliases]
-                for key in (_key(branch), *aliases, *_ALSO_READS.get(branch.kind, ())):
+                for key in (_match_key(branch), *aliases, *_ALSO_READS.get(branch.kind, ())):
                     index.setdefault(key, []).append(branch)
         index = self._branches[union]
-        return index.get(_key(writer), []) + index.get(f"alias {writer.name}", [])
+        return index.get(_match_key(writer), []) + index.get(f"alias {writer.name}", [])
 
 
-def _key(node: Type) -> str:
+def _match_key(node: AvroType) -> str:
     """Return the kind and the short name of a type. Types match if these are equal, whatever their
     namespaces are."""
     return f"{node.kind} {node.name.rpartition('.')[2]}".strip()

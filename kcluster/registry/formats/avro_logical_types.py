@@ -10,7 +10,7 @@ from datetime import UTC, date, datetime, timedelta
 from typing import Final
 from uuid import UUID
 
-from kcluster.registry.formats.avro_types import Type
+from kcluster.registry.formats.avro_types import AvroType
 
 DIGITS_MAX: Final = 1000
 """A decimal with a higher precision is shown as bytes, because conversion takes quadratic time."""
@@ -27,7 +27,7 @@ _KINDS: Final = {
 }
 
 
-def logical_type(node: Type) -> str:
+def logical_type(node: AvroType) -> str:
     """The name of the logical type of a node; "" if it has none that is shown as text."""
     name = node.properties.get("logicalType")
     if not isinstance(name, str) or node.kind not in _KINDS.get(name, ()):
@@ -39,7 +39,7 @@ def logical_type(node: Type) -> str:
     return "" if name == "uuid" and node.size != 16 else name
 
 
-def to_text(name: str, node: Type, raw: int | bytes) -> str | int:
+def to_text(name: str, node: AvroType, raw: int | bytes) -> str | int:
     """Format the raw value of a logical type, such as a date or a decimal, as text. A time outside
     the calendar's range stays a number. Raises ValueError."""
     if isinstance(raw, bytes):
@@ -64,13 +64,13 @@ def to_text(name: str, node: Type, raw: int | bytes) -> str | int:
     return text if name.startswith("local-") else f"{text}Z"
 
 
-def from_text(name: str, node: Type, text: str) -> int | bytes:
+def from_text(name: str, node: AvroType, text: str) -> int | bytes:
     """Parse the text of a logical type into its raw Avro value. Raises ValueError, also when digits
     would be lost."""
     if name == "uuid":
         return UUID(text).bytes
     if name == "decimal":
-        return _decimal(node, text)
+        return _encode_decimal(node, text)
     if name == "date":
         return (date.fromisoformat(text) - _EPOCH.date()).days
     digits = _FRACTION_DIGITS[name.rpartition("-")[2]]
@@ -81,23 +81,23 @@ def from_text(name: str, node: Type, text: str) -> int | bytes:
     if moment.tzinfo and not name.startswith("timestamp-"):
         raise ValueError("this type has no time zone")
     since = moment.replace(tzinfo=moment.tzinfo or UTC) - _EPOCH.replace(tzinfo=UTC)
-    return _scaled(str(since // timedelta(seconds=1)), "", digits) + _scaled(
+    return _to_scaled_integer(str(since // timedelta(seconds=1)), "", digits) + _to_scaled_integer(
         "0", fraction[1] if fraction else "", digits
     )
 
 
-def _decimal(node: Type, text: str) -> bytes:
+def _encode_decimal(node: AvroType, text: str) -> bytes:
     parts = re.fullmatch(r"([+-]?\d+)(?:\.(\d*))?", text)
     if not parts:
         raise ValueError('a decimal is written like "-12.50"')
-    number = _scaled(parts[1], parts[2] or "", node.properties.get("scale", 0))
+    number = _to_scaled_integer(parts[1], parts[2] or "", node.properties.get("scale", 0))
     if len(str(abs(number))) > node.properties["precision"]:
         raise ValueError(f"the precision is {node.properties['precision']} digits")
     size = max(number, ~number).bit_length() // 8 + 1
     return number.to_bytes(max(size, min(node.size, DIGITS_MAX)), signed=True)
 
 
-def _scaled(whole: str, fraction: str, digits: int) -> int:
+def _to_scaled_integer(whole: str, fraction: str, digits: int) -> int:
     if fraction[digits:].strip("0"):
         raise ValueError(f"the type keeps {digits} digits after the point")
     return int(whole + fraction[:digits].ljust(digits, "0"))

@@ -19,11 +19,11 @@ from kcluster.registry.formats.avro_compatibility import incompatibilities
 from kcluster.registry.formats.avro_logical_types import logical_type
 from kcluster.registry.formats.avro_types import (
     PRIMITIVES,
-    Field,
-    Parser,
-    Type,
+    AvroField,
+    AvroParser,
+    AvroType,
+    abbreviate_names,
     check_depth,
-    listed,
 )
 from kcluster.registry.formats.schema import (
     DEPTH_MAX,
@@ -38,7 +38,7 @@ class AvroSchema(Schema):
     type = SchemaType.AVRO
 
     def __init__(self, text: str, references: Mapping[str, Schema]) -> None:
-        known: dict[str, Type] = {}
+        known: dict[str, AvroType] = {}
         self._referenced: set[str] = set()
         """The types that the text only names: the outermost of each schema that is referred to,
         directly or not. Java repeats the definition of any other type."""
@@ -47,28 +47,29 @@ class AvroSchema(Schema):
                 raise InvalidSchema(f"the reference {name} has the type {reference.type}, not AVRO")
             known |= reference._types
             self._referenced |= {reference._root.name, *reference._referenced}
-        parser = Parser(text, known)
-        if undefined := parser.undefined():
+        parser = AvroParser(text, known)
+        if undefined := parser.undefined_names():
             raise InvalidSchema(
-                f"neither the schema nor its references define the type {listed(undefined)}"
+                "neither the schema nor its references define the type"
+                f" {abbreviate_names(undefined)}"
             )
         try:
             parser.check_names_and_defaults()
         except InvalidSchema as error:
             self.flaw = str(error)
-        self._root: Type = parser.root
-        self._types: dict[str, Type] = known | parser.named
-        self.text = _Printer(self._referenced, is_sorted=False).text(self._root)
+        self._root: AvroType = parser.root
+        self._types: dict[str, AvroType] = known | parser.named
+        self.text = _AvroPrinter(self._referenced, is_sorted=False).print_schema(self._root)
         check_depth(self.text)  # a definition moves to the first use of its name
         if re.search("[\ud800-\udfff]", self.text):
             raise InvalidSchema("the schema has half of a surrogate pair, which is no character")
 
     @classmethod
-    def names_in(cls, text: str) -> list[str]:
-        return Parser(text, {}).undefined()
+    def reference_names(cls, text: str) -> list[str]:
+        return AvroParser(text, {}).undefined_names()
 
     def normalized(self) -> str:
-        return _Printer(self._referenced, is_sorted=True).text(self._root)
+        return _AvroPrinter(self._referenced, is_sorted=True).print_schema(self._root)
 
     def identity(self) -> str:
         """Confluent's `AvroSchema.equivalent` compares the parsed types with their docs and their
@@ -76,15 +77,15 @@ class AvroSchema(Schema):
         follow each other here, so that no chain of references is too deep."""
         nodes, names = [self._root], {self._root.name}
 
-        def use(node: Type) -> object:
+        def refer_to_type(node: AvroType) -> object:
             if node.name and node.name not in names:
                 names.add(node.name)
                 nodes.append(node)
-            return node.name or described(node)
+            return node.name or describe_type(node)
 
-        def described(node: Type) -> object:
+        def describe_type(node: AvroType) -> object:
             fields = [
-                (name, use(f.type), f.doc, sorted(f.aliases), f.order, f.properties)
+                (name, refer_to_type(f.type), f.doc, sorted(f.aliases), f.order, f.properties)
                 + (f.default,) * f.has_default
                 for name, f in node.fields.items()
             ]
@@ -95,21 +96,21 @@ class AvroSchema(Schema):
                 node.default_symbol,
                 node.size,
                 fields,
-                [*map(use, node.inner)],
+                [*map(refer_to_type, node.inner)],
             )
 
-        return json.dumps([described(node) for node in nodes], sort_keys=True)  # `nodes` grows
+        return json.dumps([describe_type(node) for node in nodes], sort_keys=True)  # `nodes` grows
 
     def resolved(self) -> str:
         """Return the schema's text with all referenced types written out. Raises InvalidSchema if
         they are nested too deeply."""
-        return _Printer(set(), is_sorted=False).text(self._root)
+        return _AvroPrinter(set(), is_sorted=False).print_schema(self._root)
 
     def type_names(self) -> list[str]:
         outermost = self._root.inner if self._root.kind == "union" else [self._root]
         return [node.name for node in outermost if node.name]
 
-    def cannot_read(self, writer: Schema) -> list[str]:
+    def read_incompatibilities(self, writer: Schema) -> list[str]:
         assert isinstance(writer, AvroSchema)
         return incompatibilities(self._root, writer._root)
 
@@ -120,43 +121,43 @@ class AvroSchema(Schema):
         return avro_values.encode(self._root, value)
 
     def fields(self) -> Iterator[SchemaField]:
-        return _fields(self._root)
+        return _schema_fields(self._root)
 
 
-def _fields(node: Type) -> Iterator[SchemaField]:
+def _schema_fields(node: AvroType) -> Iterator[SchemaField]:
     for inner in node.inner:
         if node.kind == "map":
-            yield SchemaField("*", functools.partial(_fields, inner))
+            yield SchemaField("*", functools.partial(_schema_fields, inner))
         else:
-            yield from _fields(inner)
+            yield from _schema_fields(inner)
     for name, field in node.fields.items():
         branches = field.type.inner if field.type.kind == "union" else [field.type]
         kinds = " ".join(sorted({branch.kind for branch in branches} - {"null"}))
-        inside = functools.partial(_fields, field.type)
+        inside = functools.partial(_schema_fields, field.type)
         yield SchemaField(name, inside, frozenset({name, *field.aliases}), kinds)
 
 
-class _Printer:
+class _AvroPrinter:
     def __init__(self, referenced: set[str], *, is_sorted: bool) -> None:
         self._written = set(referenced)
         self._is_sorted = is_sorted
 
-    def text(self, root: Type) -> str:
-        return _json(self._type(root, "", 0))
+    def print_schema(self, root: AvroType) -> str:
+        return _dump_like_jackson(self._type_to_json(root, "", 0))
 
-    def _type(self, node: Type, outer_space: str, depth: int) -> object:
+    def _type_to_json(self, node: AvroType, outer_space: str, depth: int) -> object:
         if depth > DEPTH_MAX:
             raise InvalidSchema(f"the schema is nested more than {DEPTH_MAX} levels deep")
-        inner = [self._type(child, outer_space, depth + 1) for child in node.inner]
+        inner = [self._type_to_json(child, outer_space, depth + 1) for child in node.inner]
         if node.kind == "union":
             return inner
         tree: dict[str, Any] = {"type": "error" if node.is_error else node.kind}
         if not node.name:
             if inner:
                 tree["items" if node.kind == "array" else "values"] = inner[0]
-            return tree | self._properties(node) if inner or node.properties else node.kind
+            return tree | self._ordered_properties(node) if inner or node.properties else node.kind
         if node.name in self._written:
-            return _relative(node.name, outer_space)
+            return _relative_name(node.name, outer_space)
         self._written.add(node.name)
         space, _, tree["name"] = node.name.rpartition(".")
         if space != outer_space:
@@ -165,7 +166,7 @@ class _Printer:
             tree["doc"] = node.doc
         if node.kind == "record":
             tree["fields"] = [
-                self._field(name, f, space, depth + 1) for name, f in node.fields.items()
+                self._field_to_json(name, f, space, depth + 1) for name, f in node.fields.items()
             ]
         elif node.kind == "enum":
             tree["symbols"] = node.symbols
@@ -173,18 +174,18 @@ class _Printer:
                 tree["default"] = node.default_symbol
         else:
             tree["size"] = node.size
-        tree |= self._properties(node)
+        tree |= self._ordered_properties(node)
         if node.aliases:
             aliases = sorted(node.aliases) if self._is_sorted else node.aliases
-            tree["aliases"] = [_relative(alias, space) for alias in aliases]
+            tree["aliases"] = [_relative_name(alias, space) for alias in aliases]
         return tree
 
-    def _field(self, name: str, field: Field, space: str, depth: int) -> object:
-        tree: dict[str, Any] = {"name": name, "type": self._type(field.type, space, depth)}
+    def _field_to_json(self, name: str, field: AvroField, space: str, depth: int) -> object:
+        tree: dict[str, Any] = {"name": name, "type": self._type_to_json(field.type, space, depth)}
         if field.doc is not None:
             tree["doc"] = field.doc
         if field.has_default:
-            tree["default"] = self._sorted(field.default)
+            tree["default"] = self._sort_keys(field.default)
             first = field.type.inner[:1] if field.type.kind == "union" else [field.type]
             is_real = any(node.kind in ("float", "double") for node in first)
             if self._is_sorted and is_real and type(field.default) is int:
@@ -193,9 +194,9 @@ class _Printer:
             tree["order"] = field.order
         if field.aliases:
             tree["aliases"] = sorted(field.aliases) if self._is_sorted else field.aliases
-        return {**tree, **self._sorted(field.properties)}
+        return {**tree, **self._sort_keys(field.properties)}
 
-    def _properties(self, node: Type) -> dict[str, Any]:
+    def _ordered_properties(self, node: AvroType) -> dict[str, Any]:
         """Return the extra attributes of a type. In the normalized text, those of a logical type
         come first."""
         first = []
@@ -204,28 +205,37 @@ class _Printer:
             first = ["logicalType"]
             if name == "decimal":
                 first += ["precision", "scale"] if node.properties.get("scale") else ["precision"]
-        return {**dict.fromkeys(first), **self._sorted(node.properties)}
+        return {**dict.fromkeys(first), **self._sort_keys(node.properties)}
 
-    def _sorted(self, value: Any) -> Any:
+    def _sort_keys(self, value: Any) -> Any:
         if self._is_sorted and isinstance(value, dict):
-            return {key: self._sorted(value[key]) for key in sorted(value)}
+            return {key: self._sort_keys(value[key]) for key in sorted(value)}
         if self._is_sorted and isinstance(value, list):
-            return [self._sorted(item) for item in value]
+            return [self._sort_keys(item) for item in value]
         return value
 
 
-def _relative(name: str, space: str) -> str:
+def _relative_name(name: str, space: str) -> str:
     own_space, _, short = name.rpartition(".")
     is_keyword = short in (*PRIMITIVES, "record", "enum", "array", "map", "union", "fixed")
     return short if own_space == space and not is_keyword else name
 
 
-def _json(value: object) -> str:
+def _dump_like_jackson(value: object) -> str:
     """JSON as Jackson writes it: escapes have capital digits, and numbers are as in Java."""
     if isinstance(value, dict):
-        return "{" + ",".join([f"{_json(key)}:{_json(item)}" for key, item in value.items()]) + "}"
+        return (
+            "{"
+            + ",".join(
+                [
+                    f"{_dump_like_jackson(key)}:{_dump_like_jackson(item)}"
+                    for key, item in value.items()
+                ]
+            )
+            + "}"
+        )
     if isinstance(value, list):
-        return "[" + ",".join([_json(item) for item in value]) + "]"
+        return "[" + ",".join([_dump_like_jackson(item) for item in value]) + "]"
     if isinstance(value, float) and not math.isfinite(value):
         return f'"{json.dumps(value)}"'
     if isinstance(value, float) and value and not 1e-3 <= abs(value) < 1e7:

@@ -36,7 +36,7 @@ _STRING_OR_COMMENT: Final = re.compile(r'("(?:[^"\\]++|\\.)*+"?)|//[^\n\r]*|/\*.
 
 
 @dataclass(eq=False, slots=True, repr=False)
-class Type:
+class AvroType:
     kind: str
     """A primitive type, "record", "enum", "fixed", "array", "map" or "union". It is empty for a
     name that is used and not yet defined."""
@@ -48,9 +48,9 @@ class Type:
     """The aliases are full names."""
     properties: dict[str, Any] = field(default_factory=dict)
     """The attributes that have no meaning for the encoding, such as `logicalType`."""
-    inner: list[Type] = field(default_factory=list)
+    inner: list[AvroType] = field(default_factory=list)
     """The branches of a union, or the one type of the items of an array or a map."""
-    fields: dict[str, Field] = field(default_factory=dict)
+    fields: dict[str, AvroField] = field(default_factory=dict)
     symbols: list[str] = field(default_factory=list)
     default_symbol: str | None = None
     size: int = 0
@@ -62,13 +62,13 @@ class Type:
 
     def __str__(self) -> str:
         if self.kind == "union":
-            return f"[{listed([branch.label for branch in self.inner[:11]])}]"
+            return f"[{abbreviate_names([branch.label for branch in self.inner[:11]])}]"
         return f"{self.kind} {self.name}".strip()
 
 
 @dataclass(eq=False, slots=True)
-class Field:
-    type: Type
+class AvroField:
+    type: AvroType
     doc: str | None
     has_default: bool
     default: Any
@@ -77,11 +77,11 @@ class Field:
     properties: dict[str, Any]
 
 
-def listed(names: list[str]) -> str:
+def abbreviate_names(names: list[str]) -> str:
     return ", ".join(names[:10]) + (" and more" if len(names) > 10 else "")
 
 
-def shown(value: object) -> str:
+def format_value(value: object) -> str:
     """A value for a message. Arrays and objects are only named, because they can be huge."""
     if isinstance(value, list | dict):
         return "an array" if isinstance(value, list) else "an object"
@@ -98,7 +98,7 @@ def check_depth(text: str) -> None:
             raise InvalidSchema(f"the schema is nested more than {DEPTH_MAX} levels deep")
 
 
-def _without_comment(match: re.Match[str]) -> str:
+def _blank_out_comment(match: re.Match[str]) -> str:
     """Spaces take the place of a comment, so that errors name the right line and column."""
     is_closed_comment = match[1] is None and match[2] != ""
     return re.sub(r"[^\n]", " ", match[0]) if is_closed_comment else match[0]
@@ -108,28 +108,28 @@ def _refuse_constant(name: str) -> None:
     raise ValueError(f"{name} needs quotes")
 
 
-class Parser:
+class AvroParser:
     """Parses the text of one Avro schema into a graph of types. It raises InvalidSchema for
     structural errors; `check_names_and_defaults` finds the less serious ones."""
 
-    def __init__(self, text: str, known: Mapping[str, Type]) -> None:
+    def __init__(self, text: str, known: Mapping[str, AvroType]) -> None:
         """`known` has the types that other schemas define, by their full names."""
         self._known = known
         self._steps = 0
         self._enclosing: set[str] = set()
-        self._defaults: list[tuple[str, Field]] = []
+        self._defaults: list[tuple[str, AvroField]] = []
         self._names: list[tuple[str, str]] = []
-        self.named: dict[str, Type] = {}
+        self.named: dict[str, AvroType] = {}
         """The types that this text defines, or that it uses although they are not known."""
         check_depth(text)
         try:
-            plain = _STRING_OR_COMMENT.sub(_without_comment, text)
+            plain = _STRING_OR_COMMENT.sub(_blank_out_comment, text)
             tree = json.loads(plain, parse_constant=_refuse_constant)
         except ValueError as error:
             raise InvalidSchema(f"the schema is not JSON: {error}") from None
-        self.root = self._type(tree, "", "the schema")
+        self.root = self._parse_type(tree, "", "the schema")
 
-    def undefined(self) -> list[str]:
+    def undefined_names(self) -> list[str]:
         return [name for name, node in self.named.items() if not node.kind]
 
     def check_names_and_defaults(self) -> None:
@@ -138,101 +138,115 @@ class Parser:
         for name, place in self._names:
             if not _NAME.fullmatch(name):
                 raise InvalidSchema(
-                    f"{place}: {shown(name)} is not a valid name; a name has only the letters A to "
+                    f"{place}: {format_value(name)} is not a valid name; a name"
+                    " has only the letters A to "
                     "Z, digits and underscores, and does not begin with a digit"
                 )
         for place, spec in self._defaults:
-            if not self._fits(spec.type, spec.default, 0):
+            if not self._is_valid_default(spec.type, spec.default, 0):
                 raise InvalidSchema(
-                    f"{place}: the default, {shown(spec.default)}, is no value of {spec.type}"
+                    f"{place}: the default, {format_value(spec.default)},"
+                    f" is no value of {spec.type}"
                 )
 
-    def _type(self, tree: object, space: str, place: str) -> Type:
+    def _parse_type(self, tree: object, space: str, place: str) -> AvroType:
         if isinstance(tree, str):
-            return Type(tree) if tree in PRIMITIVES else self._use(tree, space)
+            return AvroType(tree) if tree in PRIMITIVES else self._resolve_name(tree, space)
         if isinstance(tree, list):
-            return self._union(tree, space, place)
+            return self._parse_union(tree, space, place)
         if not isinstance(tree, dict):
-            raise InvalidSchema(f"{place}: {shown(tree)} is not a type")
-        kind = _required(tree, "type", str, place)
+            raise InvalidSchema(f"{place}: {format_value(tree)} is not a type")
+        kind = _required_attribute(tree, "type", str, place)
         if kind in NAMED:
-            node = self._define(tree, kind, space, place)
+            node = self._define_named_type(tree, kind, space, place)
         elif kind in ("array", "map"):
-            inner = _required(tree, "items" if kind == "array" else "values", object, place)
-            node = Type(kind, inner=[self._type(inner, space, place)])
+            inner = _required_attribute(
+                tree, "items" if kind == "array" else "values", object, place
+            )
+            node = AvroType(kind, inner=[self._parse_type(inner, space, place)])
         elif kind in PRIMITIVES:
-            node = Type(kind)
+            node = AvroType(kind)
         else:
-            return self._use(kind, space)
+            return self._resolve_name(kind, space)
         reserved = _KEYS | {"default"} if kind == "enum" else _KEYS
         node.properties = {key: value for key, value in tree.items() if key not in reserved}
         first = self._known.get(node.name) or self.named.get(node.name, node)
-        if first is not node and _outline(first) != _outline(node):
+        if first is not node and _definition_key(first) != _definition_key(node):
             raise InvalidSchema(f"{place}: the type {node.name} has two different definitions")
         return first
 
-    def _use(self, name: str, space: str) -> Type:
+    def _resolve_name(self, name: str, space: str) -> AvroType:
         full = _full_name(name, space)
         for candidate in (full, name):
             if node := self.named.get(candidate) or self._known.get(candidate):
                 return node
-        return self.named.setdefault(full, Type("", full))
+        return self.named.setdefault(full, AvroType("", full))
 
-    def _union(self, tree: list[object], space: str, place: str) -> Type:
-        branches: dict[tuple[str, str], Type] = {}
+    def _parse_union(self, tree: list[object], space: str, place: str) -> AvroType:
+        branches: dict[tuple[str, str], AvroType] = {}
         for item in tree:
-            branch = self._type(item, space, place)
+            branch = self._parse_type(item, space, place)
             key = (branch.name, "" if branch.name else branch.kind)
             if branch.kind == "union":
                 raise InvalidSchema(f"{place}: a union cannot be a branch of a union")
             if key in branches:
                 raise InvalidSchema(f"{place}: the union has {branch.label} twice")
             branches[key] = branch
-        return Type("union", inner=list(branches.values()))
+        return AvroType("union", inner=list(branches.values()))
 
-    def _define(self, tree: dict[str, Any], kind: str, space: str, place: str) -> Type:
-        namespace = _text(tree, "namespace")
+    def _define_named_type(
+        self, tree: dict[str, Any], kind: str, space: str, place: str
+    ) -> AvroType:
+        namespace = _optional_string(tree, "namespace")
         name = _full_name(
-            _required(tree, "name", str, place), space if namespace is None else namespace
+            _required_attribute(tree, "name", str, place), space if namespace is None else namespace
         )
         space = name.rpartition(".")[0]
         if name in PRIMITIVES or not name:
-            raise InvalidSchema(f"{place}: {shown(name)} cannot be the name of a type")
-        node = self._known.get(name) or self.named.setdefault(name, Type("", name))
+            raise InvalidSchema(f"{place}: {format_value(name)} cannot be the name of a type")
+        node = self._known.get(name) or self.named.setdefault(name, AvroType("", name))
         if name in self._enclosing:
             raise InvalidSchema(f"{place}: the type {name} is defined again inside itself")
         if node.kind:
-            node = Type("", name)  # a repeated definition, which is only compared with the first
+            node = AvroType(
+                "", name
+            )  # a repeated definition, which is only compared with the first
         place = f"{kind} {name}"
         node.kind, node.is_error = ("record", True) if kind == "error" else (kind, False)
-        node.doc = _text(tree, "doc")
-        node.aliases = list(dict.fromkeys(_full_name(a, space) for a in _aliases(tree, place)))
+        node.doc = _optional_string(tree, "doc")
+        node.aliases = list(
+            dict.fromkeys(_full_name(a, space) for a in _parse_aliases(tree, place))
+        )
         self._names += [(part, place) for full in (name, *node.aliases) for part in full.split(".")]
         if kind == "enum":
-            node.symbols = _required(tree, "symbols", list, place)
+            node.symbols = _required_attribute(tree, "symbols", list, place)
             if not all(isinstance(symbol, str) for symbol in node.symbols):
                 raise InvalidSchema(f'{place}: "symbols" has to be an array of strings')
             if len(set(node.symbols)) < len(node.symbols):
                 raise InvalidSchema(f"{place}: a symbol is listed twice")
             self._names += [(symbol, place) for symbol in node.symbols]
-            node.default_symbol = _text(tree, "default")
+            node.default_symbol = _optional_string(tree, "default")
             if node.default_symbol not in (None, *node.symbols):
-                raise InvalidSchema(f"{place}: the default {shown(tree['default'])} is no symbol")
+                raise InvalidSchema(
+                    f"{place}: the default {format_value(tree['default'])} is no symbol"
+                )
         elif kind == "fixed":
-            node.size = _required(tree, "size", object, place)
+            node.size = _required_attribute(tree, "size", object, place)
             if type(node.size) is not int or not 0 <= node.size < 2**31 - 8:
-                raise InvalidSchema(f"{place}: {shown(node.size)} is not a size in bytes")
+                raise InvalidSchema(f"{place}: {format_value(node.size)} is not a size in bytes")
         else:
             self._enclosing.add(name)
-            for item in _required(tree, "fields", list, place):
-                self._field(node, item, space)
+            for item in _required_attribute(tree, "fields", list, place):
+                self._parse_field(node, item, space)
             self._enclosing.remove(name)
         return node
 
-    def _field(self, record: Type, tree: object, space: str) -> None:
+    def _parse_field(self, record: AvroType, tree: object, space: str) -> None:
         if not isinstance(tree, dict):
-            raise InvalidSchema(f"{record}: a field has to be an object, not {shown(tree)}")
-        name = _short(_required(tree, "name", str, f"a field of {record.name}"))
+            raise InvalidSchema(f"{record}: a field has to be an object, not {format_value(tree)}")
+        name = _check_name_length(
+            _required_attribute(tree, "name", str, f"a field of {record.name}")
+        )
         place = f"field {record.name}.{name}"
         if name in record.fields:
             raise InvalidSchema(f"{place} is defined twice")
@@ -240,13 +254,13 @@ class Parser:
         order = str(tree.get("order", "ascending")).lower()
         if order not in ("ascending", "descending", "ignore"):
             raise InvalidSchema(f'{place}: "order" has to be ascending, descending or ignore')
-        spec = record.fields[name] = Field(
-            self._type(_required(tree, "type", object, place), space, place),
-            _text(tree, "doc"),
+        spec = record.fields[name] = AvroField(
+            self._parse_type(_required_attribute(tree, "type", object, place), space, place),
+            _optional_string(tree, "doc"),
             "default" in tree,
             tree.get("default"),
             order,
-            list(dict.fromkeys(_aliases(tree, place))),
+            list(dict.fromkeys(_parse_aliases(tree, place))),
             {key: value for key, value in tree.items() if key not in _FIELD_KEYS},
         )
         is_real = spec.type.kind in ("float", "double")
@@ -255,7 +269,7 @@ class Parser:
         if spec.has_default:
             self._defaults.append((place, spec))
 
-    def _fits(self, expected: Type, value: object, depth: int) -> bool:
+    def _is_valid_default(self, expected: AvroType, value: object, depth: int) -> bool:
         """Return whether `value` is a valid default for the type. As in Java, a string is not
         compared with the symbols of an enum or the size of a fixed."""
         self._steps += 1
@@ -267,15 +281,20 @@ class Parser:
         depth += 1
         match expected.kind, value:
             case "union", _:
-                return any(self._fits(branch, value, depth) for branch in expected.inner)
+                return any(
+                    self._is_valid_default(branch, value, depth) for branch in expected.inner
+                )
             case "array", list(items):
-                return all(self._fits(expected.inner[0], item, depth) for item in items)
+                return all(self._is_valid_default(expected.inner[0], item, depth) for item in items)
             case "map", dict(items):
-                return all(self._fits(expected.inner[0], item, depth) for item in items.values())
+                return all(
+                    self._is_valid_default(expected.inner[0], item, depth)
+                    for item in items.values()
+                )
             case "record", dict(items):
                 return all(
                     (name in items or each.has_default)
-                    and self._fits(each.type, items.get(name, each.default), depth)
+                    and self._is_valid_default(each.type, items.get(name, each.default), depth)
                     for name, each in expected.fields.items()
                 )
             case kind, bool():
@@ -289,45 +308,56 @@ class Parser:
         return expected.kind == "null" and value is None
 
 
-def _outline(node: Type) -> object:
+def _definition_key(node: AvroType) -> object:
     """Return the parts of a type in which two definitions of the same name must agree. Named types
     inside it count by name."""
 
-    def use(inner: Type) -> object:
-        return inner.name or _outline(inner)
+    def name_or_key(inner: AvroType) -> object:
+        return inner.name or _definition_key(inner)
 
     fields = [
-        (name, use(spec.type), spec.has_default, spec.default, spec.order, spec.properties)
+        (name, name_or_key(spec.type), spec.has_default, spec.default, spec.order, spec.properties)
         for name, spec in node.fields.items()
     ]
-    return node.kind, node.properties, node.symbols, node.size, fields, list(map(use, node.inner))
+    return (
+        node.kind,
+        node.properties,
+        node.symbols,
+        node.size,
+        fields,
+        list(map(name_or_key, node.inner)),
+    )
 
 
 def _full_name(name: str, space: str) -> str:
-    return _short(name.removeprefix(".") if "." in name or not space else f"{space}.{name}")
+    return _check_name_length(
+        name.removeprefix(".") if "." in name or not space else f"{space}.{name}"
+    )
 
 
-def _short(name: str) -> str:
+def _check_name_length(name: str) -> str:
     if len(name) > NAME_LENGTH_MAX:
-        raise InvalidSchema(f"the name {shown(name)} has more than {NAME_LENGTH_MAX:,} characters")
+        raise InvalidSchema(
+            f"the name {format_value(name)} has more than {NAME_LENGTH_MAX:,} characters"
+        )
     return name
 
 
-def _text(tree: dict[str, Any], key: str) -> str | None:
+def _optional_string(tree: dict[str, Any], key: str) -> str | None:
     value = tree.get(key)
     return value if isinstance(value, str) else None
 
 
-def _required(tree: dict[str, Any], key: str, expected: type, place: str) -> Any:
+def _required_attribute(tree: dict[str, Any], key: str, expected: type, place: str) -> Any:
     if key not in tree:
         raise InvalidSchema(f'{place}: "{key}" is missing')
     if not isinstance(tree[key], expected):
         wanted = "a string" if expected is str else "an array"
-        raise InvalidSchema(f'{place}: "{key}" has to be {wanted}, not {shown(tree[key])}')
+        raise InvalidSchema(f'{place}: "{key}" has to be {wanted}, not {format_value(tree[key])}')
     return tree[key]
 
 
-def _aliases(tree: dict[str, Any], place: str) -> list[str]:
+def _parse_aliases(tree: dict[str, Any], place: str) -> list[str]:
     aliases = tree.get("aliases", [])
     if not isinstance(aliases, list) or not all(isinstance(alias, str) for alias in aliases):
         raise InvalidSchema(f'{place}: "aliases" has to be an array of strings')

@@ -24,7 +24,7 @@ from kcluster.registry.formats.avro_logical_types import (
     logical_type,
     to_text,
 )
-from kcluster.registry.formats.avro_types import INTEGERS, Type, listed, shown
+from kcluster.registry.formats.avro_types import INTEGERS, AvroType, abbreviate_names, format_value
 from kcluster.registry.formats.schema import DEPTH_MAX, InvalidValue
 from kcluster.wire.codec import varint
 
@@ -33,7 +33,7 @@ STEPS_PER_BYTE: Final = 4
 """Nulls and empty records take no bytes, so a few bytes can stand for any number of values. A
 conversion can take STEPS_FREE steps, and this many more for each byte of the encoding."""
 
-_STRING: Final = Type("string")
+_STRING: Final = AvroType("string")
 _REALS: Final = {"float": struct.Struct("<f"), "double": struct.Struct("<d")}
 _NUMBERS: Final = (int, float, Decimal)
 _NOT_FINITE: Final = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
@@ -49,41 +49,41 @@ _FORMS: Final[dict[str, tuple[type, ...]]] = {
 """The Python types that the JSON values of each kind can have."""
 
 
-class Branch(dict[str, object]):
+class UnionBranch(dict[str, object]):
     """A union value in the form {branch name: value}. The class marks that the key is not the name
     of a field."""
 
 
-class _Misfit(Exception):
+class _ValueMismatch(Exception):
     """A value or its bytes do not match the Avro type. Each enclosing value prepends its step to
     `path` as the exception passes."""
 
     path = ""
 
 
-def decode(root: Type, data: bytes) -> object:
+def decode(root: AvroType, data: bytes) -> object:
     if root.kind == "bytes":
-        data = varint.signed(len(data)) + data
-    reader = _Reader(data)
+        data = varint.encode_signed(len(data)) + data
+    reader = _AvroReader(data)
     try:
-        value = reader.value(root, 0)
-    except _Misfit as misfit:
-        raise _refusal(root, misfit) from None
+        value = reader.read_value(root, 0)
+    except _ValueMismatch as misfit:
+        raise _invalid_value_error(root, misfit) from None
     if reader.at < len(data):
         raise InvalidValue(f"the value ends after {reader.at:,} of {len(data):,} bytes")
     return value
 
 
-def encode(root: Type, value: object) -> bytes:
-    writer = _Writer(has_lengths=root.kind != "bytes")
+def encode(root: AvroType, value: object) -> bytes:
+    writer = _AvroWriter(has_lengths=root.kind != "bytes")
     try:
-        writer.value(root, value, 0)
-    except _Misfit as misfit:
-        raise _refusal(root, misfit) from None
+        writer.write_value(root, value, 0)
+    except _ValueMismatch as misfit:
+        raise _invalid_value_error(root, misfit) from None
     return bytes(writer.data)
 
 
-def _refusal(root: Type, misfit: _Misfit) -> InvalidValue:
+def _invalid_value_error(root: AvroType, misfit: _ValueMismatch) -> InvalidValue:
     return InvalidValue(f"{root.label.rpartition('.')[2]}{misfit.path}: {misfit}")
 
 
@@ -94,96 +94,100 @@ def _check_limits(steps: int, size: int, depth: int) -> None:
         raise InvalidValue(f"the value is nested more than {DEPTH_MAX} levels deep")
 
 
-def _forms(node: Type) -> tuple[type, ...]:
+def _json_types_of(node: AvroType) -> tuple[type, ...]:
     return (int, str) if logical_type(node) else _FORMS[node.kind]
 
 
 @functools.lru_cache(maxsize=1024)
-def _is_ambiguous(union: Type) -> bool:
-    forms = [form for branch in union.inner for form in _forms(branch)]
+def _is_ambiguous(union: AvroType) -> bool:
+    forms = [form for branch in union.inner for form in _json_types_of(branch)]
     return len(set(forms)) < len(forms)
 
 
-class _Reader:
+class _AvroReader:
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._steps = 0
         self.at = 0
 
-    def value(self, node: Type, depth: int) -> object:
+    def read_value(self, node: AvroType, depth: int) -> object:
         self._steps += 1
         kind = node.kind
         if kind == "string":
-            return self._string()
+            return self._read_string()
         if kind == "null":
             return None
         if kind == "union":
-            branch = node.inner[self._index(len(node.inner), "branch")]
-            value = self.value(branch, depth)
+            branch = node.inner[self._read_index(len(node.inner), "branch")]
+            value = self.read_value(branch, depth)
             if value is None or not _is_ambiguous(node):
                 return value
-            return Branch({self._name(branch.label): value})
+            return UnionBranch({self._charge_for_name(branch.label): value})
         if kind in ("record", "array", "map"):
             _check_limits(self._steps, len(self._data), depth + 1)
             return (
-                self._record(node, depth + 1) if kind == "record" else self._items(node, depth + 1)
+                self._read_record(node, depth + 1)
+                if kind == "record"
+                else self._read_items(node, depth + 1)
             )
         if kind == "boolean":
-            byte = self._take(1)[0]
+            byte = self._read_bytes(1)[0]
             if byte > 1:
-                raise _Misfit(f"the byte {byte} is not a boolean")
+                raise _ValueMismatch(f"the byte {byte} is not a boolean")
             return byte == 1
         if kind == "enum":
-            return self._name(node.symbols[self._index(len(node.symbols), "symbol")])
+            return self._charge_for_name(
+                node.symbols[self._read_index(len(node.symbols), "symbol")]
+            )
         if kind in _REALS:
-            return self._real(_REALS[kind])
+            return self._read_float(_REALS[kind])
         raw: int | bytes
         if kind in INTEGERS:
-            raw = self._long()
+            raw = self._read_long()
             if raw not in INTEGERS[kind]:
-                raise _Misfit(f"{raw} is outside the range of {kind}")
+                raise _ValueMismatch(f"{raw} is outside the range of {kind}")
         else:
-            raw = self._take(node.size if kind == "fixed" else self._long())
+            raw = self._read_bytes(node.size if kind == "fixed" else self._read_long())
         if node.properties and (logical := logical_type(node)):
             try:
                 return to_text(logical, node, raw)
             except ValueError as error:
-                raise _Misfit(error) from None
+                raise _ValueMismatch(error) from None
         return raw.decode("latin-1") if isinstance(raw, bytes) else raw
 
-    def _record(self, node: Type, depth: int) -> object:
+    def _read_record(self, node: AvroType, depth: int) -> object:
         values = {}
         for name, field in node.fields.items():
             try:
-                values[self._name(name)] = self.value(field.type, depth)
-            except _Misfit as misfit:
+                values[self._charge_for_name(name)] = self.read_value(field.type, depth)
+            except _ValueMismatch as misfit:
                 misfit.path = f".{name}{misfit.path}"
                 raise
         return values
 
-    def _items(self, node: Type, depth: int) -> object:
+    def _read_items(self, node: AvroType, depth: int) -> object:
         items: dict[str | int, object] = {}
-        while count := self._long():
+        while count := self._read_long():
             if count < 0:
-                self._long()  # the size of the block in bytes
+                self._read_long()  # the size of the block in bytes
             for _ in range(abs(count)):
                 _check_limits(self._steps, len(self._data), depth)
-                key = self._string() if node.kind == "map" else len(items)
+                key = self._read_string() if node.kind == "map" else len(items)
                 try:
-                    items[key] = self.value(node.inner[0], depth)
-                except _Misfit as misfit:
-                    misfit.path = f"[{shown(key)}]{misfit.path}"
+                    items[key] = self.read_value(node.inner[0], depth)
+                except _ValueMismatch as misfit:
+                    misfit.path = f"[{format_value(key)}]{misfit.path}"
                     raise
         return items if node.kind == "map" else list(items.values())
 
-    def _name(self, name: str) -> str:
+    def _charge_for_name(self, name: str) -> str:
         """Return `name`, and count a long one as several steps toward the limit, because the JSON
         text repeats it."""
         self._steps += len(name) // 64
         return name
 
-    def _real(self, layout: struct.Struct) -> float | str:
-        packed = self._take(layout.size)
+    def _read_float(self, layout: struct.Struct) -> float | str:
+        packed = self._read_bytes(layout.size)
         number: float = layout.unpack(packed)[0]
         if not math.isfinite(number):
             return _NOT_FINITE[repr(number)]
@@ -194,78 +198,86 @@ class _Reader:
                         return short
         return number
 
-    def _string(self) -> str:
+    def _read_string(self) -> str:
         try:
-            return self._take(self._long()).decode()
+            return self._read_bytes(self._read_long()).decode()
         except UnicodeDecodeError:
-            raise _Misfit("the string is not UTF-8") from None
+            raise _ValueMismatch("the string is not UTF-8") from None
 
-    def _index(self, count: int, what: str) -> int:
-        index = self._long()
+    def _read_index(self, count: int, what: str) -> int:
+        index = self._read_long()
         if not 0 <= index < count:
-            raise _Misfit(f"the data has the {what} number {index}, and the type has only {count}")
+            raise _ValueMismatch(
+                f"the data has the {what} number {index}, and the type has only {count}"
+            )
         return index
 
-    def _long(self) -> int:
+    def _read_long(self) -> int:
         number = 0
         for shift in range(0, 70, 7):
-            byte = self._take(1)[0]
+            byte = self._read_bytes(1)[0]
             number |= (byte & 0x7F) << shift
             if byte < 0x80:
                 return (number >> 1) ^ -(number & 1)
-        raise _Misfit("a number has more than 10 bytes")
+        raise _ValueMismatch("a number has more than 10 bytes")
 
-    def _take(self, size: int) -> bytes:
+    def _read_bytes(self, size: int) -> bytes:
         start, self.at = self.at, self.at + size
         if size < 0:
-            raise _Misfit(f"the length {size} is negative")
+            raise _ValueMismatch(f"the length {size} is negative")
         if self.at > len(self._data):
-            raise _Misfit(f"the data ends too early, after {len(self._data):,} bytes")
+            raise _ValueMismatch(f"the data ends too early, after {len(self._data):,} bytes")
         return self._data[start : self.at]
 
 
-class _Writer:
+class _AvroWriter:
     def __init__(self, *, has_lengths: bool) -> None:
         self.data = bytearray()
         self._has_lengths = has_lengths
         self._is_default = False
         self._steps = 0
 
-    def value(self, node: Type, value: Any, depth: int) -> None:
+    def write_value(self, node: AvroType, value: Any, depth: int) -> None:
         self._steps += 1
         kind = node.kind
         _check_limits(self._steps, len(self.data), depth + (kind in ("record", "array", "map")))
         if kind == "union":
-            self._union(node, value, depth)
+            self._write_union(node, value, depth)
         elif (
             (logical := logical_type(node))
             and not self._is_default
-            and _is_logical(logical, type(value))
+            and _is_logical_form(logical, type(value))
         ):
             try:
-                raw = from_text(logical, node, value if isinstance(value, str) else _digits(value))
+                raw = from_text(
+                    logical,
+                    node,
+                    value if isinstance(value, str) else _format_without_exponent(value),
+                )
             except ValueError as error:
                 reason = str(error).partition(":")[0]
-                raise _Misfit(f"{shown(value)} is no {logical}: {reason}") from None
-            self._raw(node, raw)
+                raise _ValueMismatch(f"{format_value(value)} is no {logical}: {reason}") from None
+            self._write_int_or_bytes(node, raw)
         elif type(value) not in _FORMS[kind]:
-            raise _Misfit(f"{shown(value)} is no value of {logical or node}")
+            raise _ValueMismatch(f"{format_value(value)} is no value of {logical or node}")
         elif kind == "record":
-            self._record(node, value, depth + 1)
+            self._write_record(node, value, depth + 1)
         elif kind in ("array", "map"):
-            self._items(node, value, depth + 1)
+            self._write_items(node, value, depth + 1)
         elif kind != "null":
             try:
-                self._simple(node, value)
+                self._write_scalar(node, value)
             except (KeyError, ValueError, OverflowError):
-                symbols = f", which has {listed(node.symbols)}" if node.symbols else ""
-                raise _Misfit(f"{shown(value)} is no value of {node}{symbols}") from None
+                symbols = f", which has {abbreviate_names(node.symbols)}" if node.symbols else ""
+                raise _ValueMismatch(
+                    f"{format_value(value)} is no value of {node}{symbols}"
+                ) from None
 
-    def _simple(self, node: Type, value: Any) -> None:
+    def _write_scalar(self, node: AvroType, value: Any) -> None:
         if node.kind == "boolean":
             self.data.append(value)
         elif node.kind == "enum":
-            self._long(_positions(node)[value])
+            self._write_long(_indexes_by_name(node)[value])
         elif node.kind in _REALS:
             if isinstance(value, str) and value not in _NOT_FINITE.values():
                 raise ValueError
@@ -273,94 +285,96 @@ class _Writer:
                 raise OverflowError
             self.data += _REALS[node.kind].pack(float(value))
         elif isinstance(value, str):
-            self._raw(node, value.encode("utf-8" if node.kind == "string" else "latin-1"))
+            self._write_int_or_bytes(
+                node, value.encode("utf-8" if node.kind == "string" else "latin-1")
+            )
         else:
-            self._raw(node, value)
+            self._write_int_or_bytes(node, value)
 
-    def _raw(self, node: Type, raw: int | bytes) -> None:
+    def _write_int_or_bytes(self, node: AvroType, raw: int | bytes) -> None:
         if isinstance(raw, int):
             if raw not in INTEGERS[node.kind]:
-                raise _Misfit(f"{shown(raw)} is outside the range of {node.kind}")
-            self._long(raw)
+                raise _ValueMismatch(f"{format_value(raw)} is outside the range of {node.kind}")
+            self._write_long(raw)
             return
         if node.kind == "fixed" and len(raw) != node.size:
-            raise _Misfit(f"the value has {len(raw):,} bytes, and {node} has {node.size:,}")
+            raise _ValueMismatch(f"the value has {len(raw):,} bytes, and {node} has {node.size:,}")
         if node.kind != "fixed" and self._has_lengths:
-            self._long(len(raw))
+            self._write_long(len(raw))
         self.data += raw
 
-    def _record(self, node: Type, values: dict[str, Any], depth: int) -> None:
+    def _write_record(self, node: AvroType, values: dict[str, Any], depth: int) -> None:
         self._steps += len(values) // 16
         for name in values:
             if name not in node.fields:
-                raise _Misfit(f"{node} has no field {shown(name)}")
+                raise _ValueMismatch(f"{node} has no field {format_value(name)}")
         for name, field in node.fields.items():
             try:
                 if name in values:
-                    self.value(field.type, values[name], depth)
+                    self.write_value(field.type, values[name], depth)
                 elif field.has_default:
-                    self._default(field.type, field.default, depth)
+                    self._write_default(field.type, field.default, depth)
                 else:
-                    raise _Misfit("the field is missing, and has no default")
-            except _Misfit as misfit:
+                    raise _ValueMismatch("the field is missing, and has no default")
+            except _ValueMismatch as misfit:
                 misfit.path = f".{name}{misfit.path}"
                 raise
 
-    def _default(self, node: Type, value: object, depth: int) -> None:
+    def _write_default(self, node: AvroType, value: object, depth: int) -> None:
         """Write the default of a field. For a logical type, the schema has the default in the form
         of the underlying type."""
         was_default, self._is_default = self._is_default, True
         try:
-            self.value(node, value, depth)
+            self.write_value(node, value, depth)
         finally:
             self._is_default = was_default
 
-    def _items(self, node: Type, items: Any, depth: int) -> None:
+    def _write_items(self, node: AvroType, items: Any, depth: int) -> None:
         if items:
-            self._long(len(items))
+            self._write_long(len(items))
         for key, item in items.items() if node.kind == "map" else enumerate(items):
             try:
                 if node.kind == "map":
-                    self.value(_STRING, key, depth)
-                self.value(node.inner[0], item, depth)
-            except _Misfit as misfit:
-                misfit.path = f"[{shown(key)}]{misfit.path}"
+                    self.write_value(_STRING, key, depth)
+                self.write_value(node.inner[0], item, depth)
+            except _ValueMismatch as misfit:
+                misfit.path = f"[{format_value(key)}]{misfit.path}"
                 raise
-        self._long(0)
+        self._write_long(0)
 
-    def _union(self, node: Type, value: Any, depth: int) -> None:
+    def _write_union(self, node: AvroType, value: Any, depth: int) -> None:
         """Write a value with the first branch of the union that fits. A branch that rounds a number
         is used only if no other fits. If none fits, raise the error of the first likely branch."""
         form: type = type(value)
         likely = _likely_branches(node, form)
         if len(likely) > 1 and form in _NUMBERS and not self._is_default:
             self._steps += len(likely) // 16
-            likely = sorted(likely, key=lambda index: _rounding(node.inner[index], value))
+            likely = sorted(likely, key=lambda index: _rounding_rank(node.inner[index], value))
         alone = ((index, value) for index in likely)
         named = []
         if isinstance(value, dict) and len(value) == 1:
-            positions = _positions(node)
+            positions = _indexes_by_name(node)
             named = [(positions[key], inner) for key, inner in value.items() if key in positions]
         start, first = len(self.data), None
         for index, inner in chain(named, alone) if _is_ambiguous(node) else chain(alone, named):
             try:
-                self._long(index)
-                return self.value(node.inner[index], inner, depth)
-            except _Misfit as misfit:
+                self._write_long(index)
+                return self.write_value(node.inner[index], inner, depth)
+            except _ValueMismatch as misfit:
                 first = first or misfit
                 self._steps += (len(self.data) - start) // 64
                 del self.data[start:]
-        raise first or _Misfit(f"{shown(value)} is no value of {node}")
+        raise first or _ValueMismatch(f"{format_value(value)} is no value of {node}")
 
-    def _long(self, number: int) -> None:
-        self.data += varint.signed(number)
+    def _write_long(self, number: int) -> None:
+        self.data += varint.encode_signed(number)
 
 
-def _is_logical(name: str, form: type) -> bool:
+def _is_logical_form(name: str, form: type) -> bool:
     return form is str or (name == "decimal" and form in _NUMBERS)
 
 
-def _digits(number: float | Decimal) -> str:
+def _format_without_exponent(number: float | Decimal) -> str:
     """Format a number in plain decimal notation. Raises ValueError if that needs more than
     DIGITS_MAX digits."""
     exact = Decimal(str(number))
@@ -369,7 +383,7 @@ def _digits(number: float | Decimal) -> str:
     return f"{exact:f}"
 
 
-def _rounding(node: Type, number: float | Decimal) -> int:
+def _rounding_rank(node: AvroType, number: float | Decimal) -> int:
     """Rank a union branch by how much it would round the number: 0 if it is read back unchanged,
     else 1 for a double and 2 for a float."""
     if node.kind not in _REALS:
@@ -381,17 +395,17 @@ def _rounding(node: Type, number: float | Decimal) -> int:
 
 
 @functools.lru_cache(maxsize=1024)
-def _likely_branches(union: Type, form: type) -> list[int]:
+def _likely_branches(union: AvroType, form: type) -> list[int]:
     return [
         index
         for index, branch in enumerate(union.inner)
         if form in _FORMS[branch.kind]
-        or ((name := logical_type(branch)) and _is_logical(name, form))
+        or ((name := logical_type(branch)) and _is_logical_form(name, form))
     ]
 
 
 @functools.lru_cache(maxsize=1024)
-def _positions(node: Type) -> dict[str, int]:
+def _indexes_by_name(node: AvroType) -> dict[str, int]:
     """The number of each symbol of an enum, or of each branch of a union."""
     names = node.symbols or [branch.label for branch in node.inner]
     return {name: index for index, name in enumerate(names)}

@@ -21,7 +21,7 @@ from itertools import zip_longest
 from typing import Any, Final
 
 from kcluster.registry.formats import json_patterns
-from kcluster.registry.formats.json_nodes import TYPES, Node, step_to
+from kcluster.registry.formats.json_nodes import TYPES, Node, json_pointer
 from kcluster.registry.formats.json_text import is_multiple, write
 
 STEPS_MAX: Final = 500_000
@@ -108,12 +108,12 @@ class _TooManySteps(Exception):
 
 def incompatibilities(reader: Node, writer: Node) -> list[str]:
     try:
-        return _Comparison().run(reader, writer)
+        return _JsonComparison().find_incompatibilities(reader, writer)
     except _TooManySteps:
         return [f"#: the comparison of the schemas was given up after {STEPS_MAX:,} steps"]
 
 
-class _Comparison:
+class _JsonComparison:
     def __init__(self) -> None:
         self._steps = 0
         self._shapes: dict[int, _Shape] = {}
@@ -123,23 +123,24 @@ class _Comparison:
         self._new: list[_Pair] = []
         self._current: _Pair
 
-    def run(self, reader: Node, writer: Node) -> list[str]:
-        root = self._current = self._pair(reader, writer)
-        self._holds(root)
+    def find_incompatibilities(self, reader: Node, writer: Node) -> list[str]:
+        root = self._current = self._shape_pair(reader, writer)
+        self._is_compatible(root)
         again: dict[_Pair, None] = {}
         while self._new or again:
             pair = self._current = self._new.pop() if self._new else again.popitem()[0]
             if pair not in self._refuted:
                 # The list also asks about the parts after a refuted one, whose reasons are needed.
                 verdicts = [
-                    len(finding) == 2 and self._holds(finding) for finding in self._compare(*pair)
+                    len(finding) == 2 and self._is_compatible(finding)
+                    for finding in self._compare(*pair)
                 ]
                 if not all(verdicts):
                     self._refuted.add(pair)
                     again.update(dict.fromkeys(self._askers[pair]))
-        return [] if self._holds(root) else self._reasons(root)
+        return [] if self._is_compatible(root) else self._collect_reasons(root)
 
-    def _reasons(self, root: _Pair) -> list[str]:
+    def _collect_reasons(self, root: _Pair) -> list[str]:
         reasons: dict[str, None] = {}
         pairs, seen = deque([root]), {root}
         while pairs and len(reasons) < REASONS_MAX:
@@ -148,36 +149,36 @@ class _Comparison:
                     node, step, reason = finding
                     if len(reasons) < REASONS_MAX:
                         text = reason if isinstance(reason, str) else reason()
-                        reasons[f"{_short(node.place + step, 300)}: {text}"] = None
-                elif not self._holds(finding) and finding not in seen:
+                        reasons[f"{_shorten_text(node.place + step, 300)}: {text}"] = None
+                elif not self._is_compatible(finding) and finding not in seen:
                     seen.add(finding)
                     pairs.append(finding)
         return list(reasons)
 
-    def _holds(self, pair: _Pair) -> bool:
+    def _is_compatible(self, pair: _Pair) -> bool:
         """Whether the pair is compatible, as far as is known."""
-        self._spend(1)
+        self._count_steps(1)
         reader, writer = pair
         if reader.kind not in _NESTED and writer.kind not in _COMBINED:
             return next(self._compare(reader, writer), None) is None
         if pair in self._refuted:
             return False
         if pair not in self._askers:
-            self._spend(4)
+            self._count_steps(4)
             self._askers[pair] = []
             self._new.append(pair)
         self._askers[pair].append(self._current)
         return True
 
-    def _spend(self, steps: int) -> None:
+    def _count_steps(self, steps: int) -> None:
         self._steps += steps
         if self._steps > STEPS_MAX:
             raise _TooManySteps
 
-    def _pair(self, reader: Node, writer: Node) -> _Pair:
-        return self._shape(reader), self._shape(writer)
+    def _shape_pair(self, reader: Node, writer: Node) -> _Pair:
+        return self._cached_shape(reader), self._cached_shape(writer)
 
-    def _shape(self, node: Node | _Shape) -> _Shape:
+    def _cached_shape(self, node: Node | _Shape) -> _Shape:
         if isinstance(node, _Shape):
             return node
         if node.target is not None and node.is_alias:
@@ -186,9 +187,11 @@ class _Comparison:
             self._shapes[id(node)] = _shape_of(node)
         return self._shapes[id(node)]
 
-    def _members(self, shape: _Shape) -> list[_Shape]:
-        self._spend(len(shape.members))
-        return list({member.key: member for member in map(self._shape, shape.members)}.values())
+    def _distinct_members(self, shape: _Shape) -> list[_Shape]:
+        self._count_steps(len(shape.members))
+        return list(
+            {member.key: member for member in map(self._cached_shape, shape.members)}.values()
+        )
 
     def _compare(self, reader: _Shape, writer: _Shape) -> _Findings:
         new, old = reader.node, writer.node
@@ -196,44 +199,52 @@ class _Comparison:
         if kind == "anything" or writer.kind == "nothing":
             return
         if kind in _COMBINED or writer.kind in _COMBINED:
-            yield from self._combined(reader, writer)
+            yield from self._compare_combined(reader, writer)
         elif writer.kind not in (reader.kind, "integer" if kind == "number" else kind):
             # Kafka Connect has changed the type with which it describes decimals.
             if not new.get("connect.type") == old.get("connect.type") == "bytes":
-                yield new, "", partial(_differ, reader, writer)
+                yield new, "", partial(_describe_mismatch, reader, writer)
         elif kind in ("enum", "const"):
-            self._spend(len(writer.values) // 10)
+            self._count_steps(len(writer.values) // 10)
             if lost := [value for key, value in writer.values.items() if key not in reader.values]:
-                yield new, f"/{kind}", lambda: f"the reader lacks the writer's {_shown(*lost[:10])}"
+                yield (
+                    new,
+                    f"/{kind}",
+                    lambda: f"the reader lacks the writer's {_format_values(*lost[:10])}",
+                )
         elif kind == "not":
-            if not self._holds(self._pair(old["not"], new["not"])):
+            if not self._is_compatible(self._shape_pair(old["not"], new["not"])):
                 yield new, "/not", "the reader excludes values that the writer does not exclude"
         elif kind in _LIMITS:
             for word, allows in _LIMITS[kind].items():
                 limit = new.get(word, False)
                 if limit is not False and not (word in old and allows(limit, old[word])):
-                    yield new, f"/{word}", partial(_stricter, limit, old.get(word))
+                    yield new, f"/{word}", partial(_describe_stricter_limit, limit, old.get(word))
             if kind == "object":
-                yield from self._properties(new, old)
-                yield from self._dependencies(new, old)
-                yield from self._others(new, old, "Properties")
+                yield from self._compare_properties(new, old)
+                yield from self._compare_dependencies(new, old)
+                yield from self._compare_additional(new, old, "Properties")
             elif kind == "array":
-                yield from self._items(new, old)
-                yield from self._others(new, old, "Items")
+                yield from self._compare_items(new, old)
+                yield from self._compare_additional(new, old, "Items")
 
-    def _combined(self, reader: _Shape, writer: _Shape) -> _Findings:
-        new, old = self._members(reader), self._members(writer)
-        node, problem = reader.node, partial(_differ, reader, writer)
+    def _compare_combined(self, reader: _Shape, writer: _Shape) -> _Findings:
+        new, old = self._distinct_members(reader), self._distinct_members(writer)
+        node, problem = reader.node, partial(_describe_mismatch, reader, writer)
         if writer.kind not in _COMBINED:
             if len(new) == 1:
                 yield new[0], writer
-            elif reader.kind == "allOf" or not any(self._holds((one, writer)) for one in new):
+            elif reader.kind == "allOf" or not any(
+                self._is_compatible((one, writer)) for one in new
+            ):
                 yield node, "", problem
             return
         if reader.kind not in _COMBINED:
             if len(old) == 1:
                 yield reader, old[0]
-            elif writer.kind in _UNIONS or not any(self._holds((reader, one)) for one in old):
+            elif writer.kind in _UNIONS or not any(
+                self._is_compatible((reader, one)) for one in old
+            ):
                 yield node, "", problem
             return
         if not (
@@ -247,24 +258,31 @@ class _Comparison:
             yield node, "", f"the reader has {len(new)} conditions, the writer only {len(old)}"
         elif len(new) < len(old) and writer.kind in _UNIONS:
             yield node, "", f"the writer has {len(old)} alternatives, the reader only {len(new)}"
-        elif unmatched := self._unmatched(new, old):
-            lost = _short(unmatched[0][1].node.place, 100)
+        elif unmatched := self._unmatched_members(new, old):
+            lost = _shorten_text(unmatched[0][1].node.place, 100)
             yield node, "", f"no member of the reader's {reader.kind} reads the writer's {lost}"
             # What is left over on both sides most likely belongs together, and has better reasons.
             yield from unmatched
 
-    def _unmatched(self, new: list[_Shape], old: list[_Shape]) -> list[_Pair]:
+    def _unmatched_members(self, new: list[_Shape], old: list[_Shape]) -> list[_Pair]:
         """Match each member of the shorter list with a compatible member of its own in the other
         list. Return the members that a maximum matching leaves over, as incompatible pairs."""
         keys = {member.key for member in new} & {member.key for member in old}
 
-        def order(member: _Shape) -> tuple[bool, int]:
+        def sort_key(member: _Shape) -> tuple[bool, int]:
             return (False, member.key) if member.key in keys else (True, 0)
 
         # Most members are unchanged or keep their order, which spares the test of all pairs.
-        if all(map(self._holds, zip(sorted(new, key=order), sorted(old, key=order), strict=False))):
+        if all(
+            map(
+                self._is_compatible,
+                zip(sorted(new, key=sort_key), sorted(old, key=sort_key), strict=False),
+            )
+        ):
             return []
-        readers = {one: [other for other in new if self._holds((other, one))] for one in old}
+        readers = {
+            one: [other for other in new if self._is_compatible((other, one))] for one in old
+        }
         partner: dict[_Shape, _Shape] = {}
         for start in old:  # Kuhn's algorithm, with a breadth-first search for each path
             before: dict[_Shape, _Shape | None] = dict.fromkeys(readers[start])
@@ -275,7 +293,7 @@ class _Comparison:
                         partner[end], end = partner[previous], previous
                     partner[end] = start
                     break
-                self._spend(1 + len(readers[partner[end]]) // 10)
+                self._count_steps(1 + len(readers[partner[end]]) // 10)
                 further = [other for other in readers[partner[end]] if other not in before]
                 before.update(dict.fromkeys(further, end))
                 reached += further
@@ -284,17 +302,19 @@ class _Comparison:
         right = sorted((one for one in old if one not in matched), key=lambda one: one.kind)
         return list(zip(left, right, strict=False))
 
-    def _properties(self, new: Node, old: Node) -> _Findings:
+    def _compare_properties(self, new: Node, old: Node) -> _Findings:
         ours, theirs = new.get("properties", {}), old.get("properties", {})
-        self._spend(len(ours) + len(theirs) + len(new.get("required", ())) // 10)
-        self._spend(len(old.get("required", ())) // 10)
+        self._count_steps(len(ours) + len(theirs) + len(new.get("required", ())) // 10)
+        self._count_steps(len(old.get("required", ())) // 10)
         required = set(new.get("required", ()))
         required -= theirs.keys() & old.get("required", ())
         for name in ours | theirs:
-            self._spend(len(name) // 500)
-            step = step_to("properties", name)
+            self._count_steps(len(name) // 500)
+            step = json_pointer("properties", name)
             reader, writer = ours.get(name), theirs.get(name)
-            is_unchecked = not reader and writer is None and _is_open(old, "Properties")
+            is_unchecked = (
+                not reader and writer is None and _allows_any_additional(old, "Properties")
+            )
             if (
                 reader is not None
                 and name in required
@@ -302,54 +322,58 @@ class _Comparison:
             ):
                 yield new, step, "the reader requires this property and has no default for it"
             if reader is not None and writer is not None:
-                yield self._pair(reader, writer)
+                yield self._shape_pair(reader, writer)
                 continue
             lacking = new if reader is None else old
-            cover = _cover(lacking, "Properties")
+            cover = _additional_schema(lacking, "Properties")
             for pattern, schema in lacking.get("patternProperties", {}).items():
-                matches = self._matches(pattern, name)
+                matches = self._pattern_matches(pattern, name)
                 if matches is None:
                     yield new, step, "RE2 cannot tell whether the patternProperties match this name"
                 if matches:
                     cover = schema
                     break
-            yield from self._one_sided(new, old, step, reader, writer, cover, "Properties")
+            yield from self._compare_one_sided(new, old, step, reader, writer, cover, "Properties")
 
-    def _items(self, new: Node, old: Node) -> _Findings:
+    def _compare_items(self, new: Node, old: Node) -> _Findings:
         reader, writer = (
             None if node.get("items") is node.get("additionalItems") else node.get("items")
             for node in (new, old)
         )
         if reader is not None and writer is not None:
-            yield self._pair(reader, writer)
+            yield self._shape_pair(reader, writer)
         elif reader is not None and reader.source is not True:
             yield reader, "", "the reader describes the items, and the writer allows any"
         ours, theirs = new.get("prefixItems", []), old.get("prefixItems", [])
-        self._spend(len(ours) + len(theirs))
+        self._count_steps(len(ours) + len(theirs))
         for reader, writer in zip_longest(ours, theirs):
             if reader is not None and writer is not None:
-                yield self._pair(reader, writer)
+                yield self._shape_pair(reader, writer)
             else:
                 step = (writer if reader is None else reader).step
-                cover = _cover(new if reader is None else old, "Items")
-                yield from self._one_sided(new, old, step, reader, writer, cover, "Items")
+                cover = _additional_schema(new if reader is None else old, "Items")
+                yield from self._compare_one_sided(new, old, step, reader, writer, cover, "Items")
 
-    def _one_sided(
+    def _compare_one_sided(
         self, new: Node, old: Node, step: str, reader: Any, writer: Any, cover: Any, what: str
     ) -> _Findings:
         """Compare a property or an item that only one of the two schemas names. `cover` is the
         schema that applies to it on the other side."""
         noun = "property" if what == "Properties" else "item"
         if cover is not None:
-            yield self._pair(cover, writer) if reader is None else self._pair(reader, cover)
+            yield (
+                self._shape_pair(cover, writer)
+                if reader is None
+                else self._shape_pair(reader, cover)
+            )
         elif reader is None:
-            if not _is_open(new, what) and writer.source is not False:
+            if not _allows_any_additional(new, what) and writer.source is not False:
                 yield new, step, f"the writer has this {noun}, and the reader does not allow it"
-        elif _is_open(old, what) and self._shape(reader).kind != "anything":
+        elif _allows_any_additional(old, what) and self._cached_shape(reader).kind != "anything":
             why = f"the writer allows any value there, since its additional{what} is not false"
             yield new, step, f"the reader adds this {noun}, and {why}"
 
-    def _others(self, new: Node, old: Node, what: str) -> _Findings:
+    def _compare_additional(self, new: Node, old: Node, what: str) -> _Findings:
         """Compares what applies to the properties or items that a schema does not name."""
         for word in (f"additional{what}", f"unevaluated{what}"):
             reader, writer = new.get(word), old.get(word)
@@ -359,32 +383,32 @@ class _Comparison:
                 verb = "forbids" if reader.source is False else "restricts"
                 yield reader, "", f"the reader {verb} other {what.lower()}; the writer allows any"
             else:
-                yield self._pair(reader, writer)
+                yield self._shape_pair(reader, writer)
 
-    def _dependencies(self, new: Node, old: Node) -> _Findings:
+    def _compare_dependencies(self, new: Node, old: Node) -> _Findings:
         for name, needed in new.get("dependentRequired", {}).items():
             before = old.get("dependentRequired", {}).get(name, ())
-            self._spend(1 + (len(needed) + len(before)) // 10)
+            self._count_steps(1 + (len(needed) + len(before)) // 10)
             if added := sorted(set(needed).difference(before)):
-                yield new, "", partial(_depends, name, added)
+                yield new, "", partial(_describe_new_dependency, name, added)
         for name, reader in new.get("dependentSchemas", {}).items():
             if (writer := old.get("dependentSchemas", {}).get(name)) is None:
-                self._spend(1)
+                self._count_steps(1)
                 yield reader, "", "only the reader has this dependency"
             else:
-                yield self._pair(reader, writer)
+                yield self._shape_pair(reader, writer)
 
-    def _matches(self, pattern: str, name: str) -> bool | None:
+    def _pattern_matches(self, pattern: str, name: str) -> bool | None:
         """Return whether the pattern matches the name, or None if RE2 refuses the pattern. Other
         engines can take exponential time."""
         if pattern not in self._patterns:
-            self._spend(2000 + 50 * min(len(pattern), json_patterns.PATTERN_CHARS_MAX))
-            self._patterns[pattern] = json_patterns.compiled(pattern, memory_bytes=1 << 18)
+            self._count_steps(2000 + 50 * min(len(pattern), json_patterns.PATTERN_CHARS_MAX))
+            self._patterns[pattern] = json_patterns.compile_pattern(pattern, memory_bytes=1 << 18)
         compiled = self._patterns[pattern]
         if compiled is None:
-            self._spend(1)
+            self._count_steps(1)
             return None
-        self._spend(2 + len(name) * compiled.programsize // 200)
+        self._count_steps(2 + len(name) * compiled.programsize // 200)
         return compiled.search(name.encode(errors="replace")) is not None
 
 
@@ -410,13 +434,13 @@ def _shape_of(node: Node) -> _Shape:
     return parts[0] if parts else _Shape("anything", node)
 
 
-def _cover(node: Node, what: str) -> Node | None:
+def _additional_schema(node: Node, what: str) -> Node | None:
     """The schema of the properties or items that are not named, unless it is true or false."""
     schema: Node | None = node.get(f"additional{what}", node.get(f"unevaluated{what}"))
     return None if schema is None or isinstance(schema.source, bool) else schema
 
 
-def _is_open(node: Node, what: str) -> bool:
+def _allows_any_additional(node: Node, what: str) -> bool:
     """Whether properties or items that are not named can have any value."""
     others = node.get(f"additional{what}", node.get(f"unevaluated{what}"))
     return (others is None or others.source is True) and not node.get(f"pattern{what}")
@@ -426,23 +450,24 @@ def _has_default(node: Node) -> bool:
     return "default" in node or "default" in (node.target or ())
 
 
-def _differ(reader: _Shape, writer: _Shape) -> str:
-    return f"the reader has {_named(reader)}, the writer {_named(writer)}"
+def _describe_mismatch(reader: _Shape, writer: _Shape) -> str:
+    return f"the reader has {_describe_shape(reader)}, the writer {_describe_shape(writer)}"
 
 
-def _stricter(limit: object, before: object) -> str:
+def _describe_stricter_limit(limit: object, before: object) -> str:
     return (
-        f"the reader has {_shown(limit)}, the writer {'none' if before is None else _shown(before)}"
+        f"the reader has {_format_values(limit)}, the writer"
+        f" {'none' if before is None else _format_values(before)}"
     )
 
 
-def _depends(name: str, added: list[str]) -> str:
-    return f"only the reader requires {_shown(*added)} if {_shown(name)} is present"
+def _describe_new_dependency(name: str, added: list[str]) -> str:
+    return f"only the reader requires {_format_values(*added)} if {_format_values(name)} is present"
 
 
-def _named(shape: _Shape) -> str:
+def _describe_shape(shape: _Shape) -> str:
     if shape.kind == "anyOf" and "anyOf" not in shape.node:
-        return f"the types {_shown(*shape.node['type'][:7])}"
+        return f"the types {_format_values(*shape.node['type'][:7])}"
     if shape.kind == "allOf" and "allOf" not in shape.node:
         kinds = [member.kind if isinstance(member, _Shape) else "$ref" for member in shape.members]
         return " with ".join(kinds)
@@ -450,9 +475,9 @@ def _named(shape: _Shape) -> str:
     return f"the type {shape.kind}" if shape.kind in TYPES else names.get(shape.kind, shape.kind)
 
 
-def _shown(*values: object) -> str:
-    return _short(", ".join(map(write, values)), 100)
+def _format_values(*values: object) -> str:
+    return _shorten_text(", ".join(map(write, values)), 100)
 
 
-def _short(text: str, chars: int) -> str:
+def _shorten_text(text: str, chars: int) -> str:
     return text if len(text) <= chars else f"{text[: chars // 2]}…{text[-chars // 2 :]}"

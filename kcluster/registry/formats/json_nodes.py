@@ -17,7 +17,7 @@ from decimal import Decimal
 from typing import Any, Final
 from urllib.parse import unquote, urljoin
 
-from kcluster.registry.formats.json_patterns import is_balanced
+from kcluster.registry.formats.json_patterns import has_balanced_brackets
 from kcluster.registry.formats.json_text import write
 from kcluster.registry.formats.schema import InvalidSchema
 
@@ -43,7 +43,7 @@ def _is_count(value: Any) -> bool:
     return _is_number(value) and value >= 0 and value == Decimal(value).to_integral_value()
 
 
-def _are_names(value: object) -> bool:
+def _is_string_list(value: object) -> bool:
     return isinstance(value, list) and all(isinstance(name, str) for name in value)
 
 
@@ -63,7 +63,7 @@ _KINDS: Final[dict[str, tuple[Callable[[Any], bool], str]]] = {
     ),
     "an object": (lambda value: isinstance(value, dict), "dependencies"),
     "an object of lists of strings": (
-        lambda value: isinstance(value, dict) and all(map(_are_names, value.values())),
+        lambda value: isinstance(value, dict) and all(map(_is_string_list, value.values())),
         "dependentRequired",
     ),
     "a number": (_is_number, "minimum maximum exclusiveMinimum exclusiveMaximum"),
@@ -79,7 +79,7 @@ _KINDS: Final[dict[str, tuple[Callable[[Any], bool], str]]] = {
     ),
     "true or false": (lambda value: isinstance(value, bool), "uniqueItems exclusive"),
     "a list": (lambda value: isinstance(value, list), "enum"),
-    "a list of strings": (_are_names, "required"),
+    "a list of strings": (_is_string_list, "required"),
     f"one of {', '.join(TYPES)}, or a list of these": (
         lambda value: all(one in TYPES for one in (value if isinstance(value, list) else [value])),
         "type",
@@ -105,11 +105,11 @@ _FIRST_DRAFT: Final = {
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Document:
+class SchemaDocument:
     """The parsed text of a schema, and those of its references by name."""
 
     root: Any
-    references: Mapping[str, Document]
+    references: Mapping[str, SchemaDocument]
 
     @property
     def draft(self) -> int:
@@ -147,72 +147,72 @@ class Node(dict[str, Any]):
 
 
 @dataclass(frozen=True, slots=True)
-class _Scope:
-    document: Document
+class _RefScope:
+    document: SchemaDocument
     draft: int
     base: str
     """The address to which a `$ref` is relative."""
 
 
-def step_to(*keys: object) -> str:
+def json_pointer(*keys: object) -> str:
     """Join keys into a JSON Pointer (RFC 6901), or a part of one."""
     return "".join("/" + str(key).replace("~", "~0").replace("/", "~1") for key in keys)
 
 
-class Graph:
+class SchemaGraph:
     """A validated JSON Schema as a graph of nodes, in which each `$ref` is resolved.
 
     The constructor raises InvalidSchema. With `missing`, it adds the names of absent references to
     that dict instead, each with whether a used part of the schema needs it.
     """
 
-    def __init__(self, document: Document, missing: dict[str, bool] | None = None) -> None:
+    def __init__(self, document: SchemaDocument, missing: dict[str, bool] | None = None) -> None:
         self.targets: dict[str, Node] = {}
         """The nodes by the value of a node's `$ref`."""
         self._missing = missing
         self._nodes: dict[int, Node] = {}
-        self._scopes: dict[int, tuple[_Scope, _Scope]] = {}
+        self._scopes: dict[int, tuple[_RefScope, _RefScope]] = {}
         """The scopes around and inside each node, which differ if it has an `$id`."""
-        self._roots: dict[Document, tuple[Node, _Scope]] = {}
-        self._named: dict[tuple[Document, str], tuple[Node, _Scope]] = {}
-        self._outside: dict[Document, dict[str, tuple[str, Document]]] = {}
-        self._links: list[tuple[Node, str, _Scope]] = []
+        self._roots: dict[SchemaDocument, tuple[Node, _RefScope]] = {}
+        self._named: dict[tuple[SchemaDocument, str], tuple[Node, _RefScope]] = {}
+        self._outside: dict[SchemaDocument, dict[str, tuple[str, SchemaDocument]]] = {}
+        self._links: list[tuple[Node, str, _RefScope]] = []
         self._count = 0
-        self.root, _ = self._open(document, "")
+        self.root, _ = self._load_document(document, "")
         if missing is not None:
             for link in self._links:  # The list grows while a `$ref` leads to new nodes.
                 with contextlib.suppress(InvalidSchema):
-                    self._resolve(*link)
+                    self._resolve_ref(*link)
             missing.update(dict.fromkeys(missing, False))
         used, seen = [self.root], {id(self.root)}
         for node in used:
-            for inner in self._use(node):
+            for inner in self._check_and_link(node):
                 if id(inner) not in seen:
                     seen.add(id(inner))
                     used.append(inner)
         for node in used:
             self._skip_aliases(node)
 
-    def _use(self, node: Node) -> Iterator[Node]:
+    def _check_and_link(self, node: Node) -> Iterator[Node]:
         """Checks a node and resolves its `$ref`. Yields the nodes that it uses."""
-        _check(node, "", node.source, _SCHEMA)
+        _check_keyword_value(node, "", node.source, _SCHEMA)
         if isinstance(node.source, bool):
             return
         outer, scope = self._scopes[id(node)]
         is_only_ref = scope.draft < 2019 and "$ref" in node.source
-        for word, value, at in _modern(node, scope.draft):
+        for word, value, at in _keywords_as_2020(node, scope.draft):
             if word in ("$defs", "definitions") or (is_only_ref and word not in ("$ref", "$id")):
                 continue
-            _check(node, at, value, kind := _KIND_OF[word])
+            _check_keyword_value(node, at, value, kind := _KIND_OF[word])
             patterns = {"pattern": [value], "patternProperties": value}.get(word, ())
-            if wrong := [pattern for pattern in patterns if not is_balanced(pattern)]:
+            if wrong := [pattern for pattern in patterns if not has_balanced_brackets(pattern)]:
                 raise InvalidSchema(
                     f"{node.place}{at}: {write(wrong[0]):.60} has unpaired brackets"
                 )
             if word == "$id":
-                _join(outer.base, value)
+                _join_uri(outer.base, value)
             elif word in _REFS:
-                node.target = self._resolve(node, value, scope)
+                node.target = self._resolve_ref(node, value, scope)
                 node["$ref"] = f"urn:node:{id(node.target)}"
                 self.targets[node["$ref"]] = node.target
                 yield node.target
@@ -221,14 +221,14 @@ class Graph:
             elif kind in (_LIST, _MAP):
                 yield from node[word].values() if kind == _MAP else node[word]
 
-    def _open(self, document: Document, name: str) -> tuple[Node, _Scope]:
+    def _load_document(self, document: SchemaDocument, name: str) -> tuple[Node, _RefScope]:
         if document not in self._roots:
-            scope = _Scope(document, document.draft, "")
-            root = self._load(document.root, None, f"{name}#", scope)
-            self._roots[document] = root, _Scope(document, scope.draft, _base_of(document))
+            scope = _RefScope(document, document.draft, "")
+            root = self._load_node(document.root, None, f"{name}#", scope)
+            self._roots[document] = root, _RefScope(document, scope.draft, _base_uri(document))
         return self._roots[document]
 
-    def _load(self, source: Any, parent: Node | None, step: str, scope: _Scope) -> Node:
+    def _load_node(self, source: Any, parent: Node | None, step: str, scope: _RefScope) -> Node:
         """Build the node of a subschema and those below it. Invalid keywords are left out;
         `_check_and_link` reports them."""
         if isinstance(source, dict) and id(source) in self._nodes:
@@ -243,25 +243,28 @@ class Graph:
         self._nodes[id(source)] = node
         keywords = [
             (word, value, at)
-            for word, value, at in _modern(node, scope.draft)
+            for word, value, at in _keywords_as_2020(node, scope.draft)
             if word != _FLAG and _KINDS[_KIND_OF[word]][0](value)
         ]
         outer = scope
         for address in (value for word, value, _ in keywords if word == "$id"):
             with contextlib.suppress(InvalidSchema):
-                base, _, anchor = _join(scope.base, address).partition("#")
-                scope = _Scope(scope.document, scope.draft, base)
+                base, _, anchor = _join_uri(scope.base, address).partition("#")
+                scope = _RefScope(scope.document, scope.draft, base)
                 name = f"{base}#{anchor}" if anchor else base
                 self._named.setdefault((scope.document, name), (node, scope))
         self._scopes[id(node)] = outer, scope
         for word, value, at in keywords:
             kind = _KIND_OF[word]
             if kind == _SCHEMA:
-                value = self._load(value, node, at, scope)
+                value = self._load_node(value, node, at, scope)
             elif kind == _LIST:
-                value = [self._load(v, node, f"{at}/{i}", scope) for i, v in enumerate(value)]
+                value = [self._load_node(v, node, f"{at}/{i}", scope) for i, v in enumerate(value)]
             elif kind == _MAP:
-                value = {k: self._load(v, node, at + step_to(k), scope) for k, v in value.items()}
+                value = {
+                    k: self._load_node(v, node, at + json_pointer(k), scope)
+                    for k, v in value.items()
+                }
             if word in ("$anchor", "$dynamicAnchor"):
                 self._named[scope.document, f"{scope.base}#{value}"] = node, scope
             elif word in _REFS:
@@ -276,16 +279,16 @@ class Graph:
                 del node[word]
         return node
 
-    def _resolve(self, node: Node, address: str, scope: _Scope) -> Node:
+    def _resolve_ref(self, node: Node, address: str, scope: _RefScope) -> Node:
         name = address.partition("#")[0]
-        base, _, fragment = _join(scope.base, address).partition("#")
+        base, _, fragment = _join_uri(scope.base, address).partition("#")
         target = self._named.get((scope.document, base))
         if target is None and not name:
             target = self._roots[scope.document]
         if target is None:
             outside = self._references_of(scope.document)
-            if entry := outside.get(name) or outside.get(base) or outside.get(_join("", name)):
-                target = self._open(entry[1], entry[0])
+            if entry := outside.get(name) or outside.get(base) or outside.get(_join_uri("", name)):
+                target = self._load_document(entry[1], entry[0])
             elif _META_SCHEMA.match(base):
                 return Node(True, None, address)
             elif self._missing is not None:
@@ -312,18 +315,18 @@ class Graph:
                 source = source[int(key) if isinstance(source, list) else key]
         except (LookupError, ValueError, TypeError, AttributeError):
             raise nothing from None
-        return self._load(source, start, step_to(*keys), scope)
+        return self._load_node(source, start, json_pointer(*keys), scope)
 
-    def _references_of(self, document: Document) -> dict[str, tuple[str, Document]]:
+    def _references_of(self, document: SchemaDocument) -> dict[str, tuple[str, SchemaDocument]]:
         """The direct and then the indirect references, by each address that they have."""
         if document not in self._outside:
             by_address = self._outside[document] = {}
             documents, seen = [document], {document}
             for current in documents:
                 for name, other in current.references.items():
-                    for address in (name, _join("", name), _join(_base_of(current), name)):
+                    for address in (name, _join_uri("", name), _join_uri(_base_uri(current), name)):
                         by_address.setdefault(address.rstrip("#"), (name, other))
-                    by_address.setdefault(_base_of(other), (name, other))
+                    by_address.setdefault(_base_uri(other), (name, other))
                     if other not in seen:
                         seen.add(other)
                         documents.append(other)
@@ -343,7 +346,7 @@ class Graph:
             link.target = end
 
 
-def _modern(node: Node, draft: int) -> Iterator[tuple[str, Any, str]]:
+def _keywords_as_2020(node: Node, draft: int) -> Iterator[tuple[str, Any, str]]:
     """The known keywords as draft 2020-12 has them, each with its value and its step."""
     source = node.source
     is_tuple = draft < 2020 and isinstance(source.get("items"), list)
@@ -366,19 +369,19 @@ def _modern(node: Node, draft: int) -> Iterator[tuple[str, Any, str]]:
             yield word, value, at
 
 
-def _check(node: Node, step: str, value: object, kind: str) -> None:
+def _check_keyword_value(node: Node, step: str, value: object, kind: str) -> None:
     is_right, _ = _KINDS[kind]
     if not is_right(value):
         raise InvalidSchema(f"{node.place}{step} must be {kind}, and is {write(value):.60}")
 
 
-def _base_of(document: Document) -> str:
+def _base_uri(document: SchemaDocument) -> str:
     root = document.root if isinstance(document.root, dict) else {}
     address = root.get("$id") or (root.get("id", "") if document.draft == 4 else "")
-    return _join("", address).partition("#")[0] if isinstance(address, str) else ""
+    return _join_uri("", address).partition("#")[0] if isinstance(address, str) else ""
 
 
-def _join(base: str, address: str) -> str:
+def _join_uri(base: str, address: str) -> str:
     if address.startswith("#") or not address:
         return base + address  # `urljoin` would drop a base such as `urn:orders`.
     try:

@@ -12,7 +12,7 @@ _TOKEN: Final = re.compile(r"\\.|[][()\\]", re.DOTALL)
 _ESCAPE: Final = re.compile(r"\\u([0-9a-fA-F]{4})|\\.")
 
 
-def is_balanced(pattern: str) -> bool:
+def has_balanced_brackets(pattern: str) -> bool:
     """Whether all brackets are closed. The dialects of validators agree on little more."""
     depth, is_in_class = 0, False
     for token in _TOKEN.findall(pattern):
@@ -25,7 +25,7 @@ def is_balanced(pattern: str) -> bool:
     return depth == 0 and not is_in_class
 
 
-def compiled(pattern: str, memory_bytes: int) -> Any:
+def compile_pattern(pattern: str, memory_bytes: int) -> Any:
     """Compile a pattern with RE2, for searches in bytes. Return None if it is too large, or needs a
     feature that RE2 lacks, such as lookahead."""
     import re2  # noqa: PLC0415 - few schemas need it

@@ -7,14 +7,14 @@ from collections.abc import Iterator, Mapping
 
 from kcluster.registry.formats import json_text
 from kcluster.registry.formats.json_comparison import incompatibilities
-from kcluster.registry.formats.json_nodes import Document, Graph, Node
+from kcluster.registry.formats.json_nodes import Node, SchemaDocument, SchemaGraph
 from kcluster.registry.formats.schema import (
     InvalidSchema,
     InvalidValue,
     Schema,
     SchemaField,
     SchemaType,
-    imported,
+    import_format_module,
 )
 
 
@@ -27,22 +27,22 @@ class JsonSchema(Schema):
             if not isinstance(other, JsonSchema):
                 raise InvalidSchema(f"the reference {name!r} has the type {other.type}, not JSON")
             documents[name] = other._document
-        self._document: Document = Document(_read(text), documents)
+        self._document: SchemaDocument = SchemaDocument(_parse_schema_json(text), documents)
         try:
-            self._graph = Graph(self._document)
+            self._graph = SchemaGraph(self._document)
         except InvalidSchema as error:  # Values are JSON, so they can be read without the graph.
-            self._graph, self.flaw = Graph(Document(True, {})), str(error)
+            self._graph, self.flaw = SchemaGraph(SchemaDocument(True, {})), str(error)
         self.text = json_text.write(self._document.root)
 
     @classmethod
-    def names_in(cls, text: str) -> list[str]:
-        return list(_missing(text))
+    def reference_names(cls, text: str) -> list[str]:
+        return list(_missing_references(text))
 
     @classmethod
-    def optional_names_in(cls, text: str) -> list[str]:
-        """The names of `names_in` that only unused parts have. This schema is valid without them,
-        but another schema that refers to such a part needs them."""
-        return [name for name, is_needed in _missing(text).items() if not is_needed]
+    def optional_reference_names(cls, text: str) -> list[str]:
+        """The names of `reference_names` that only unused parts have. This schema is valid without
+        them, but another schema that refers to such a part needs them."""
+        return [name for name, is_needed in _missing_references(text).items() if not is_needed]
 
     def normalized(self) -> str:
         return json_text.write(self._document.root, sort=True)
@@ -52,7 +52,7 @@ class JsonSchema(Schema):
         title = root.get("title") if isinstance(root, dict) else None
         return [title] if title and isinstance(title, str) else []
 
-    def cannot_read(self, writer: Schema) -> list[str]:
+    def read_incompatibilities(self, writer: Schema) -> list[str]:
         assert isinstance(writer, JsonSchema)
         if flaw := self.flaw or writer.flaw:
             return [f"an invalid schema cannot be compared: {flaw}"]
@@ -75,26 +75,26 @@ class JsonSchema(Schema):
         except ValueError as error:
             raise InvalidValue(f"the value is not JSON: {error}") from None
         # The registry encodes nothing, and so it saves the 8 MiB of the library that validates.
-        imported(self.type, "json_validation").validate(self._graph, text)
+        import_format_module(self.type, "json_validation").validate(self._graph, text)
         return text.encode()
 
     def fields(self) -> Iterator[SchemaField]:
-        return _fields(self._graph.root)
+        return _schema_fields(self._graph.root)
 
 
-def _fields(start: Node) -> Iterator[SchemaField]:
-    for node in _alternatives(start):
+def _schema_fields(start: Node) -> Iterator[SchemaField]:
+    for node in _applicable_subschemas(start):
         named = dict(node.get("properties", {}))
         if (others := node.get("additionalProperties")) is not None and "not" not in others:
             named["*"] = others
         for name, child in named.items():
-            declared = [one.get("type", []) for one in _alternatives(child)]
+            declared = [one.get("type", []) for one in _applicable_subschemas(child)]
             types = {kind for one in declared for kind in ([one] if isinstance(one, str) else one)}
             kinds = " ".join(sorted(types - {"null"})) or "any"
-            yield SchemaField(name, functools.partial(_fields, child), type=kinds)
+            yield SchemaField(name, functools.partial(_schema_fields, child), type=kinds)
 
 
-def _alternatives(start: Node) -> list[Node]:
+def _applicable_subschemas(start: Node) -> list[Node]:
     """The subschemas that can describe the value of this one, or the items of that value."""
     nodes, known = [start], {id(start)}
     for node in nodes:
@@ -107,13 +107,13 @@ def _alternatives(start: Node) -> list[Node]:
     return nodes
 
 
-def _missing(text: str) -> dict[str, bool]:
+def _missing_references(text: str) -> dict[str, bool]:
     missing: dict[str, bool] = {}
-    Graph(Document(_read(text), {}), missing)
+    SchemaGraph(SchemaDocument(_parse_schema_json(text), {}), missing)
     return missing
 
 
-def _read(text: str) -> object:
+def _parse_schema_json(text: str) -> object:
     try:
         return json_text.read(text.removeprefix("\ufeff"))
     except ValueError as error:

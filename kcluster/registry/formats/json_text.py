@@ -13,18 +13,18 @@ _TOO_DEEP: Final = f"it is nested more than {DEPTH_MAX} levels deep"
 _quoted: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
 
 
-class Exact(Decimal):
+class ExactNumber(Decimal):
     """A number with a fraction or an exponent, which messages show as JSON has it."""
 
     __slots__ = ()
     __repr__ = Decimal.__str__
 
 
-def read(text: str | bytes, number: Callable[[str], object] = Exact) -> Any:
+def read(text: str | bytes, number: Callable[[str], object] = ExactNumber) -> Any:
     """Parse JSON that is nested at most DEPTH_MAX levels deep. `number` converts the numbers that
     have a fraction or an exponent. Raises ValueError."""
     try:
-        value = json.loads(text, parse_float=number, parse_constant=_refuse)
+        value = json.loads(text, parse_float=number, parse_constant=_reject_constant)
     except RecursionError:
         raise ValueError(_TOO_DEEP) from None
     except ArithmeticError:
@@ -51,14 +51,18 @@ def float_if_exact(text: str) -> float | Decimal:
 def write(value: object, *, sort: bool = False) -> str:
     """Serialize a value as JSON without spaces. Raises ValueError."""
 
-    def text(value: object, depth: int) -> str:
+    def serialize(value: object, depth: int) -> str:
         if depth > DEPTH_MAX:
             raise ValueError(_TOO_DEEP)
         if isinstance(value, dict) and all(isinstance(key, str) for key in value):
             keys = sorted(value) if sort else value
-            return "{" + ",".join([f"{_quoted(k)}:{text(value[k], depth + 1)}" for k in keys]) + "}"
+            return (
+                "{"
+                + ",".join([f"{_quoted(k)}:{serialize(value[k], depth + 1)}" for k in keys])
+                + "}"
+            )
         if isinstance(value, list | tuple):
-            return "[" + ",".join([text(item, depth + 1) for item in value]) + "]"
+            return "[" + ",".join([serialize(item, depth + 1) for item in value]) + "]"
         if isinstance(value, Decimal) and value.is_finite():
             return str(value)
         if isinstance(value, str | int | float | None):
@@ -66,7 +70,7 @@ def write(value: object, *, sort: bool = False) -> str:
         raise ValueError(f"JSON cannot hold this {type(value).__name__}")
 
     # UTF-8 has no bytes for half of a surrogate pair, so such a character stays an escape.
-    return text(value, 0).encode(errors="backslashreplace").decode()
+    return serialize(value, 0).encode(errors="backslashreplace").decode()
 
 
 def is_multiple(number: int | Decimal, of: int | Decimal) -> bool:
@@ -75,5 +79,5 @@ def is_multiple(number: int | Decimal, of: int | Decimal) -> bool:
     return Context(prec=1000, traps=[]).remainder(number, of) == 0
 
 
-def _refuse(word: str) -> NoReturn:
+def _reject_constant(word: str) -> NoReturn:
     raise ValueError(f"{word} is not a number of JSON")

@@ -15,7 +15,7 @@ from jsonschema.exceptions import best_match
 from referencing import Registry, Resource
 
 from kcluster.registry.formats import json_patterns, json_text
-from kcluster.registry.formats.json_nodes import Graph, step_to
+from kcluster.registry.formats.json_nodes import SchemaGraph, json_pointer
 from kcluster.registry.formats.schema import InvalidValue
 
 REFS_MIN: Final = 20_000
@@ -25,43 +25,48 @@ _FRAMES_SPARE: Final = 350
 """The stack that the deepest schema without `$ref` needs."""
 
 
-def validate(graph: Graph, text: str) -> None:
+def validate(graph: SchemaGraph, text: str) -> None:
     """Raises InvalidValue if the JSON in `text` does not fit the schema."""
     followed = itertools.count()
 
-    def ref(validator: Any, address: str, value: object, _: object) -> Iterator[Any]:
+    def follow_ref(validator: Any, address: str, value: object, _: object) -> Iterator[Any]:
         if next(followed) > REFS_MIN + len(text):
             raise InvalidValue(f"the validation was given up after {REFS_MIN + len(text):,} $ref")
         if _stack_depth() > sys.getrecursionlimit() - _FRAMES_SPARE:
             raise InvalidValue("the validation was given up: too many $ref lead into each other")
         return validator.descend(value, graph.targets[address])  # type: ignore[no-any-return]
 
-    keywords = {"$ref": ref, "pattern": _pattern, "multipleOf": _multiple_of, "not": _not}
+    keywords = {
+        "$ref": follow_ref,
+        "pattern": _validate_pattern,
+        "multipleOf": _validate_multiple_of,
+        "not": _validate_not,
+    }
     registry: Any = Registry(retrieve=lambda uri: Resource.opaque(graph.targets[uri]))  # type: ignore[call-arg]
     validator = validators.extend(Draft202012Validator, keywords)(graph.root, registry=registry)
     try:
-        errors = validator.iter_errors(json_text.read(text, _number))
+        errors = validator.iter_errors(json_text.read(text, _parse_number))
         error = best_match(itertools.islice(errors, 10))
     except re.error as problem:
         raise InvalidValue(f"a pattern of the schema cannot be evaluated: {problem}") from None
     if error is not None:
-        where = f"at {step_to(*error.absolute_path)}, " if error.absolute_path else ""
+        where = f"at {json_pointer(*error.absolute_path)}, " if error.absolute_path else ""
         raise InvalidValue(f"the value does not fit the schema: {where}{error.message:.300}")
 
 
-def _number(text: str) -> int | Decimal:
+def _parse_number(text: str) -> int | Decimal:
     """Parse a JSON number. A whole number such as 1.0 becomes an int, because JSON Schema counts it
     as an integer."""
-    number = json_text.Exact(text)
+    number = json_text.ExactNumber(text)
     is_whole = number.adjusted() < 1000 and number == number.to_integral_value()
     return int(number) if is_whole else number
 
 
-def _pattern(validator: Any, pattern: str, value: object, _: object) -> Iterator[Any]:
+def _validate_pattern(validator: Any, pattern: str, value: object, _: object) -> Iterator[Any]:
     """Check the keyword `pattern` with RE2. Python's `re` can be slow, so it evaluates only what
     RE2 lacks, such as lookahead."""
     if isinstance(value, str):
-        compiled = json_patterns.compiled(pattern, memory_bytes=8 << 20)
+        compiled = json_patterns.compile_pattern(pattern, memory_bytes=8 << 20)
         if compiled is None:
             match = re.search(pattern, value)
         else:
@@ -70,12 +75,12 @@ def _pattern(validator: Any, pattern: str, value: object, _: object) -> Iterator
             yield ValidationError(f"{value!r} does not match {pattern!r}")
 
 
-def _multiple_of(validator: Any, factor: Any, value: Any, _: object) -> Iterator[Any]:
+def _validate_multiple_of(validator: Any, factor: Any, value: Any, _: object) -> Iterator[Any]:
     if validator.is_type(value, "number") and not json_text.is_multiple(value, of=factor):
         yield ValidationError(f"{value} is not a multiple of {factor}")
 
 
-def _not(validator: Any, schema: Any, value: object, _: object) -> Iterator[Any]:
+def _validate_not(validator: Any, schema: Any, value: object, _: object) -> Iterator[Any]:
     if validator.evolve(schema=schema).is_valid(value):
         yield ValidationError(f"{value!r} is not allowed")
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from google.protobuf.descriptor_pb2 import DescriptorProto, FeatureSet, FileDescriptorProto
 
-from kcluster.registry.formats.protobuf_compiler import messages_in, scope_of
+from kcluster.registry.formats.protobuf_compiler import messages_in, package_prefix
 from kcluster.registry.formats.protobuf_text import Field, label_of, oneof_of, type_of
 
 _READ_AS: Final = {
@@ -26,20 +26,20 @@ _READ_AS: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class _Message:
+class _MessageType:
     name: str
     """The name without the package."""
     definition: DescriptorProto
     file: FileDescriptorProto
 
 
-class Types:
+class MessageTypes:
     """The message types of a file, and of the files that it imports."""
 
     def __init__(self, file: FileDescriptorProto, imported: Iterable[FileDescriptorProto]) -> None:
         self.package = file.package
         self.by_full_name = {
-            name: _Message(name[len(scope_of(proto)) + 1 :], message, proto)
+            name: _MessageType(name[len(package_prefix(proto)) + 1 :], message, proto)
             for proto in (file, *imported)
             for name, message in messages_in(proto)
         }
@@ -49,7 +49,7 @@ class Types:
             if message.file is file and not message.definition.options.map_entry
         }
 
-    def shape(self, field: Field) -> tuple[str, str]:
+    def compatibility_key(self, field: Field) -> tuple[str, str]:
         """A text that is equal for types that can replace each other, and the full name of the
         message type that has to be compared as well, if there is one."""
         if field.type == Field.TYPE_ENUM:
@@ -59,17 +59,17 @@ class Types:
         message = self.by_full_name[field.type_name]
         if not message.definition.options.map_entry:
             return f"{Field.Type.Name(field.type)} {message.name}", field.type_name
-        (key, _), (value, name) = map(self.shape, message.definition.field)
+        (key, _), (value, name) = map(self.compatibility_key, message.definition.field)
         return f"map {key} {value}", name
 
-    def shown(self, field: Field) -> str:
+    def format_type(self, field: Field) -> str:
         message = self.by_full_name.get(field.type_name)
         if message and message.definition.options.map_entry:
-            return f"map<{', '.join(map(self.shown, message.definition.field))}>"
+            return f"map<{', '.join(map(self.format_type, message.definition.field))}>"
         return "group " * (field.type == Field.TYPE_GROUP) + type_of(field).lstrip(".")
 
 
-def incompatibilities(reader: Types, writer: Types) -> Iterator[str]:
+def incompatibilities(reader: MessageTypes, writer: MessageTypes) -> Iterator[str]:
     """Yield the reasons why `reader` cannot read the data of `writer`. Each pair of message types
     is compared once, however many fields use it."""
     if reader.package != writer.package:
@@ -86,29 +86,34 @@ def incompatibilities(reader: Types, writer: Types) -> Iterator[str]:
     seen = {("", ""), *pairs}
     for read_name, written_name in pairs:
         read, written = reader.by_full_name[read_name], writer.by_full_name[written_name]
-        yield from _of_presence(read, written)
+        yield from _presence_changes(read, written)
         written_fields = {field.number: field for field in written.definition.field}
         for field in read.definition.field:
             if (other := written_fields.get(field.number)) is None:
                 continue
-            (shape, name), (other_shape, other_name) = reader.shape(field), writer.shape(other)
+            (shape, name), (other_shape, other_name) = (
+                reader.compatibility_key(field),
+                writer.compatibility_key(other),
+            )
             label, other_label = label_of(field, read.file), label_of(other, written.file)
             if shape != other_shape:
                 yield (
-                    f"{_place(read, field)}: the reader's type {reader.shown(field)} cannot read "
-                    f"the writer's type {writer.shown(other)} ({_change(shape, other_shape)})"
+                    f"{_field_location(read, field)}: the reader's type"
+                    f" {reader.format_type(field)} cannot read "
+                    f"the writer's type {writer.format_type(other)}"
+                    f" ({_type_change_code(shape, other_shape)})"
                 )
             elif (name, other_name) not in seen:
                 seen.add((name, other_name))
                 pairs.append((name, other_name))
             elif label and other_label and label != other_label and _is_number(shape):
                 yield (
-                    f"{_place(read, field)}: this number is {label} for the reader "
+                    f"{_field_location(read, field)}: this number is {label} for the reader "
                     f"and {other_label} for the writer (FIELD_NUMERIC_LABEL_CHANGED)"
                 )
 
 
-def _of_presence(read: _Message, written: _Message) -> Iterator[str]:
+def _presence_changes(read: _MessageType, written: _MessageType) -> Iterator[str]:
     """Yield the incompatible changes of required fields and of oneofs between two versions of a
     message type."""
     ours = {field.number: oneof_of(field, read.definition) for field in read.definition.field}
@@ -119,12 +124,14 @@ def _of_presence(read: _Message, written: _Message) -> Iterator[str]:
             continue
         if _is_required(field):
             yield (
-                f"{_place(written, field)}: the reader lacks this required field of the writer "
+                f"{_field_location(written, field)}: the reader lacks this"
+                " required field of the writer "
                 "(REQUIRED_FIELD_REMOVED)"
             )
         elif (oneof := theirs[field.number]) and oneof in remaining:
             yield (
-                f"{_place(written, field)}: the reader lacks this field of the writer's oneof "
+                f"{_field_location(written, field)}: the reader lacks this"
+                " field of the writer's oneof "
                 f"{oneof} (ONEOF_FIELD_REMOVED)"
             )
     origins: dict[str, dict[str | int, str]] = {}
@@ -132,7 +139,8 @@ def _of_presence(read: _Message, written: _Message) -> Iterator[str]:
         if field.number not in theirs:
             if _is_required(field):
                 yield (
-                    f"{_place(read, field)}: the reader requires this field, which the writer "
+                    f"{_field_location(read, field)}: the reader requires"
+                    " this field, which the writer "
                     "lacks (REQUIRED_FIELD_ADDED)"
                 )
         elif oneof := ours[field.number]:
@@ -158,11 +166,11 @@ def _is_number(shape: str) -> bool:
     return " " not in shape and shape != "string"
 
 
-def _change(shape: str, other: str) -> str:
+def _type_change_code(shape: str, other: str) -> str:
     """Confluent's name for a change of type."""
     if shape.startswith("map ") and other.startswith("map "):
         pairs = zip(shape.split(" ", 2), other.split(" ", 2), strict=True)
-        return next(_change(ours, theirs) for ours, theirs in pairs if ours != theirs)
+        return next(_type_change_code(ours, theirs) for ours, theirs in pairs if ours != theirs)
     if " " not in shape + other:
         return "FIELD_SCALAR_KIND_CHANGED"
     if shape.startswith("TYPE_MESSAGE") and other.startswith("TYPE_MESSAGE"):
@@ -170,5 +178,5 @@ def _change(shape: str, other: str) -> str:
     return "FIELD_KIND_CHANGED"
 
 
-def _place(message: _Message, field: Field) -> str:
+def _field_location(message: _MessageType, field: Field) -> str:
     return f"{message.name}.{field.name} (field {field.number})"

@@ -79,12 +79,12 @@ _outputs = LruCache[bytes | str](_OUTPUTS_BYTES_MAX)
 input. Each serializer that starts sends the same schemas several times."""
 
 
-class Unlinked(InvalidSchema):
+class ProtoLinkError(InvalidSchema):
     """A file has a valid syntax, but lacks an import or a definition, or breaks another rule.
     Confluent's registry only checks the syntax in the mode IMPORT."""
 
 
-class Source:
+class ProtoSource:
     """A `.proto` text, and what has to be known about it before protoc runs."""
 
     def __init__(self, text: str) -> None:
@@ -106,7 +106,7 @@ class Source:
             elif token in ("}", ">", "]"):
                 depth = max(depth - 1, 0)
             elif token[0] in "\"'" and (before[2] == "import" or before[1:] in _SPECIAL_IMPORTS):
-                self.imports.append(_unquoted(token))
+                self.imports.append(_unquote_import(token))
                 pieces += [text[copied : match.start() + 1], _PREFIX]
                 copied = match.start() + 1
             elif token == "true" and before == ("option", "map_entry", "="):
@@ -129,7 +129,7 @@ def without_custom_options(text: str, files: Container[str]) -> str:
     matches = [match for match in _TOKEN.finditer(text) if match["token"]]
     tokens = [match[0] for match in matches]
 
-    def next_of(stops: str, index: int) -> int:
+    def find_next_token(stops: str, index: int) -> int:
         """The index of the next of these tokens outside of brackets, or else of the last token."""
         depth = 0
         while index < len(tokens) - 1 and (depth or tokens[index] not in stops):
@@ -142,12 +142,12 @@ def without_custom_options(text: str, files: Container[str]) -> str:
         first, word, kept = index, tokens[index], []
         names = [t for t in tokens[index + 1 : index + 3] if t[0] in "\"'"]
         if (word, tokens[index + 1]) == ("option", "(") or (
-            word == "import" and names and _unquoted(names[0]) not in files
+            word == "import" and names and _unquote_import(names[0]) not in files
         ):
-            index = next_of(";", index)
+            index = find_next_token(";", index)
         elif word == "[":
             while index < len(tokens) - 1 and tokens[index] != "]":
-                start, index = index + 1, next_of("],", index + 1)
+                start, index = index + 1, find_next_token("],", index + 1)
                 if tokens[start] != "(":
                     kept.append(text[matches[start].start() : matches[index].start()])
         if index > first:
@@ -167,14 +167,14 @@ def numbered_names(text: str) -> Iterator[str]:
             yield name
 
 
-def _unquoted(token: str) -> str:
+def _unquote_import(token: str) -> str:
     try:
         return text_encoding.CUnescape(token[1:-1]).decode()
     except ValueError:
         raise InvalidSchema(f"the import {token[:200]} is not a valid string") from None
 
 
-def _relaxed_text(text: str) -> str:
+def _relax_text(text: str) -> str:
     """Make the additions of `relax_descriptor` to all messages and enums of a `.proto` text."""
     pieces, copied, before = [], 0, ("", "")
     missing: list[str | None] = []
@@ -185,7 +185,10 @@ def _relaxed_text(text: str) -> str:
         if token == "{":
             missing.append(_LENIENT_OPTIONS.get(before[0]) if before[1].isidentifier() else None)
             if missing[-1] and before[0] == "enum":
-                pieces += [text[copied : match.end()], *(f"{x} = 0;" for x in _zeros(before[1]))]
+                pieces += [
+                    text[copied : match.end()],
+                    *(f"{x} = 0;" for x in _zero_value_names(before[1])),
+                ]
                 copied = match.end()
         elif missing and (before[1], token) == ("option", missing[-1]):
             missing[-1] = None
@@ -220,18 +223,18 @@ def _with_local_enum_values(text: str) -> str:
     return "".join(pieces) + text[copied:]
 
 
-def own_name(enum_value: str) -> str:
+def original_enum_name(enum_value: str) -> str:
     """The name that an enum value has in the user's schema."""
     return enum_value.partition(IN_ENUM)[0]
 
 
-def _zeros(enum: str) -> list[str]:
+def _zero_value_names(enum: str) -> list[str]:
     """Return the names of the values with the number 0 that are added to an enum. There are two,
     because protoc refuses `allow_alias` without an alias."""
     return [f"{ADDED}{number}_{enum}" for number in (1, 2)]
 
 
-def relax(file: FileDescriptorProto, taken: set[str]) -> None:
+def relax_descriptor(file: FileDescriptorProto, taken: set[str]) -> None:
     """Adds what protoc and a pool need to accept a file that only Confluent's parser accepts.
     `taken` has the full names that the files before it define, and gets those of this one."""
     if file.syntax == "editions":  # Confluent's parser has no editions.
@@ -251,7 +254,7 @@ def relax(file: FileDescriptorProto, taken: set[str]) -> None:
         taken |= names
         numbers = [value.number for value in enum.value]
         needs_zero = file.syntax == "proto3" and any(numbers[:1])
-        for zero in _zeros(enum.name) if needs_zero else ():
+        for zero in _zero_value_names(enum.name) if needs_zero else ():
             enum.value.insert(0, EnumValueDescriptorProto(name=zero, number=0))
         if (needs_zero or len(set(numbers)) < len(numbers)) and not enum.options.allow_alias:
             enum.options.allow_alias = True
@@ -265,7 +268,7 @@ def _remove_additions(file: FileDescriptorProto) -> None:
             if kind == "enum" and node.value[0].name.startswith(ADDED):
                 del node.value[:2]
             for value in node.value if kind == "enum" else ():
-                value.name = own_name(value.name)
+                value.name = original_enum_name(value.name)
             if ADDED in node.reserved_name:
                 node.reserved_name.remove(ADDED)
                 node.options.ClearField(_LENIENT_OPTIONS[kind])
@@ -273,39 +276,39 @@ def _remove_additions(file: FileDescriptorProto) -> None:
                     node.ClearField("options")
 
 
-def compiled(
-    source: Source | FileDescriptorProto, imported: Iterable[FileDescriptorProto]
+def compile_proto(
+    source: ProtoSource | FileDescriptorProto, imported: Iterable[FileDescriptorProto]
 ) -> FileDescriptorProto:
     """Run protoc on a text or a descriptor, and return the checked descriptor, in which all type
     names are fully qualified. Raises InvalidSchema."""
     inputs = FileDescriptorSet(file=imported)
     for file in inputs.file:
         file.name = _PREFIX + file.name
-    if not isinstance(source, Source):
+    if not isinstance(source, ProtoSource):
         inputs.file.append(source)
         inputs.file[-1].name = _NAME
     taken: set[str] = set()
     for file in inputs.file:
-        relax(file, taken)
+        relax_descriptor(file, taken)
         for names in import_lists(file):
             names[:] = [_PREFIX + name for name in names]
-    text = source.for_protoc if isinstance(source, Source) else ""
+    text = source.for_protoc if isinstance(source, ProtoSource) else ""
     try:
-        output = _output(inputs.SerializeToString(), text.encode(errors="replace"))
-    except Unlinked as error:
+        output = _cached_protoc_output(inputs.SerializeToString(), text.encode(errors="replace"))
+    except ProtoLinkError as error:
         # Only the message of protoc tells which rule the file breaks.
         if (
             not _TOO_STRICT.search(str(error))
             or next(filter(None, _TOKEN.findall(text)), "") == "edition"
         ):
             raise
-        text = _relaxed_text(_with_local_enum_values(text))
-        output = _output(inputs.SerializeToString(), text.encode(errors="replace"))
+        text = _relax_text(_with_local_enum_values(text))
+        output = _cached_protoc_output(inputs.SerializeToString(), text.encode(errors="replace"))
     file = FileDescriptorSet.FromString(output).file[0]
     _remove_additions(file)
     for names in import_lists(file):
         names[:] = [name.removeprefix(_PREFIX) for name in names]
-    if isinstance(source, Source) and source.map_entries:
+    if isinstance(source, ProtoSource) and source.map_entries:
         entries = [m for _, m in messages_in(file) if _MAP_ENTRY in m.reserved_name]
         numbers = [[field.number for field in entry.field] for entry in entries]
         if numbers != [[1, 2]] * source.map_entries:
@@ -316,16 +319,16 @@ def compiled(
     return file
 
 
-def _output(descriptors: bytes, text: bytes) -> bytes:
+def _cached_protoc_output(descriptors: bytes, text: bytes) -> bytes:
     key = hashlib.sha256(descriptors).digest() + hashlib.sha256(text).digest()
-    output = _outputs.get(key) or _new_output(descriptors, text)
+    output = _outputs.get(key) or _compile_in_temp_dir(descriptors, text)
     _outputs.put(key, output, max(len(output), _OUTPUT_BYTES_MIN))
     if isinstance(output, str):
-        raise Unlinked(output)
+        raise ProtoLinkError(output)
     return output
 
 
-def _new_output(descriptors: bytes, text: bytes) -> bytes | str:
+def _compile_in_temp_dir(descriptors: bytes, text: bytes) -> bytes | str:
     with tempfile.TemporaryDirectory(prefix="kcluster-protoc-") as name:
         directory = Path(name)
         (directory / "in").write_bytes(descriptors)
@@ -333,7 +336,7 @@ def _new_output(descriptors: bytes, text: bytes) -> bytes | str:
             (directory / _NAME).write_bytes(text)
         try:
             _run_protoc(directory)
-        except Unlinked as error:
+        except ProtoLinkError as error:
             return str(error)
         return (directory / "out").read_bytes()
 
@@ -343,9 +346,9 @@ def _run_protoc(directory: Path) -> None:
     text full of them. protoc has no error codes, so only its message tells the kind of an error."""
     arguments = ["-I.", "--descriptor_set_in=in", "-oout", "--retain_options", _NAME]
     with subprocess.Popen(
-        interpreter.command(f"{grpc_tools.__name__}.protoc", *arguments),
+        interpreter.python_command(f"{grpc_tools.__name__}.protoc", *arguments),
         cwd=directory,
-        env=interpreter.environment(),
+        env=interpreter.child_environment(),
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.PIPE,
@@ -371,7 +374,7 @@ def _run_protoc(directory: Path) -> None:
         raise InvalidSchema("protoc crashed on the schema, as it does on very deep options")
     error = re.sub(rf"^{_NAME}: ?|^E\d{{4}} .*?\] |{_PREFIX}|{IN_ENUM}\w+", "", error)
     error = re.sub(r"^(\d+):(\d+):", r"line \1, column \2:", error)[:400].strip()
-    raise InvalidSchema(error) if _SYNTAX_ERROR.match(error) else Unlinked(error)
+    raise InvalidSchema(error) if _SYNTAX_ERROR.match(error) else ProtoLinkError(error)
 
 
 def import_lists(file: FileDescriptorProto) -> list[MutableSequence[str]]:
@@ -381,7 +384,9 @@ def import_lists(file: FileDescriptorProto) -> list[MutableSequence[str]]:
 
 def messages_in(file: FileDescriptorProto) -> Iterator[tuple[str, DescriptorProto]]:
     """All message types, the outer ones first, each with its full name, such as `.shop.Order`."""
-    messages = [(f"{scope_of(file)}.{message.name}", message) for message in file.message_type]
+    messages = [
+        (f"{package_prefix(file)}.{message.name}", message) for message in file.message_type
+    ]
     for name, message in messages:
         yield name, message
         messages += [(f"{name}.{nested.name}", nested) for nested in message.nested_type]
@@ -389,11 +394,11 @@ def messages_in(file: FileDescriptorProto) -> Iterator[tuple[str, DescriptorProt
 
 def enums_in(file: FileDescriptorProto) -> Iterator[tuple[str, EnumDescriptorProto]]:
     """All enum types, each with its full name."""
-    yield from ((f"{scope_of(file)}.{enum.name}", enum) for enum in file.enum_type)
+    yield from ((f"{package_prefix(file)}.{enum.name}", enum) for enum in file.enum_type)
     for scope, message in messages_in(file):
         yield from ((f"{scope}.{enum.name}", enum) for enum in message.enum_type)
 
 
-def scope_of(file: FileDescriptorProto) -> str:
+def package_prefix(file: FileDescriptorProto) -> str:
     """What the full names of the types of a file begin with."""
     return f".{file.package}" if file.package else ""

@@ -23,19 +23,23 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
-from kcluster.registry.formats.protobuf_compatibility import Types, incompatibilities
+from kcluster.registry.formats.protobuf_compatibility import MessageTypes, incompatibilities
 from kcluster.registry.formats.protobuf_compiler import (
     META,
-    Source,
-    Unlinked,
-    compiled,
+    ProtoLinkError,
+    ProtoSource,
+    compile_proto,
     import_lists,
     numbered_names,
-    scope_of,
+    package_prefix,
     without_custom_options,
 )
-from kcluster.registry.formats.protobuf_text import Printer
-from kcluster.registry.formats.protobuf_values import fill, pool_of, value_of
+from kcluster.registry.formats.protobuf_text import ProtoPrinter
+from kcluster.registry.formats.protobuf_values import (
+    build_pool,
+    fill_message_from_json,
+    message_to_json,
+)
 from kcluster.registry.formats.schema import (
     DEPTH_MAX,
     TEXT_BYTES_MAX,
@@ -100,11 +104,11 @@ class ProtobufSchema(Schema):
             self._references |= schema._references
             direct[name] = schema._file
         self._references |= direct
-        source = _read(text)
+        source = _read_text_or_descriptor(text)
         try:
             self._compile(source, text)
-        except Unlinked as error:
-            if not isinstance(source, Source):
+        except ProtoLinkError as error:
+            if not isinstance(source, ProtoSource):
                 raise
             self.text, self.flaw = text, str(error)
             self._compile_despite_flaw()
@@ -113,20 +117,20 @@ class ProtobufSchema(Schema):
         """Compile a schema that protoc has refused again, without its custom options. Most such
         schemas only lack the files that define these options."""
         text = self.text.removeprefix("\ufeff")
-        source = Source(without_custom_options(text, _BUILT_IN | self._references.keys()))
+        source = ProtoSource(without_custom_options(text, _BUILT_IN | self._references.keys()))
         try:
-            self._imported = self._files_for(_imports(source))
-            self._file = compiled(source, self._imported)
+            self._imported = self._resolve_imports(_import_names(source))
+            self._file = compile_proto(source, self._imported)
             self._new_pool()  # It has checks of its own, which must not first fail for a value.
-        except Unlinked:
+        except ProtoLinkError:
             self._imported, self._file, self._is_compiled = [], FileDescriptorProto(), False
 
-    def _compile(self, source: Source | FileDescriptorProto, text: str) -> None:
-        self._imported = self._files_for(_imports(source))
+    def _compile(self, source: ProtoSource | FileDescriptorProto, text: str) -> None:
+        self._imported = self._resolve_imports(_import_names(source))
         try:
-            self._file = compiled(source, self._imported)
-            self.text = self._printed(
-                keep_map_entries=isinstance(source, Source) and source.map_entries > 0
+            self._file = compile_proto(source, self._imported)
+            self.text = self._print_proto(
+                keep_map_entries=isinstance(source, ProtoSource) and source.map_entries > 0
             )
         except DecodeError:
             raise InvalidSchema("an option of the schema is damaged or nested too deeply") from None
@@ -135,13 +139,17 @@ class ProtobufSchema(Schema):
                 f"the schema has {size:,} bytes when it is printed; the limit is {TEXT_BYTES_MAX:,}"
             )
         if self.text != text:
-            self._file = compiled(Source(self.text), self._imported)
+            self._file = compile_proto(ProtoSource(self.text), self._imported)
 
     @classmethod
-    def names_in(cls, text: str) -> list[str]:
-        return [name for name in dict.fromkeys(_imports(_read(text))) if name not in _BUILT_IN]
+    def reference_names(cls, text: str) -> list[str]:
+        return [
+            name
+            for name in dict.fromkeys(_import_names(_read_text_or_descriptor(text)))
+            if name not in _BUILT_IN
+        ]
 
-    def _files_for(self, imports: list[str]) -> list[FileDescriptorProto]:
+    def _resolve_imports(self, imports: list[str]) -> list[FileDescriptorProto]:
         """These files and all that they import, each after its own imports."""
         files: dict[str, FileDescriptorProto] = {}
         while imports:
@@ -151,22 +159,24 @@ class ProtobufSchema(Schema):
             if name in _BUILT_IN and (
                 name not in self._references or name.startswith("google/protobuf/")
             ):
-                proto = _built_in(name)
+                proto = _built_in_descriptor(name)
             elif name in self._references:
                 proto = self._references[name]
             else:
-                raise Unlinked(f"the import {name[:200]!r} has no reference of that name")
-            files[name] = _named(proto, name)
-            imports += _imports(proto)
-        order = graphlib.TopologicalSorter({name: _imports(file) for name, file in files.items()})
+                raise ProtoLinkError(f"the import {name[:200]!r} has no reference of that name")
+            files[name] = _copy_with_name(proto, name)
+            imports += _import_names(proto)
+        order = graphlib.TopologicalSorter(
+            {name: _import_names(file) for name, file in files.items()}
+        )
         try:
             return [files[name] for name in order.static_order()]
         except graphlib.CycleError as error:
             raise InvalidSchema(f"the imports form a circle: {', '.join(error.args[1])}") from None
 
     def _new_pool(self) -> DescriptorPool:
-        files = [_named(file, file.name) for file in self._imported]
-        return pool_of([*files, _named(self._file, _OWN_FILE)])
+        files = [_copy_with_name(file, file.name) for file in self._imported]
+        return build_pool([*files, _copy_with_name(self._file, _OWN_FILE)])
 
     @functools.cached_property
     def _pool(self) -> DescriptorPool:
@@ -174,19 +184,21 @@ class ProtobufSchema(Schema):
         registry, which handles no values, keeps none."""
         return self._new_pool()
 
-    def _printed(self, **how: bool) -> str:
-        return Printer(self._file, self._imported, self._new_pool(), **how).text()
+    def _print_proto(self, **how: bool) -> str:
+        return ProtoPrinter(self._file, self._imported, self._new_pool(), **how).print_file()
 
     def normalized(self) -> str:
         if self.flaw:
             return self.text
-        return self._printed(normalize=True) or self.text  # empty for a proto2 file without content
+        return (
+            self._print_proto(normalize=True) or self.text
+        )  # empty for a proto2 file without content
 
     def identity(self) -> str:
         if self.flaw:
             return self.text
-        has_entries = Source(self.text).map_entries > 0
-        return self._printed(types_last=True, keep_map_entries=has_entries)
+        has_entries = ProtoSource(self.text).map_entries > 0
+        return self._print_proto(types_last=True, keep_map_entries=has_entries)
 
     @classmethod
     def outline(cls, text: str) -> str:
@@ -195,39 +207,48 @@ class ProtobufSchema(Schema):
         return " ".join(sorted(numbered_names(text)))
 
     def type_names(self) -> list[str]:
-        return [f"{scope_of(self._file)}.{m.name}"[1:] for m in self._file.message_type]
+        return [f"{package_prefix(self._file)}.{m.name}"[1:] for m in self._file.message_type]
 
     def serialized(self) -> str:
         if not self._is_compiled:
             raise InvalidSchema(self.flaw)
         # Confluent's registry gives every file this name.
-        return base64.b64encode(_named(self._file, "default").SerializeToString()).decode()
+        return base64.b64encode(_copy_with_name(self._file, "default").SerializeToString()).decode()
 
-    def cannot_read(self, writer: Schema) -> list[str]:
+    def read_incompatibilities(self, writer: Schema) -> list[str]:
         assert isinstance(writer, ProtobufSchema)
         if broken := [s for s in (self, writer) if not s._is_compiled]:
             return [f"an invalid schema cannot be compared: {broken[0].flaw}"]
-        ours, theirs = Types(self._file, self._imported), Types(writer._file, writer._imported)
+        ours, theirs = (
+            MessageTypes(self._file, self._imported),
+            MessageTypes(writer._file, writer._imported),
+        )
         return list(incompatibilities(ours, theirs))
 
     def decode(self, data: bytes) -> object:
-        path, start = _read_path(data)
+        path, start = _read_message_indexes(data)
         message = self._new_message(path)
         try:
             message.ParseFromString(data[start:])
-            return value_of(message, self._pool)
+            return message_to_json(message, self._pool)
         except Exception as error:  # the library raises many kinds for a wrong value
             raise InvalidValue(f"the data is no {message.DESCRIPTOR.full_name}: {error}") from None
 
     def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
-        path = self._path_of(message) if message else _read_path(like)[0] if like else [0]
+        path = (
+            self._message_indexes(message)
+            if message
+            else _read_message_indexes(like)[0]
+            if like
+            else [0]
+        )
         filled = self._new_message(path)
         name = filled.DESCRIPTOR.full_name
         if not isinstance(value, dict) and not name.startswith("google.protobuf."):
             raise InvalidValue(f"a value of {name} has to be a JSON object")
         try:
-            fill(filled, value, self._pool)
-            return _path_bytes(path) + filled.SerializeToString(deterministic=True)
+            fill_message_from_json(filled, value, self._pool)
+            return _encode_message_indexes(path) + filled.SerializeToString(deterministic=True)
         except Exception as error:  # the library raises many kinds for a wrong value
             raise InvalidValue(f"the value is no {name}: {' '.join(str(error).split())}") from None
 
@@ -237,19 +258,19 @@ class ProtobufSchema(Schema):
         parts = {x.message_type for m in types for x in m.fields if x.message_type != m}
         roots = [m for m in types if m not in parts] or types
         for root in roots:
-            yield from _fields(root, root.name if len(roots) > 1 else "")
+            yield from _schema_fields(root, root.name if len(roots) > 1 else "")
 
     def _new_message(self, path: list[int]) -> Message:
         if not self._is_compiled:
             raise InvalidValue(f"the schema is invalid: {self.flaw}")
-        name, choices = scope_of(self._file), self._file.message_type
+        name, choices = package_prefix(self._file), self._file.message_type
         for index in path:
             if index >= len(choices):
                 raise InvalidValue(f"the schema has no message type at the position {path}")
             name, choices = f"{name}.{choices[index].name}", choices[index].nested_type
         return GetMessageClass(self._pool.FindMessageTypeByName(name[1:]))()
 
-    def _path_of(self, message: str) -> list[int]:
+    def _message_indexes(self, message: str) -> list[int]:
         """Return the indexes that lead to the message type with this name, which can be with or
         without the package."""
         for name in (message.lstrip(".").removeprefix(f"{self._file.package}."), message):
@@ -266,28 +287,28 @@ class ProtobufSchema(Schema):
         raise InvalidValue(f"the schema has no message type {message!r}; it has {known}")
 
 
-def _fields(message: Descriptor | None, owner: str = "") -> Iterator[SchemaField]:
+def _schema_fields(message: Descriptor | None, owner: str = "") -> Iterator[SchemaField]:
     """Yield the fields of a message type. `owner` distinguishes its field numbers from those of the
     other outermost types."""
     if message is None or message.full_name.startswith("google.protobuf."):
         return  # These types have their own forms in JSON, such as the text of a Timestamp.
     if message.GetOptions().map_entry:
         values = message.fields_by_name["value"].message_type
-        yield SchemaField("*", functools.partial(_fields, values))
+        yield SchemaField("*", functools.partial(_schema_fields, values))
         return
     for field in message.fields:
-        inside = functools.partial(_fields, field.message_type)
+        inside = functools.partial(_schema_fields, field.message_type)
         yield SchemaField(field.name, inside, frozenset({f"{owner} {field.number}"}))
 
 
-def _read(text: str) -> Source | FileDescriptorProto:
+def _read_text_or_descriptor(text: str) -> ProtoSource | FileDescriptorProto:
     text = text.removeprefix("\ufeff")
     if not text.strip():
         raise InvalidSchema("the schema is empty")
     try:
         data = base64.b64decode("".join(text.strip().splitlines()), validate=True)
     except ValueError:
-        return Source(text)
+        return ProtoSource(text)
     try:
         file = FileDescriptorProto.FromString(data)
     except DecodeError:
@@ -295,18 +316,18 @@ def _read(text: str) -> Source | FileDescriptorProto:
             "the schema is neither `.proto` text nor a FileDescriptorProto in base64 "
             f"that is nested at most {DEPTH_MAX} levels deep"
         ) from None
-    if not all(isinstance(name, str) for name in _imports(file)):
+    if not all(isinstance(name, str) for name in _import_names(file)):
         raise InvalidSchema("the name of an import is not UTF-8")
     return file
 
 
-def _imports(source: Source | FileDescriptorProto) -> list[str]:
-    if isinstance(source, Source):
+def _import_names(source: ProtoSource | FileDescriptorProto) -> list[str]:
+    if isinstance(source, ProtoSource):
         return list(source.imports)
     return [name for names in import_lists(source) for name in names]
 
 
-def _named(file: FileDescriptorProto, name: str) -> FileDescriptorProto:
+def _copy_with_name(file: FileDescriptorProto, name: str) -> FileDescriptorProto:
     copy = FileDescriptorProto()
     copy.CopyFrom(file)
     copy.name = name
@@ -314,18 +335,18 @@ def _named(file: FileDescriptorProto, name: str) -> FileDescriptorProto:
 
 
 @functools.cache
-def _built_in(name: str) -> FileDescriptorProto:
+def _built_in_descriptor(name: str) -> FileDescriptorProto:
     if name in _GOOGLE_MODULES:
         module = importlib.import_module(_GOOGLE_MODULES[name])
         return FileDescriptorProto.FromString(module.DESCRIPTOR.serialized_pb)
     if name in _FEATURES:
-        source = Source((resources.files("grpc_tools") / "_proto" / name).read_text("utf-8"))
+        source = ProtoSource((resources.files("grpc_tools") / "_proto" / name).read_text("utf-8"))
     else:
-        source = Source(f'syntax = "proto3"; {_CONFLUENT_TEXTS[name]}')
-    return compiled(source, [_built_in(path) for path in source.imports])
+        source = ProtoSource(f'syntax = "proto3"; {_CONFLUENT_TEXTS[name]}')
+    return compile_proto(source, [_built_in_descriptor(path) for path in source.imports])
 
 
-def _read_path(data: bytes) -> tuple[list[int], int]:
+def _read_message_indexes(data: bytes) -> tuple[list[int], int]:
     """The position of the message type, and where the message begins. The data begins with a count
     and that many indexes, all as zigzag varints. The count 0 stands for the first type."""
     numbers: list[int] = []
@@ -343,5 +364,5 @@ def _read_path(data: bytes) -> tuple[list[int], int]:
     raise InvalidValue("the data does not begin with the position of a message type")
 
 
-def _path_bytes(path: list[int]) -> bytes:
-    return b"".join(map(varint.signed, [0] if path == [0] else [len(path), *path]))
+def _encode_message_indexes(path: list[int]) -> bytes:
+    return b"".join(map(varint.encode_signed, [0] if path == [0] else [len(path), *path]))

@@ -21,7 +21,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
-from kcluster.registry.formats.protobuf_compiler import messages_in, scope_of
+from kcluster.registry.formats.protobuf_compiler import messages_in, package_prefix
 from kcluster.registry.formats.schema import InvalidSchema
 
 Field = pb.FieldDescriptorProto
@@ -62,7 +62,7 @@ def oneof_of(field: Field, message: pb.DescriptorProto) -> str:
     return ""
 
 
-class Printer:
+class ProtoPrinter:
     def __init__(
         self,
         file: pb.FileDescriptorProto,
@@ -84,10 +84,10 @@ class Printer:
         self._normalize, self._keep_map_entries = normalize, keep_map_entries
         self._types_last = types_last
         self._messages = dict(messages_in(file))
-        self._symbols = {name for proto in (file, *imported) for name in _symbols(proto)}
+        self._symbols = {name for proto in (file, *imported) for name in _defined_symbols(proto)}
         self._generated: dict[str, Field] = {}
         """The messages that the text has as a map or a group, each with that field."""
-        self._find_generated(scope_of(file), file.extension, file.message_type)
+        self._find_generated(package_prefix(file), file.extension, file.message_type)
         for name, message in self._messages.items():
             self._find_generated(name, [*message.field, *message.extension], message.nested_type)
 
@@ -105,8 +105,8 @@ class Printer:
             if is_group or (is_map and not keeps_entries):
                 self._generated[field.type_name] = field
 
-    def text(self) -> str:
-        file, scope = self._file, scope_of(self._file)
+    def print_file(self) -> str:
+        file, scope = self._file, package_prefix(self._file)
         head = ""
         if file.syntax == "editions":
             head = f'edition = "{pb.Edition.Name(file.edition).removeprefix("EDITION_")}";\n'
@@ -119,19 +119,19 @@ class Printer:
         plain = [name for name in file.dependency if name not in public and name not in weak]
         kinds = {"": plain, "public ": public, "weak ": weak, "option ": file.option_dependency}
         imports = [
-            f"import {kind}{_quoted(name)};\n"
+            f"import {kind}{_quote_string(name)};\n"
             for kind, names in kinds.items()
             for name in (sorted(names) if self._normalize else names)
         ]
-        return head + _sections(
+        return head + _join_sections(
             imports,
-            self._statements(file.options, scope),
-            self._types(file.message_type, file.enum_type, scope),
-            self._extends(file.extension, scope),
-            [self._service(service, scope) for service in file.service],
+            self._option_statements(file.options, scope),
+            self._print_types(file.message_type, file.enum_type, scope),
+            self._print_extensions(file.extension, scope),
+            [self._print_service(service, scope) for service in file.service],
         )
 
-    def _types(
+    def _print_types(
         self,
         messages: Iterable[pb.DescriptorProto],
         enums: Iterable[pb.EnumDescriptorProto],
@@ -139,124 +139,138 @@ class Printer:
     ) -> list[str]:
         blocks = []
         for message in messages:
-            name, head = f"{scope}.{message.name}", f"{_visibility(message)}message {message.name}"
+            name, head = (
+                f"{scope}.{message.name}",
+                f"{_visibility_keyword(message)}message {message.name}",
+            )
             if name not in self._generated:
-                blocks.append(_block(head, self._body(name)))
+                blocks.append(_format_block(head, self._print_message_body(name)))
             elif (field := self._generated[name]).extendee:
-                blocks.append(self._extend(field.extendee, [field], scope))
-        return blocks + [self._enum(enum, scope) for enum in enums]
+                blocks.append(self._print_extend_block(field.extendee, [field], scope))
+        return blocks + [self._print_enum(enum, scope) for enum in enums]
 
-    def _body(self, scope: str) -> str:
+    def _print_message_body(self, scope: str) -> str:
         message, outer = self._messages[scope], scope.rpartition(".")[0]
         nested = deque(message.nested_type)
         fields: list[str] = []
         oneofs: dict[str, list[str]] = {}
-        for field in self._ordered(message.field):
+        for field in self._sort_fields(message.field):
             oneof = oneof_of(field, message)
             while field.type_name in self._generated and nested and not self._types_last:
-                earlier = self._types([nested.popleft()], [], scope)
+                earlier = self._print_types([nested.popleft()], [], scope)
                 if not earlier:
                     break
                 fields += earlier
-            (oneofs.setdefault(oneof, []) if oneof else fields).append(self._field(field, scope))
-        options = {o.name: self._statements(o.options, scope) for o in message.oneof_decl}
+            (oneofs.setdefault(oneof, []) if oneof else fields).append(
+                self._print_field(field, scope)
+            )
+        options = {o.name: self._option_statements(o.options, scope) for o in message.oneof_decl}
         last = _INT32_MAX - 1 if message.options.message_set_wire_format else _FIELD_NUMBER_MAX
         ranges = list(message.extension_range)
         if self._normalize:
             ranges.sort(key=lambda r: r.start)
         reserved = [(r.start, r.end - 1) for r in message.reserved_range]
-        return _sections(
-            self._reserved(reserved, message.reserved_name, last),
-            self._statements(message.options, outer),
+        return _join_sections(
+            self._print_reserved(reserved, message.reserved_name, last),
+            self._option_statements(message.options, outer),
             fields,
             [
-                _block(f"oneof {name}", _sections(options[name], members))
+                _format_block(f"oneof {name}", _join_sections(options[name], members))
                 for name, members in oneofs.items()
             ],
             [
-                f"extensions {_range(r.start, r.end - 1, last)}"
-                f"{_bracketed(self._options(r.options, outer))};\n"
+                f"extensions {_format_range(r.start, r.end - 1, last)}"
+                f"{_bracket_options(self._option_assignments(r.options, outer))};\n"
                 for r in ranges
             ],
-            self._extends(message.extension, scope),
-            self._types(nested, message.enum_type, scope),
+            self._print_extensions(message.extension, scope),
+            self._print_types(nested, message.enum_type, scope),
         )
 
-    def _field(self, field: Field, scope: str) -> str:
-        options = self._options(field.options, scope)
+    def _print_field(self, field: Field, scope: str) -> str:
+        options = self._option_assignments(field.options, scope)
         if field.HasField("default_value"):
             default = field.default_value
             if field.type == Field.TYPE_STRING:
-                default = _quoted(default)
+                default = _quote_string(default)
             elif field.type == Field.TYPE_BYTES:  # a descriptor has these with escapes
                 default = f'"{default}"'
             else:
                 default = _unsigned_exponent(default)
             options.append(f"default = {default}")
         if field.json_name != re.sub(r"_+(.?)", lambda match: match[1].upper(), field.name):
-            options.append(f"json_name = {_quoted(field.json_name)}")
+            options.append(f"json_name = {_quote_string(field.json_name)}")
         label = f"{label_of(field, self._file)} ".lstrip()
-        number = f"= {field.number}{_bracketed(options)}"
+        number = f"= {field.number}{_bracket_options(options)}"
         if field.type_name not in self._generated:
-            return f"{label}{self._name(type_of(field), scope)} {field.name} {number};\n"
+            return f"{label}{self._type_name(type_of(field), scope)} {field.name} {number};\n"
         generated = self._messages[field.type_name]
         if field.type == Field.TYPE_GROUP:
-            return _block(f"{label}group {generated.name} {number}", self._body(field.type_name))
-        key, value = (self._name(type_of(f), scope) for f in generated.field)
+            return _format_block(
+                f"{label}group {generated.name} {number}", self._print_message_body(field.type_name)
+            )
+        key, value = (self._type_name(type_of(f), scope) for f in generated.field)
         return f"map<{key}, {value}> {field.name} {number};\n"
 
-    def _enum(self, enum: pb.EnumDescriptorProto, scope: str) -> str:
+    def _print_enum(self, enum: pb.EnumDescriptorProto, scope: str) -> str:
         values = list(enum.value)
         if self._normalize:  # The first value stays first, because it is the default.
             values.sort(key=lambda v: (v.number != enum.value[0].number, v.number, v.name))
         reserved = [(r.start, r.end) for r in enum.reserved_range]
-        lines = self._reserved(reserved, enum.reserved_name, _INT32_MAX)
-        lines += self._statements(enum.options, scope)
+        lines = self._print_reserved(reserved, enum.reserved_name, _INT32_MAX)
+        lines += self._option_statements(enum.options, scope)
         lines += [
-            f"{value.name} = {value.number}{_bracketed(self._options(value.options, scope))};\n"
+            f"{value.name} ="
+            f" {value.number}{_bracket_options(self._option_assignments(value.options, scope))};\n"
             for value in values
         ]
-        return _block(f"{_visibility(enum)}enum {enum.name}", _sections(lines))
+        return _format_block(f"{_visibility_keyword(enum)}enum {enum.name}", _join_sections(lines))
 
-    def _extends(self, fields: Iterable[Field], scope: str) -> list[str]:
+    def _print_extensions(self, fields: Iterable[Field], scope: str) -> list[str]:
         blocks: dict[str, list[Field]] = {}
-        for field in self._ordered(fields):
+        for field in self._sort_fields(fields):
             if field.type_name not in self._generated:  # a group stands among the message types
                 blocks.setdefault(field.extendee, []).append(field)
-        return [self._extend(name, members, scope) for name, members in blocks.items()]
+        return [self._print_extend_block(name, members, scope) for name, members in blocks.items()]
 
-    def _extend(self, name: str, fields: list[Field], scope: str) -> str:
-        lines = [self._field(field, scope) for field in fields]
-        return _block(f"extend {self._name(name, scope)}", _sections(lines))
+    def _print_extend_block(self, name: str, fields: list[Field], scope: str) -> str:
+        lines = [self._print_field(field, scope) for field in fields]
+        return _format_block(f"extend {self._type_name(name, scope)}", _join_sections(lines))
 
-    def _service(self, service: pb.ServiceDescriptorProto, outer: str) -> str:
+    def _print_service(self, service: pb.ServiceDescriptorProto, outer: str) -> str:
         scope = f"{outer}.{service.name}"
         methods = []
         for method in service.method:
-            request = "stream " * method.client_streaming + self._name(method.input_type, scope)
-            response = "stream " * method.server_streaming + self._name(method.output_type, scope)
+            request = "stream " * method.client_streaming + self._type_name(
+                method.input_type, scope
+            )
+            response = "stream " * method.server_streaming + self._type_name(
+                method.output_type, scope
+            )
             line = f"rpc {method.name} ({request}) returns ({response})"
-            if options := self._statements(method.options, scope):
-                line = _block(line, _sections(options)).rstrip()
+            if options := self._option_statements(method.options, scope):
+                line = _format_block(line, _join_sections(options)).rstrip()
             methods.append(f"{line};\n")
-        options = self._statements(service.options, outer)
-        return _block(f"service {service.name}", _sections(options, methods))
+        options = self._option_statements(service.options, outer)
+        return _format_block(f"service {service.name}", _join_sections(options, methods))
 
-    def _reserved(
+    def _print_reserved(
         self, ranges: Iterable[tuple[int, int]], names: Iterable[str], last: int
     ) -> list[str]:
         if self._normalize:
             ranges, names = sorted(ranges), sorted(names)
         if self._file.syntax != "editions":
-            names = map(_quoted, names)
-        return [f"reserved {item};\n" for item in (*(_range(*r, last) for r in ranges), *names)]
+            names = map(_quote_string, names)
+        return [
+            f"reserved {item};\n" for item in (*(_format_range(*r, last) for r in ranges), *names)
+        ]
 
-    def _ordered(self, fields: Iterable[Field]) -> Iterable[Field]:
+    def _sort_fields(self, fields: Iterable[Field]) -> Iterable[Field]:
         if self._types_last:
             fields = sorted(fields, key=lambda field: field.type == Field.TYPE_GROUP)
         return sorted(fields, key=lambda field: field.number) if self._normalize else fields
 
-    def _name(self, full: str, scope: str) -> str:
+    def _type_name(self, full: str, scope: str) -> str:
         if self._normalize or not full.startswith("."):
             return full
         return self._short_name(full, scope)
@@ -267,7 +281,7 @@ class Printer:
         hiding: list[str] = []
         while True:
             if full.startswith(f"{scope}.") and (
-                not scope or scope in self._messages or scope == scope_of(self._file)
+                not scope or scope in self._messages or scope == package_prefix(self._file)
             ):
                 name = full[len(scope) + 1 :]
                 first = name.partition(".")[0]
@@ -280,10 +294,10 @@ class Printer:
             hiding.append(scope)
             scope = scope.rpartition(".")[0]
 
-    def _statements(self, options: Message, scope: str) -> list[str]:
-        return [f"option {option};\n" for option in self._options(options, scope)]
+    def _option_statements(self, options: Message, scope: str) -> list[str]:
+        return [f"option {option};\n" for option in self._option_assignments(options, scope)]
 
-    def _options(self, options: Message, scope: str) -> list[str]:
+    def _option_assignments(self, options: Message, scope: str) -> list[str]:
         if not (data := options.SerializeToString()):
             return []
         try:
@@ -297,15 +311,15 @@ class Printer:
             if field.is_extension:
                 name = f"({self._short_name(f'.{field.full_name}', scope)})"
             values = value if field.is_repeated else [value]
-            pairs += [(name, _literal(field, item)) for item in values]
+            pairs += [(name, _format_option_value(field, item)) for item in values]
         if self._normalize:
             pairs.sort(key=lambda option: option[0].lstrip("("))
         return [f"{name} = {value}" for name, value in pairs]
 
 
-def _symbols(file: pb.FileDescriptorProto) -> Iterable[str]:
+def _defined_symbols(file: pb.FileDescriptorProto) -> Iterable[str]:
     """The full names of all that a file defines, and of its packages."""
-    package = scope_of(file)
+    package = package_prefix(file)
     yield from (package[: dot.start()] for dot in re.finditer(r"\.|$", package))
     scopes: list[tuple[str, Any]] = [(package, file), *messages_in(file)]
     scopes += [(f"{package}.{service.name}", service) for service in file.service]
@@ -317,15 +331,15 @@ def _symbols(file: pb.FileDescriptorProto) -> Iterable[str]:
                 yield from (f"{scope}.{value.name}" for value in getattr(member, "value", ()))
 
 
-def _literal(field: FieldDescriptor, value: Any) -> str:
+def _format_option_value(field: FieldDescriptor, value: Any) -> str:
     """One value of an option, or of a field within an option."""
     if isinstance(value, Message):
-        members = [_member(*pair) for pair in value.ListFields()]
-        return _listed("{", members, "}")
+        members = [_format_option_field(*pair) for pair in value.ListFields()]
+        return _format_list("{", members, "}")
     if field.enum_type and value in field.enum_type.values_by_number:
         return str(field.enum_type.values_by_number[value].name)
     if isinstance(value, str | bytes):
-        return _quoted(value)
+        return _quote_string(value)
     return _unsigned_exponent(str(value).lower())
 
 
@@ -335,54 +349,57 @@ def _unsigned_exponent(number: str) -> str:
     return number.replace("e+", "e")
 
 
-def _member(field: FieldDescriptor, value: Any) -> str:
+def _format_option_field(field: FieldDescriptor, value: Any) -> str:
     name = f"[{field.full_name}]" if field.is_extension else field.name
     if not field.is_repeated:
-        return f"{name}: {_literal(field, value)}"
+        return f"{name}: {_format_option_value(field, value)}"
     if field.message_type and field.message_type.GetOptions().map_entry:
         keys, values = field.message_type.fields
-        pairs = [[_member(keys, key), _member(values, value[key])] for key in sorted(value)]
-        items = [_listed("{", pair, "}") for pair in pairs]
+        pairs = [
+            [_format_option_field(keys, key), _format_option_field(values, value[key])]
+            for key in sorted(value)
+        ]
+        items = [_format_list("{", pair, "}") for pair in pairs]
     else:
-        items = [_literal(field, item) for item in value]
-    return f"{name}: {_listed('[', items, ']')}"
+        items = [_format_option_value(field, item) for item in value]
+    return f"{name}: {_format_list('[', items, ']')}"
 
 
-def _quoted(value: str | bytes) -> str:
+def _quote_string(value: str | bytes) -> str:
     if isinstance(value, str):
         return f'"{value.translate(_ESCAPES)}"'
     escaped = (_ESCAPES.get(byte, chr(byte)) if byte < 128 else f"\\{byte:03o}" for byte in value)
     return f'"{"".join(escaped)}"'
 
 
-def _visibility(definition: pb.DescriptorProto | pb.EnumDescriptorProto) -> str:
+def _visibility_keyword(definition: pb.DescriptorProto | pb.EnumDescriptorProto) -> str:
     return {pb.VISIBILITY_LOCAL: "local ", pb.VISIBILITY_EXPORT: "export "}.get(
         definition.visibility, ""
     )
 
 
-def _range(first: int, last: int, highest: int) -> str:
+def _format_range(first: int, last: int, highest: int) -> str:
     return str(first) if first == last else f"{first} to {'max' if last == highest else last}"
 
 
-def _bracketed(options: list[str]) -> str:
+def _bracket_options(options: list[str]) -> str:
     if len(options) > 1:
-        return " " + _listed("[", options, "]")
+        return " " + _format_list("[", options, "]")
     return f" [{options[0]}]" if options else ""
 
 
-def _listed(opening: str, items: list[str], closing: str) -> str:
+def _format_list(opening: str, items: list[str], closing: str) -> str:
     lines = "\n" + ",\n".join(items) + "\n" if items else ""
-    return opening + _indented(lines) + closing
+    return opening + _indent_lines(lines) + closing
 
 
-def _sections(*sections: list[str]) -> str:
+def _join_sections(*sections: list[str]) -> str:
     return "".join("\n" + "".join(lines) for lines in sections if lines)
 
 
-def _block(head: str, body: str) -> str:
-    return f"{head} {{{_indented(body)}}}\n"
+def _format_block(head: str, body: str) -> str:
+    return f"{head} {{{_indent_lines(body)}}}\n"
 
 
-def _indented(text: str) -> str:
+def _indent_lines(text: str) -> str:
     return re.sub(r"\n(?=[^\n])", "\n  ", text)

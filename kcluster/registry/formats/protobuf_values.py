@@ -27,8 +27,8 @@ from kcluster.registry.formats.protobuf_compiler import (
     IN_ENUM,
     enums_in,
     messages_in,
-    own_name,
-    relax,
+    original_enum_name,
+    relax_descriptor,
 )
 from kcluster.registry.formats.schema import DEPTH_MAX, InvalidSchema
 
@@ -40,7 +40,7 @@ _INTEGERS: Final = frozenset({
 })  # fmt: skip
 
 
-def pool_of(files: Sequence[FileDescriptorProto]) -> DescriptorPool:
+def build_pool(files: Sequence[FileDescriptorProto]) -> DescriptorPool:
     """Build a descriptor pool from these files, and modify them so that the pool accepts them. Each
     file must follow its imports. Raises InvalidSchema."""
     pool = DescriptorPool()
@@ -49,7 +49,7 @@ def pool_of(files: Sequence[FileDescriptorProto]) -> DescriptorPool:
     for file in files:
         if file.syntax == "proto3":
             without_zero |= {name for name, enum in enums_in(file) if enum.value[0].number}
-        relax(file, taken)
+        relax_descriptor(file, taken)
         for _, message in messages_in(file):
             names = Counter(name for f in message.field for name in {f.name, f.json_name})
             for field in message.field:
@@ -71,8 +71,8 @@ def pool_of(files: Sequence[FileDescriptorProto]) -> DescriptorPool:
     return pool
 
 
-def value_of(message: Message, pool: DescriptorPool) -> object:
-    printer = _Printer(
+def message_to_json(message: Message, pool: DescriptorPool) -> object:
+    printer = _ProtoJsonPrinter(
         preserving_proto_field_name=True,
         always_print_fields_with_no_presence=True,
         descriptor_pool=pool,
@@ -80,11 +80,11 @@ def value_of(message: Message, pool: DescriptorPool) -> object:
     return printer._MessageToJsonObject(message)
 
 
-def fill(message: Message, value: object, pool: DescriptorPool) -> None:
-    _Parser(False, pool, DEPTH_MAX).ConvertMessage(value, message, "")
+def fill_message_from_json(message: Message, value: object, pool: DescriptorPool) -> None:
+    _ProtoJsonParser(False, pool, DEPTH_MAX).ConvertMessage(value, message, "")
 
 
-class _Printer(json_format._Printer):  # type: ignore[name-defined,misc]
+class _ProtoJsonPrinter(json_format._Printer):  # type: ignore[name-defined,misc]
     def _AnyMessageToJsonObject(self, message: Any) -> Any:
         try:
             self.descriptor_pool.FindMessageTypeByName(message.type_url.rpartition("/")[2])
@@ -98,18 +98,18 @@ class _Printer(json_format._Printer):  # type: ignore[name-defined,misc]
         for oneof in message.DESCRIPTOR.oneofs:
             if oneof.name.startswith(ADDED):  # Java's default is the first value, of any number.
                 field = oneof.fields[0]
-                js.setdefault(field.name, own_name(_own_values(field)[0].name))
+                js.setdefault(field.name, original_enum_name(_original_enum_values(field)[0].name))
         return js
 
     def _FieldToJsonObject(self, field: Any, value: Any) -> Any:
         if field.enum_type and field.enum_type.values[0].name.startswith(ADDED):
-            name = next((v.name for v in _own_values(field) if v.number == value), value)
+            name = next((v.name for v in _original_enum_values(field) if v.number == value), value)
         else:
             name = super()._FieldToJsonObject(field, value)
-        return own_name(name) if field.enum_type and isinstance(name, str) else name
+        return original_enum_name(name) if field.enum_type and isinstance(name, str) else name
 
 
-class _Parser(json_format._Parser):  # type: ignore[name-defined,misc]
+class _ProtoJsonParser(json_format._Parser):  # type: ignore[name-defined,misc]
     def _ConvertAnyMessage(self, value: Any, message: Any, path: str) -> None:
         if isinstance(value, dict) and value.keys() == {"@type", _BYTES}:
             message.type_url = value["@type"]
@@ -126,23 +126,26 @@ class _Parser(json_format._Parser):  # type: ignore[name-defined,misc]
             super()._ConvertValueMessage(value, message, path)
 
     def _ConvertAndSetScalar(self, message: Any, field: Any, value: Any, path: str) -> None:
-        super()._ConvertAndSetScalar(message, field, _converted(field, value), path)
+        super()._ConvertAndSetScalar(message, field, _coerce_to_field_type(field, value), path)
 
     def _ConvertAndAppendScalar(self, message: Any, field: Any, value: Any, path: str) -> None:
-        super()._ConvertAndAppendScalar(message, field, _converted(field, value), path)
+        super()._ConvertAndAppendScalar(message, field, _coerce_to_field_type(field, value), path)
 
     def _ConvertMapFieldValue(self, value: Any, message: Any, field: Any, path: str) -> None:
         if isinstance(value, dict):
             keys, values = field.message_type.fields
-            value = {_converted(keys, key): _converted(values, item) for key, item in value.items()}
+            value = {
+                _coerce_to_field_type(keys, key): _coerce_to_field_type(values, item)
+                for key, item in value.items()
+            }
         super()._ConvertMapFieldValue(value, message, field, path)
 
 
-def _own_values(field: Any) -> list[Any]:
+def _original_enum_values(field: Any) -> list[Any]:
     return [value for value in field.enum_type.values if not value.name.startswith(ADDED)]
 
 
-def _converted(field: FieldDescriptor, value: object) -> object:
+def _coerce_to_field_type(field: FieldDescriptor, value: object) -> object:
     """A number, also one in quotes, as the type of its field, and the name of an enum value as the
     pool has it. Other values stay as they are."""
     if (enum := field.enum_type) and (

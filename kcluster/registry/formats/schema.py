@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Mapping
 from types import ModuleType
 from typing import ClassVar, Final, NamedTuple
 
-from kcluster.basics.extras import not_installed
+from kcluster.basics.extras import missing_extra_error
 from kcluster.errors import KclusterError
 
 TEXT_BYTES_MAX: Final = 1 << 20
@@ -68,11 +68,11 @@ class Schema(abc.ABC):
 
     @classmethod
     @abc.abstractmethod
-    def names_in(cls, text: str) -> list[str]:
+    def reference_names(cls, text: str) -> list[str]:
         """The names of the references that a text needs. Raises InvalidSchema."""
 
     @classmethod
-    def optional_names_in(cls, text: str) -> list[str]:
+    def optional_reference_names(cls, text: str) -> list[str]:
         """Return those of the `reference_names` without which the schema is still valid."""
         return []
 
@@ -98,7 +98,7 @@ class Schema(abc.ABC):
         return self.text
 
     @abc.abstractmethod
-    def cannot_read(self, writer: Schema) -> list[str]:
+    def read_incompatibilities(self, writer: Schema) -> list[str]:
         """Why this schema cannot read all data of `writer`, which has the same type: one sentence
         for each incompatibility, with its place in the schema. Empty if it can."""
 
@@ -117,7 +117,9 @@ class Schema(abc.ABC):
         """The outermost fields that a value can have. The branches of a union can repeat a name."""
 
 
-def violations(level: str, new: Schema, old: Schema, version: int | None = None) -> list[str]:
+def compatibility_violations(
+    level: str, new: Schema, old: Schema, version: int | None = None
+) -> list[str]:
     """Return the reasons why a level of compatibility other than NONE does not let `new` follow
     `old`. Both have the same type. `version` is the number of `old`, or None if that is a file."""
     backward = f"The new schema cannot read data of version {version}"
@@ -127,9 +129,9 @@ def violations(level: str, new: Schema, old: Schema, version: int | None = None)
         forward = "The old schema cannot read new data"
     reasons = []
     if not level.startswith("FORWARD"):
-        reasons += [f"{backward}: {why}" for why in new.cannot_read(old)]
+        reasons += [f"{backward}: {why}" for why in new.read_incompatibilities(old)]
     if not level.startswith("BACKWARD"):
-        reasons += [f"{forward}: {why}" for why in old.cannot_read(new)]
+        reasons += [f"{forward}: {why}" for why in old.read_incompatibilities(new)]
     return reasons
 
 
@@ -141,21 +143,21 @@ _CLASSES: Final = {
 """The module and the class of each format."""
 
 
-def class_of(kind: SchemaType) -> type[Schema]:
+def schema_class(kind: SchemaType) -> type[Schema]:
     """Return the class for schemas of this format. Raises UsageError when its libraries are not
     installed."""
     module, name = _CLASSES[kind]
-    cls: type[Schema] = getattr(imported(kind, module), name)
+    cls: type[Schema] = getattr(import_format_module(kind, module), name)
     return cls
 
 
-def imported(kind: SchemaType, module: str) -> ModuleType:
+def import_format_module(kind: SchemaType, module: str) -> ModuleType:
     """Import a module of this package. Raises UsageError when the libraries of the format are not
     installed."""
     try:
         return importlib.import_module(f"kcluster.registry.formats.{module}")
     except ModuleNotFoundError as error:
-        raise not_installed("registry", f"a schema of the type {kind}") from error
+        raise missing_extra_error("registry", f"a schema of the type {kind}") from error
 
 
 def parse(
@@ -166,7 +168,7 @@ def parse(
     size = len(text.encode(errors="replace"))
     if size > TEXT_BYTES_MAX:
         raise InvalidSchema(f"the schema has {size:,} bytes; the limit is {TEXT_BYTES_MAX:,}")
-    schema = class_of(kind)(text, references)
+    schema = schema_class(kind)(text, references)
     if schema.flaw and not is_stored:
         raise InvalidSchema(schema.flaw)
     return schema

@@ -7,11 +7,11 @@ from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.seen import require
-from kcluster.check.share_states import RULES, Life, ShareState
+from kcluster.check.share_states import RULES, ShareState, StateLifetime
 from kcluster.core.event_rate_limit import SHOWN
 from kcluster.core.traces import DeadLettersWritten
-from kcluster.sim.checks.watch import Watch
-from kcluster.sim.process import Process
+from kcluster.sim.checks.watch import ClusterObserver
+from kcluster.sim.process import SimProcess
 from kcluster.wire.records.share_state_records import DeliveryState, ShareSnapshotValue
 
 LETTERS: Final = TopicPartition("dlq.shares", 0)
@@ -21,8 +21,8 @@ Place = tuple[str, str, int, int]
 """Identifies a record of a share group: (group, topic, partition, offset)."""
 
 
-class LetterWatch:
-    def __init__(self, watch: Watch, reached: Counter[str]) -> None:
+class DeadLetterChecker:
+    def __init__(self, watch: ClusterObserver, reached: Counter[str]) -> None:
         self._watch = watch
         self._reached = reached
         self._archiving: set[Place] = set()
@@ -30,16 +30,16 @@ class LetterWatch:
         self._given_up: set[Place] = set()
         self._failures = 0
         self._batches_read = 0
-        watch.cluster.listeners.append(self._traced)
+        watch.cluster.listeners.append(self._on_trace)
 
-    def _traced(self, process: Process, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: Any) -> None:
         if isinstance(trace, DeadLettersWritten) and trace.failure:
             self._failures += 1
             self._reached["dead letter given up"] += 1
             for offset in range(trace.first_offset, trace.last_offset + 1):
                 self._given_up.add((trace.group, trace.topic, trace.partition, offset))
 
-    def read_letters(self) -> None:
+    def read_dead_letters(self) -> None:
         if self._watch.state(LETTERS) is None:
             return
         log = self._watch.ledger.partition(self._watch.topic_id(LETTERS), LETTERS)
@@ -53,7 +53,9 @@ class LetterWatch:
                 self._reached["dead letter repeated"] += place in self._written
                 self._written.add(place)
 
-    def committed(self, state: ShareState, life: Life, before: ShareSnapshotValue) -> None:
+    def check_snapshot(
+        self, state: ShareState, life: StateLifetime, before: ShareSnapshotValue
+    ) -> None:
         """Check that each record which the newest snapshot of a share partition archives has a dead
         letter, or needs none. `before` is the previous snapshot."""
         ended = set(range(max(before.start_offset, life.origin), life.snapshot.start_offset))
@@ -69,6 +71,6 @@ class LetterWatch:
             place = state.key.group, *state.log.tp, offset
             state.require(
                 place in self._written or place in self._given_up
-                or state.needs_no_letter(life, offset),
+                or state.needs_no_dead_letter(life, offset),
                 "SHR-13", f"offset {offset} is archived without a letter",
             )  # fmt: skip

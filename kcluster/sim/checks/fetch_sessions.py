@@ -12,10 +12,10 @@ def check_fetch_sessions(core: Any) -> None:
         for cached in session.partitions.values():
             rule = "a fetch session misses no change of its partitions"
             detail = f"session {session.id} does not read {cached.name}-{cached.wanted.partition}"
-            require(not _is_missed(core, session, cached), "REP-14", rule, detail)
+            require(not _has_missed_change(core, session, cached), "REP-14", rule, detail)
 
 
-def _is_missed(core: Any, session: Any, cached: Any) -> bool:
+def _has_missed_change(core: Any, session: Any, cached: Any) -> bool:
     """Whether a partition that the session considers idle has changed, or a waiting fetch has not
     read one that was marked as changed."""
     replica = core.replicas.get((cached.name, cached.wanted.partition))

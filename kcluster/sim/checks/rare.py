@@ -9,11 +9,11 @@ from typing import Any, Final
 
 from kcluster.basics.model import COORDINATOR, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.core import traces as t
-from kcluster.core.turn import Event, StoodStill
+from kcluster.core.turn import Event, ProcessStalled
 from kcluster.errors import ErrorCode
-from kcluster.sim.checks.watch import Watch, partition_responses
+from kcluster.sim.checks.watch import ClusterObserver, partition_responses
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.process import FAILED, STOPPED, Process
+from kcluster.sim.process import FAILED, STOPPED, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.fetch import FetchRequest, FetchTopic, PartitionData
@@ -141,7 +141,7 @@ _RETURNS: Final = {
 class RareStates:
     """Counts the rare states of a simulation. It does not influence the simulation."""
 
-    def __init__(self, cluster: SimCluster, watch: Watch) -> None:
+    def __init__(self, cluster: SimCluster, watch: ClusterObserver) -> None:
         self.reached: Counter[str] = Counter()
         self._cluster = cluster
         self._watch = watch
@@ -151,11 +151,11 @@ class RareStates:
         self._unsure: set[tuple[TopicPartition, int, int, int]] = set()
         """(partition, producer id, epoch, sequence) of batches that were not acknowledged after
         they had been appended."""
-        cluster.listeners.append(self._traced)
-        cluster.watchers.append(self._turned)
-        cluster.ending_hooks.append(self._ending)
-        cluster.starting_hooks.append(self._starting)
-        cluster.network.sent_hooks.append(self._sent)
+        cluster.listeners.append(self._on_trace)
+        cluster.watchers.append(self._on_turn_end)
+        cluster.ending_hooks.append(self._on_process_exit)
+        cluster.starting_hooks.append(self._on_process_start)
+        cluster.network.sent_hooks.append(self._on_message_sent)
 
     def summary(self) -> Counter[str]:
         """How often each rare state was reached, by name. States that were never reached are
@@ -169,7 +169,7 @@ class RareStates:
 
     # --- processes ------------------------------------------------------------------------
 
-    def _starting(self, process: Process) -> None:
+    def _on_process_start(self, process: SimProcess) -> None:
         if process.id == COORDINATOR:
             paths = process.disk.files
             self.reached["metadata snapshot loaded"] += any(
@@ -180,7 +180,7 @@ class RareStates:
             self.reached[_RETURNS[process.restart]] += 1
             self.reached["silent return"] += process.id in self._cluster.silent
 
-    def _ending(self, process: Process, state: str) -> None:
+    def _on_process_exit(self, process: SimProcess, state: str) -> None:
         core: Any = process.core
         if process.id == COORDINATOR and core is not None:
             log = core.log
@@ -190,12 +190,12 @@ class RareStates:
         elif state == STOPPED:
             self.reached["controlled shutdown"] += 1
 
-    def _turned(self, process: Process, events: list[Event]) -> None:
+    def _on_turn_end(self, process: SimProcess, events: list[Event]) -> None:
         for event in events:
-            if isinstance(event, StoodStill):
+            if isinstance(event, ProcessStalled):
                 self.reached["standing still noticed"] += 1
 
-    def _traced(self, process: Process, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: Any) -> None:
         if name := _TRACES.get(type(trace)):
             self.reached[name] += 1
         match trace:
@@ -207,7 +207,7 @@ class RareStates:
                     self.reached["election from one candidate"] += 1
             case t.BecameLeader(topic=topic) if topic == TRANSACTIONS_TOPIC:
                 self.reached["transaction inherited"] += bool(
-                    self._watch.ledger.transactions.open()
+                    self._watch.ledger.transactions.describe_open()
                 )
             case t.BrokerFenced(broker_id=id):
                 self.reached["fenced leader"] += self._watch.leads(id)
@@ -216,7 +216,7 @@ class RareStates:
             case t.Warned(kind=kind) if kind in _WARNINGS:
                 self.reached[_WARNINGS[kind]] += 1
 
-    def _sent(self, source: int, target: int, message: bus.Message) -> None:
+    def _on_message_sent(self, source: int, target: int, message: bus.Message) -> None:
         if name := _MESSAGES.get(type(message)):
             self.reached[name] += 1
         elif isinstance(message, bus.Open):
@@ -240,15 +240,15 @@ class RareStates:
             self.reached["fetch withheld"] += is_empty
         if isinstance(request, ProduceRequest):
             for tp, _, records, result in partition_responses(request, response):
-                self._produced(broker, tp, records, result)
+                self._count_produce(broker, tp, records, result)
         elif isinstance(request, FetchRequest):
             for asked, result in zip(request.topics, response.responses, strict=False):
                 self._count_error(result.partitions[0].error_code)
-                self._read(broker, asked, result.partitions[0])
+                self._count_fetch(broker, asked, result.partitions[0])
         elif isinstance(request, ListOffsetsRequest):
             self._count_error(response.topics[0].partitions[0].error_code)
 
-    def _read(self, broker: int, wanted: FetchTopic, response: PartitionData) -> None:
+    def _count_fetch(self, broker: int, wanted: FetchTopic, response: PartitionData) -> None:
         self.reached["sent to a follower"] += response.preferred_read_replica >= 0
         core: Any = self._cluster.processes[broker].core
         name = wanted.topic or core.image.topic_names.get(wanted.topic_id, "")
@@ -261,7 +261,7 @@ class RareStates:
         if name := _ERRORS.get(error):
             self.reached[name] += 1
 
-    def _produced(self, broker: int, tp: TopicPartition, records: Any, response: Any) -> None:
+    def _count_produce(self, broker: int, tp: TopicPartition, records: Any, response: Any) -> None:
         self._count_error(response.error_code)
         if records is None:
             return

@@ -17,18 +17,18 @@ from typing import Any, Final, NamedTuple
 from kcluster.basics.model import COORDINATOR, NO_LEADER, SHARE_STATE_TOPIC, TopicId, TopicPartition
 from kcluster.check.deletions import NEVER
 from kcluster.check.seen import require
-from kcluster.check.share_deliveries import TIMER_MS, Deliveries, Session
-from kcluster.check.share_states import RULES, ShareState, Terms
+from kcluster.check.share_deliveries import TIMER_MS, DeliveryChecker, MemberSessions
+from kcluster.check.share_states import RULES, ShareGroupSettings, ShareState
 from kcluster.client_core.exchange import broker_of_connection
 from kcluster.core.broker import leadership
 from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.broker.shares.state_topic import LONGEST_PAUSE_MS
-from kcluster.core.turn import Disconnected, Event, Received, Request, StoodStill
+from kcluster.core.turn import Disconnected, Event, ProcessStalled, Received, Request
 from kcluster.errors import ErrorCode
-from kcluster.sim.checks.dead_letters import LetterWatch
-from kcluster.sim.checks.watch import Watch, batches_seen
-from kcluster.sim.clients.raw import Call, SimClient, decode_response, request_of
-from kcluster.sim.process import Asked, Process
+from kcluster.sim.checks.dead_letters import DeadLetterChecker
+from kcluster.sim.checks.watch import ClusterObserver, summarize_batches
+from kcluster.sim.clients.raw import SimClient, SimRequest, decode_response, request_key
+from kcluster.sim.process import Asked, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.share_commands import ShareKey, decode_results
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType, ShareAcknowledgeRequest
@@ -48,10 +48,10 @@ _FENCES: Final[dict[int, str]] = {
 
 
 @dataclass(slots=True)
-class _Broker:
+class _BrokerObservations:
     """What the share group checks have observed of one incarnation of a broker."""
 
-    sessions: dict[str, Session] = field(default_factory=dict)
+    sessions: dict[str, MemberSessions] = field(default_factory=dict)
     """The share sessions, by member id."""
     causes: set[int] = field(default_factory=set)
     """The times at which a waiting fetch may have got something to return."""
@@ -66,39 +66,44 @@ class _Broker:
     failing_until_ms: dict[int | None, int] = field(default_factory=dict)
     """Until when each open request may end with a failure; under None, any other one."""
 
-    def has_cause(self, now_ms: int) -> bool:
+    def has_wakeup_cause(self, now_ms: int) -> bool:
         """Whether something may have happened at this time that should wake a waiting fetch."""
         if self.has_stood_still or now_ms <= max(self.failing_until_ms.values(), default=-1):
             return True
         return not self.causes.isdisjoint(range(now_ms - TIMER_MS, now_ms + 1))
 
 
-class _Sent(NamedTuple):
+class _SentShareRequest(NamedTuple):
     request: ShareFetchRequest | ShareAcknowledgeRequest
     version: int
-    process: Process
-    session: Session
+    process: SimProcess
+    session: MemberSessions
     moment: int
     at_ms: int
 
 
 class ShareClient(SimClient):
-    """A client whose requests `ShareWatch` sees, with all responses that a broker sends to them."""
+    """A client whose requests `ShareGroupObserver` sees, with all responses that a broker sends to
+    them."""
 
-    watch: ShareWatch
+    watch: ShareGroupObserver
 
-    def call(self, call: Call, done: Any) -> None:
+    def call(self, call: SimRequest, done: Any) -> None:
         super().call(call, done)
         if call.broker in self._connections:
-            self.watch.sending(call, (self._connections[call.broker], self._correlation))
+            self.watch.on_request_sent(call, (self._connections[call.broker], self._correlation))
 
-    def sees_leaving(self, connection: int, frame: bytes) -> None:
-        self.watch.check_response(request_of(connection, frame), frame)
+    def on_response_sent(self, connection: int, frame: bytes) -> None:
+        self.watch.check_response(request_key(connection, frame), frame)
 
 
-class ShareWatch:
+class ShareGroupObserver:
     def __init__(
-        self, watch: Watch, terms: dict[str, Terms], topics: Sequence[str], reached: Counter[str]
+        self,
+        watch: ClusterObserver,
+        terms: dict[str, ShareGroupSettings],
+        topics: Sequence[str],
+        reached: Counter[str],
     ) -> None:
         """`terms` are by group. `reached` counts the rare states of `rare_states`."""
         self._watch = watch
@@ -109,23 +114,23 @@ class ShareWatch:
         self.moments = itertools.count(1)
         self.deleting: set[tuple[str, str | None]] = set()
         """The (group, topic) whose offsets somebody has asked to delete; None for all topics."""
-        self._partitions: dict[ShareKey, Deliveries] = {}
-        self._brokers: defaultdict[int, _Broker] = defaultdict(_Broker)
+        self._partitions: dict[ShareKey, DeliveryChecker] = {}
+        self._brokers: defaultdict[int, _BrokerObservations] = defaultdict(_BrokerObservations)
         """The observations of each broker, by incarnation."""
-        self._sent: dict[Asked, _Sent] = {}
-        self._connections: dict[int, _Broker] = {}
+        self._sent: dict[Asked, _SentShareRequest] = {}
+        self._connections: dict[int, _BrokerObservations] = {}
         """The broker of each connection that has had a request of a share session."""
         self._batches_read: Counter[int] = Counter()
         """How many committed batches were read so far, by partition of the state topic."""
-        self._letters = LetterWatch(watch, reached)
-        cluster.watchers.append(self._turned)
-        cluster.network.sent_hooks.append(self._message_sent)
+        self._letters = DeadLetterChecker(watch, reached)
+        cluster.watchers.append(self._on_turn_end)
+        cluster.network.sent_hooks.append(self._on_message_sent)
 
-    def deliveries(self, key: ShareKey) -> Deliveries:
+    def deliveries(self, key: ShareKey) -> DeliveryChecker:
         if key not in self._partitions:
             log = self._watch.ledger.partitions[key.topic_id, key.partition]
             state = ShareState(key, self._terms[key.group], log, self._watch.deletions)
-            self._partitions[key] = Deliveries(state)
+            self._partitions[key] = DeliveryChecker(state)
         return self._partitions[key]
 
     def state(self, group: str, tp: TopicPartition) -> ShareState:
@@ -143,13 +148,13 @@ class ShareWatch:
 
     # --- turns ----------------------------------------------------------------------------
 
-    def _turned(self, process: Process, events: list[Event]) -> None:
+    def _on_turn_end(self, process: SimProcess, events: list[Event]) -> None:
         if process.id == COORDINATOR:
             return
-        self._letters.read_letters()
-        self._read_states()
+        self._letters.read_dead_letters()
+        self._read_state_topic()
         broker, now_ms = self._brokers[process.incarnation], self._cluster.now_ms
-        stamp = self._stamp_of(process)
+        stamp = self._state_fingerprint(process)
         is_cause, broker.stamp = stamp != broker.stamp, stamp
         may_fail = self._lacks_coordinator(process) or process.paused_us != broker.paused_us
         broker.paused_us = process.paused_us
@@ -159,7 +164,7 @@ class ShareWatch:
             if isinstance(event, Disconnected):
                 for session in broker.sessions.values():
                     session.disconnected(event.connection, next(self.moments), now_ms)
-            elif isinstance(event, StoodStill):
+            elif isinstance(event, ProcessStalled):
                 # The broker postpones the ends of its locks, to a time that is not known here.
                 broker.has_stood_still = True
                 for session in broker.sessions.values():
@@ -175,20 +180,25 @@ class ShareWatch:
             broker.failing_until_ms[None] = now_ms + FAILURE_MS
         if is_cause:
             broker.causes.add(now_ms)
-        elif broker.commands and not broker.has_cause(now_ms) and self._is_timeout(process):
+        elif (
+            broker.commands
+            and not broker.has_wakeup_cause(now_ms)
+            and self._has_fetch_timed_out(process)
+        ):
             broker.uncaused.update(broker.commands)
         broker.failing_until_ms |= dict.fromkeys(broker.commands, now_ms + RESPONSE_MS + FAILURE_MS)
         broker.commands.clear()
 
-    def _lacks_coordinator(self, process: Process) -> bool:
+    def _lacks_coordinator(self, process: SimProcess) -> bool:
         """Whether the broker knows no leader of a partition of the state topic."""
         core: Any = process.core
         return any(
-            leadership.current(core.state, core.peers, SHARE_STATE_TOPIC, index)[0] == NO_LEADER
+            leadership.current_leader(core.state, core.peers, SHARE_STATE_TOPIC, index)[0]
+            == NO_LEADER
             for index in range(STATE_PARTITIONS)
         )
 
-    def _is_timeout(self, process: Process) -> bool:
+    def _has_fetch_timed_out(self, process: SimProcess) -> bool:
         """Whether the waiting time of a fetch at this broker has just ended."""
         return any(
             0 <= self._cluster.now_ms - sent.at_ms - sent.request.max_wait_ms <= 1
@@ -196,7 +206,7 @@ class ShareWatch:
             if sent.process is process and isinstance(sent.request, ShareFetchRequest)
         )
 
-    def _stamp_of(self, process: Process) -> object:
+    def _state_fingerprint(self, process: SimProcess) -> object:
         """A value that changes when the broker's partitions or its view of the cluster change."""
         core: Any = process.core
         logs = [
@@ -206,12 +216,12 @@ class ShareWatch:
         ]
         return logs, core.state.may_serve, core.image.next_offset
 
-    def _message_sent(self, source: int, target: int, message: bus.Message) -> None:
+    def _on_message_sent(self, source: int, target: int, message: bus.Message) -> None:
         if isinstance(message, bus.ShareRequest):
             broker = self._brokers[self._cluster.processes[source].incarnation]
             broker.commands.append(message.correlation)
 
-    def _read_states(self) -> None:
+    def _read_state_topic(self) -> None:
         for index in range(STATE_PARTITIONS):
             tp = TopicPartition(SHARE_STATE_TOPIC, index)
             if self._watch.state(tp) is None:
@@ -221,9 +231,9 @@ class ShareWatch:
                 self._batches_read[index] += 1
                 require(bool(batch.records), "SHR-12", RULES["SHR-12"], f"{tp} is not compacted")
                 for record in batch.records:
-                    self._committed(record.key or b"", record.value)
+                    self._on_state_committed(record.key or b"", record.value)
 
-    def _committed(self, encoded_key: bytes, value: bytes | None) -> None:
+    def _on_state_committed(self, encoded_key: bytes, value: bytes | None) -> None:
         named = stored.decode_key(encoded_key)
         assert named is not None
         key = ShareKey(named.group_id, named.topic_id, named.partition)
@@ -234,7 +244,7 @@ class ShareWatch:
             state.may_be_deleted = True
             self.reached["share state of a deleted topic"] += 1
         snapshot = None if value is None else stored.decode_value(value)
-        self._cluster.note(f"committed {key.group} {state.log.tp}: {snapshot}")
+        self._cluster.log_line(f"committed {key.group} {state.log.tp}: {snapshot}")
         if not state.lives:
             partitions = self._watch.ledger.partitions
             state.topic_size = sum(topic_id == key.topic_id for topic_id, _ in partitions)
@@ -242,29 +252,33 @@ class ShareWatch:
             state.is_added = 0 < first.topic_size <= key.partition and not first.resets
         life = state.life
         before = life.snapshot if life is not None else None
-        state.committed(snapshot, next(self.moments))
+        state.check_snapshot(snapshot, next(self.moments))
         if state.terms.has_dead_letters and before and life is not None and life is state.life:
-            self._letters.committed(state, life, before)
+            self._letters.check_snapshot(state, life, before)
 
     # --- requests and responses -----------------------------------------------------------
 
-    def sending(self, call: Call, which: Asked) -> None:
+    def on_request_sent(self, call: SimRequest, which: Asked) -> None:
         request, connection = call.request, which[0]
         if not isinstance(request, ShareFetchRequest | ShareAcknowledgeRequest):
             return
         process = self._cluster.processes[broker_of_connection(call.broker)]
         broker = self._connections.setdefault(connection, self._brokers[process.incarnation])
         member, now_ms = request.member_id or "", self._cluster.now_ms
-        session = broker.sessions.setdefault(member, Session(member))
+        session = broker.sessions.setdefault(member, MemberSessions(member))
         moment = next(self.moments)
-        self._sent[which] = _Sent(request, call.version, process, session, moment, now_ms)
+        self._sent[which] = _SentShareRequest(
+            request, call.version, process, session, moment, now_ms
+        )
         if request.share_session_epoch == 0:
             session.connections[connection] = NEVER
         elif request.share_session_epoch < 0:
             session.end(moment, now_ms, is_certain=False)
         for key, offsets, kind in _acknowledgements(request):
-            self._cluster.note(f"{member} to {process.id}: {kind.name} {key.partition} {offsets}")
-            self.deliveries(key).acknowledging(session, offsets, kind)
+            self._cluster.log_line(
+                f"{member} to {process.id}: {kind.name} {key.partition} {offsets}"
+            )
+            self.deliveries(key).on_acknowledge_request(session, offsets, kind)
 
     def check_response(self, which: Asked, frame: bytes) -> None:
         """Check a response of the process whose turn has just ended."""
@@ -273,16 +287,20 @@ class ShareWatch:
         if broker is None:
             return
         if sent is not None:
-            self._check(broker, which[0], sent, decode_response(sent.request, sent.version, frame))
+            self._check_share_response(
+                broker, which[0], sent, decode_response(sent.request, sent.version, frame)
+            )
         # The next response on this connection may have waited for this one.
         if any(connection == which[0] for connection, _ in self._sent):
             broker.causes.add(now_ms)
 
-    def _check(self, broker: _Broker, connection: int, sent: _Sent, response: Any) -> None:
+    def _check_share_response(
+        self, broker: _BrokerObservations, connection: int, sent: _SentShareRequest, response: Any
+    ) -> None:
         request, session, now_ms = sent.request, sent.session, self._cluster.now_ms
         if response.error_code:
             if response.error_code == ErrorCode.SHARE_SESSION_NOT_FOUND:
-                session.was_not_found()
+                session.check_session_lost()
             return
         if request.share_session_epoch == 0:
             session.open(connection, sent.moment, next(self.moments))
@@ -299,7 +317,9 @@ class ShareWatch:
             self.reached["acknowledged too late"] += error == ErrorCode.INVALID_RECORD_STATE
             if not error:
                 times_ms = sent.at_ms, now_ms
-                self.deliveries(key).acknowledged(session, offsets, kind, sent.moment, times_ms)
+                self.deliveries(key).on_acknowledge_response(
+                    session, offsets, kind, sent.moment, times_ms
+                )
                 if kind == AcknowledgeType.RENEW:
                     self.reached["lock renewed"] += 1
                     broker.causes.add(now_ms + lock_ms)
@@ -307,15 +327,15 @@ class ShareWatch:
             return
         for key, result in responses.items():
             if result.acquired_records:
-                self._delivered(sent, key, result)
+                self._check_delivery(sent, key, result)
                 broker.causes.add(now_ms + lock_ms)
             if (result.acquired_records or result.error_code) and request.max_wait_ms:
                 self.deliveries(key).state.require(
-                    now_ms - sent.at_ms < request.max_wait_ms or broker.has_cause(now_ms),
+                    now_ms - sent.at_ms < request.max_wait_ms or broker.has_wakeup_cause(now_ms),
                     "SHR-10", f"{session.member} has waited since {sent.at_ms} ms",
                 )  # fmt: skip
 
-    def _delivered(self, sent: _Sent, key: ShareKey, response: Any) -> None:
+    def _check_delivery(self, sent: _SentShareRequest, key: ShareKey, response: Any) -> None:
         deliveries, process = self.deliveries(key), sent.process
         log = deliveries.state.log
         epoch = process.replica(log.tp).leader_epoch
@@ -324,10 +344,12 @@ class ShareWatch:
             for acquired in response.acquired_records
             for offset in range(acquired.first_offset, acquired.last_offset + 1)
         }
-        self._cluster.note(f"{sent.session.member} from {process.id}: {log.tp} {counts}")
-        for batch in batches_seen(memoryview(bytes(response.records)), log.compacted is not None):
-            self._watch.ledger.consumed(log.tp, [batch], key.topic_id, None)
-        deliveries.delivered(
+        self._cluster.log_line(f"{sent.session.member} from {process.id}: {log.tp} {counts}")
+        for batch in summarize_batches(
+            memoryview(bytes(response.records)), log.compacted is not None
+        ):
+            self._watch.ledger.check_fetch_response(log.tp, [batch], key.topic_id, None)
+        deliveries.check_delivery(
             sent.session, counts, epoch, sent.moment, next(self.moments), self._cluster.now_ms
         )
         self.reached["delivery by a replaced leader"] += epoch < log.epoch

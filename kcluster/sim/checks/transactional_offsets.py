@@ -14,14 +14,14 @@ from collections.abc import Iterable
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.history import History
+from kcluster.check.history import ClientHistory
 from kcluster.check.seen import require
 
 MARK: Final = b"#"
 """The separator before the number in the value of a record."""
 
 
-def check_numbers(history: History, partitions: Iterable[TopicPartition]) -> None:
+def check_processed_once(history: ClientHistory, partitions: Iterable[TopicPartition]) -> None:
     """Check that each number of each group was processed once. `history` has the records of
     committed transactions."""
     processed: dict[bytes, list[int]] = defaultdict(list)

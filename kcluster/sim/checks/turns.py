@@ -17,16 +17,16 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from kcluster.basics.model import READ_COMMITTED, TopicPartition
-from kcluster.check.elections import Elections, ProposedIsr
+from kcluster.check.elections import ElectionChecker, ProposedIsr
 from kcluster.check.seen import InvariantViolated, require
 from kcluster.core.broker.fast_path.repeated_produce import FastProduce
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.turn import Event, Received, Synced
 from kcluster.errors import ErrorCode
-from kcluster.sim.checks.peek import peek
+from kcluster.sim.checks.peek import peek_batches
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.process import Asked, Process
+from kcluster.sim.process import Asked, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.create_topics import CreateTopicsRequest
@@ -46,7 +46,7 @@ States = Mapping[TopicPartition, PartitionChanged]
 class TurnChecks:
     """Checks the processes of a cluster after each turn."""
 
-    def __init__(self, cluster: SimCluster, elections: Elections) -> None:
+    def __init__(self, cluster: SimCluster, elections: ElectionChecker) -> None:
         self._cluster = cluster
         self._elections = elections
         self._known: dict[int, dict[int, int]] = {}
@@ -68,13 +68,13 @@ class TurnChecks:
         """The highest committed offset of the metadata log. A restarted controller may start with a
         lower one, which does not make records less durable."""
 
-    def ended(self, process: Process) -> None:
+    def forget_process(self, process: SimProcess) -> None:
         self._known.pop(process.id, None)
         self._dead.pop(process.id, None)
         self._made.pop(process.id, None)
         self._placed.pop(process.id, None)
 
-    def received(self, process: Process, events: list[Event]) -> None:
+    def check_received(self, process: SimProcess, events: list[Event]) -> None:
         known = self._known.get(process.id, {})
         for event in events:
             if isinstance(event, Received):
@@ -90,30 +90,30 @@ class TurnChecks:
 
     # --- brokers --------------------------------------------------------------------------
 
-    def broker(self, process: Process, core: Any, events: list[Event]) -> None:
-        self._in_time(process, core, events)
-        self._dead_before = known_dead(self._dead.get(process.id, {}), events)
-        peers = process.see("peers")
+    def check_broker(self, process: SimProcess, core: Any, events: list[Event]) -> None:
+        self._check_turn_duration(process, core, events)
+        self._dead_before = known_dead_incarnations(self._dead.get(process.id, {}), events)
+        peers = process.core_attribute("peers")
         if peers is not None:
             self._dead[process.id] = dict(peers._dead)
         self._made_before = self._made.get(process.id, set())
-        self._made[process.id] = _made(process.see("connections"))
+        self._made[process.id] = _queued_responses(process.core_attribute("connections"))
         has_image = has_delta = False
         for event in events:
             if isinstance(event, Received):
                 message = event.message
                 if isinstance(message, bus.Open):
-                    self._opens(core, event, message)
+                    self._check_follower_epochs(core, event, message)
                 has_image |= isinstance(message, bus.Registered)
                 has_delta |= isinstance(message, bus.MetadataDelta)
             elif isinstance(event, Synced) and not event.errno:
-                self._synced(process, core, event.path)
+                self._check_synced_bytes(process, core, event.path)
         # A delta in the same turn may delete replicas that the image has just added.
         if has_image and not has_delta:
-            self._strays(process, core)
+            self._check_stray_replicas(process, core)
         self._placed[process.id] = set(core.replicas)
 
-    def _in_time(self, process: Process, core: Any, events: list[Event]) -> None:
+    def _check_turn_duration(self, process: SimProcess, core: Any, events: list[Event]) -> None:
         """Check that a turn is short enough: a heartbeat that is due during a turn is sent at its
         end. This does not hold for a broker's first turn, nor while it closes its logs."""
         assert process.world is not None
@@ -124,9 +124,9 @@ class TurnChecks:
             f"a turn of broker {process.id} takes {turn_ms} ms",
         )  # fmt: skip
 
-    def _synced(self, process: Process, core: Any, path: str) -> None:
+    def _check_synced_bytes(self, process: SimProcess, core: Any, path: str) -> None:
         """Check that the bytes which a log counts as durable are durable on the disk."""
-        replica = core.replica_set.of_path(path)
+        replica = core.replica_set.replica_of_path(path)
         file = process.disk.files.get(path)
         if replica is None or replica.offline or replica.log.failure or file is None:
             return
@@ -141,7 +141,7 @@ class TurnChecks:
             f"{log.flushed_end}",
         )  # fmt: skip
 
-    def _opens(self, core: Any, event: Received, message: bus.Open) -> None:
+    def _check_follower_epochs(self, core: Any, event: Received, message: bus.Open) -> None:
         for entry in message.entries:
             name = core.image.topic_names.get(entry.topic_id)
             replica = core.replicas.get((name, entry.partition))
@@ -158,7 +158,7 @@ class TurnChecks:
                     f"broker {core.state.broker_id} leads in {leader.leader_epoch}",
                 )  # fmt: skip
 
-    def _strays(self, process: Process, core: Any) -> None:
+    def _check_stray_replicas(self, process: SimProcess, core: Any) -> None:
         """Check that a replica which is missing in a metadata image was set aside and not deleted.
         Replicas that moved to other brokers may be deleted. A broker that was killed during the
         turn may have done neither."""
@@ -174,7 +174,7 @@ class TurnChecks:
                 f"{tp} on broker {process.id}: {names}",
             )  # fmt: skip
 
-    def replica(self, process: Process, replica: Any) -> None:
+    def check_replica(self, process: SimProcess, replica: Any) -> None:
         """Check a replica that has changed and is not offline."""
         if replica.log.failure:
             # The log will go offline.
@@ -204,11 +204,11 @@ class TurnChecks:
         for other, epoch in zip(proposal.isr, proposal.broker_epochs, strict=True):
             if other not in leader.isr:
                 incarnation = leader.followers[other].incarnation
-                self._elections.proposed(replica.tp, other, epoch, incarnation)
+                self._elections.check_isr_proposal(replica.tp, other, epoch, incarnation)
 
     # --- the controller -------------------------------------------------------------------
 
-    def controller(
+    def check_controller(
         self, core: Any, events: list[Event], before: States, after: States,
         registered: Mapping[int, int],
     ) -> None:  # fmt: skip
@@ -218,7 +218,7 @@ class TurnChecks:
         elections = self._elections
         if self._durable < core.log.committed_offset:
             self._durable = core.log.committed_offset
-            elections.committed(
+            elections.record_durable_epochs(
                 {
                     (topic.id, index): state.partition_epoch
                     for topic in core.log.image.topics.values()
@@ -230,12 +230,12 @@ class TurnChecks:
         for id, message in first_registrations(events).items():
             known = image.brokers.get(id)
             if known is not None and known.incarnation == message.incarnation != registered.get(id):
-                elections.registered(id, _sound(message), after)
+                elections.check_registration(id, _intact_logs(message), after)
         if len(events) == 1 and isinstance(events[0], Received):
             # The event was the only one in its turn, so it caused all changes.
             self._check_request(core, events[0], before, after)
-        alive = frozenset(broker.id for broker in image.alive())
-        elections.alive(image.topics, alive, self._cluster.now_ms)
+        alive = frozenset(broker.id for broker in image.alive_brokers())
+        elections.record_live_brokers(image.topics, alive, self._cluster.now_ms)
 
     def _check_request(self, core: Any, event: Received, before: States, after: States) -> None:
         message = event.message
@@ -253,7 +253,7 @@ class TurnChecks:
                     change.isr, change.isr_broker_epochs, change.leader_epoch,
                     change.partition_epoch,
                 )  # fmt: skip
-                self._elections.granted(tp, proposed, was, is_now, epochs)
+                self._elections.check_isr_change(tp, proposed, was, is_now, epochs)
         elif (
             isinstance(message, bus.Heartbeat)
             and message.wants_shutdown
@@ -261,7 +261,7 @@ class TurnChecks:
             and not core.partitions.is_starting
             and core.brokers.session(event.source, event.source_epoch, message.broker_epoch)
         ):
-            self._elections.leaving(event.source, after, core.partitions.can_lead)
+            self._elections.check_shutdown(event.source, after, core.partitions.can_lead)
 
     # --- clients --------------------------------------------------------------------------
 
@@ -279,14 +279,14 @@ class TurnChecks:
                 or bool(result.records)
                 or result.preferred_read_replica >= 0
                 or end <= wanted.fetch_offset
-                or self._lies_in_a_batch(broker, tp, wanted.fetch_offset, end),
+                or self._is_in_same_batch(broker, tp, wanted.fetch_offset, end),
                 "REP-11", "a fetch returns at least one whole batch",
                 lambda: f"{tp}: no records from {wanted.fetch_offset}, although committed records "
                 f"end at {end}",
             )  # fmt: skip
         elif isinstance(request, MetadataRequest):
             if which not in self._made_before:
-                self._dead_leaders(broker, response)
+                self._check_no_dead_leaders(broker, response)
         elif isinstance(request, CreateTopicsRequest):
             for topic in response.topics:
                 if topic.error_code == ErrorCode.NONE:
@@ -294,24 +294,24 @@ class TurnChecks:
                         process.id
                         for process in self._cluster.processes.values()
                         if process.core is None
-                        or topic.name in process.see("image").topics
+                        or topic.name in process.core_attribute("image").topics
                         # The broker has just started. It serves no client before it has an image.
-                        or process.see("has_image") is False
+                        or process.core_attribute("has_image") is False
                     }
                     now_ms = self._cluster.now_ms
-                    self._elections.create_responded(topic.name, appliers, now_ms)
+                    self._elections.check_create_response(topic.name, appliers, now_ms)
 
-    def _lies_in_a_batch(self, broker: int, tp: TopicPartition, start: int, end: int) -> bool:
+    def _is_in_same_batch(self, broker: int, tp: TopicPartition, start: int, end: int) -> bool:
         """Whether `start` and `end` lie in the same batch. `end` may be an old high watermark, and
         compaction may have merged the batches around it."""
         replica = self._cluster.processes[broker].replica(tp)
         if replica is None or replica.log is None:
             return False
-        data = peek(replica.log, start, 1, replica.log.written_end)
+        data = peek_batches(replica.log, start, 1, replica.log.written_end)
         return bool(data) and read_header(data).last_offset >= end
 
-    def _dead_leaders(self, broker: int, response: Any) -> None:
-        image = self._cluster.processes[broker].see("image")
+    def _check_no_dead_leaders(self, broker: int, response: Any) -> None:
+        image = self._cluster.processes[broker].core_attribute("image")
         if image is None:
             return
         for topic in response.topics:
@@ -340,7 +340,7 @@ def first_registrations(events: Sequence[Event]) -> dict[int, bus.Register]:
     return first
 
 
-def known_dead(known: Mapping[int, int], events: Sequence[Event]) -> dict[int, int]:
+def known_dead_incarnations(known: Mapping[int, int], events: Sequence[Event]) -> dict[int, int]:
     """The newest ended incarnation of each process, as a broker knows it when it handles the first
     request of a turn. `known` is what it knew before the turn. Later notices do not count."""
     dead = dict(known)
@@ -352,7 +352,7 @@ def known_dead(known: Mapping[int, int], events: Sequence[Event]) -> dict[int, i
     return dead
 
 
-def _made(connections: Any) -> set[Asked]:
+def _queued_responses(connections: Any) -> set[Asked]:
     """Return the responses that are ready but not sent, because responses are sent in the order of
     requests. Those to repeated Produce requests are left out."""
     if connections is None:
@@ -365,7 +365,7 @@ def _made(connections: Any) -> set[Asked]:
     }
 
 
-def _sound(message: bus.Register) -> set[tuple[bytes, int]]:
+def _intact_logs(message: bus.Register) -> set[tuple[bytes, int]]:
     if message.restart == "lossy":
         return set()
     return {(log.topic_id, log.partition) for log in message.logs if not log.is_damaged}

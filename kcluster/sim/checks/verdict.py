@@ -7,18 +7,18 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from kcluster.basics.model import COORDINATOR, NO_LEADER, TopicPartition
-from kcluster.check.history import History
+from kcluster.check.history import ClientHistory
 from kcluster.errors import CorruptLogError
-from kcluster.sim.checks.watch import Watch, record_seen
-from kcluster.sim.clients.consumer import Consumer
+from kcluster.sim.checks.watch import ClusterObserver, summarize_record
+from kcluster.sim.clients.consumer import SimConsumer
 from kcluster.sim.cluster import SimCluster
-from kcluster.wire.records.batches import Record, batches, read_records
+from kcluster.wire.records.batches import Record, iter_batches, read_records
 
 
-class Verdict:
+class FinalChecks:
     """Checks the cluster at the end of a simulation."""
 
-    def __init__(self, cluster: SimCluster, watch: Watch, history: History) -> None:
+    def __init__(self, cluster: SimCluster, watch: ClusterObserver, history: ClientHistory) -> None:
         self.cluster = cluster
         self.watch = watch
         self.history = history
@@ -26,10 +26,10 @@ class Verdict:
     def _core(self, id: int) -> Any:
         return self.cluster.processes[id].core
 
-    def missing(
+    def why_not_recovered(
         self,
         tp: TopicPartition,
-        consumers: list[Consumer],
+        consumers: list[SimConsumer],
         of_groups: Callable[[TopicPartition, int, int], str] = lambda tp, start, end: "",
     ) -> str:
         """Return why a partition has not recovered yet, or an empty string if it has.
@@ -68,7 +68,7 @@ class Verdict:
                 return f"{consumer.client.name} is at {consumer.position} of {end}"
         return of_groups(tp, max(starts.values()), end)
 
-    def moving(self) -> str:
+    def pending_reassignment(self) -> str:
         """A description of a reassignment that is not complete; empty when there is none."""
         for topic in self._core(COORDINATOR).image.topics.values():
             for state in topic.partitions.values():
@@ -76,21 +76,21 @@ class Verdict:
                     return f"{topic.name} is being reassigned: {state}"
         return ""
 
-    def _damaged(self) -> dict[int, Any]:
+    def _damaged_brokers(self) -> dict[int, Any]:
         """The running brokers whose files were damaged, by id."""
         processes = self.cluster.processes.values()
         return {
             broker.id: broker.core for broker in processes if broker.was_damaged and broker.core
         }
 
-    def read_damaged(self) -> bool:
+    def read_damaged_logs(self) -> bool:
         """Read all records of brokers with damaged files, as clients might do. Returns whether a
         broker found damage that it did not know yet."""
         has_found = False
-        for core in self._damaged().values():
+        for core in self._damaged_brokers().values():
             for replica in core.replicas.values():
                 try:
-                    scan(replica.log)
+                    read_all_records(replica.log)
                 except CorruptLogError as error:
                     core.pending_work.damaged(replica, error)
                     has_found = True
@@ -99,12 +99,12 @@ class Verdict:
     def restart_damaged(self) -> None:
         """Restart brokers with offline replicas, as `kcluster status` recommends. A broker repairs
         damaged logs when it starts."""
-        for id, core in self._damaged().items():
+        for id, core in self._damaged_brokers().items():
             if any(replica.offline for replica in core.replicas.values()):
                 self.cluster.kill(id)
                 self.cluster.start(id)
 
-    def scan(
+    def record_final_logs(
         self, labels: Mapping[TopicPartition, TopicPartition], *, keeps_tombstones: bool
     ) -> None:
         """Add the records of each replica to the history, except for those of aborted transactions.
@@ -112,12 +112,12 @@ class Verdict:
         controller = self._core(COORDINATOR)
         for tp, label in labels.items():
             state = controller.image.partition(tp)
-            self.learn(label, state.topic_id)
+            self.record_removed_offsets(label, state.topic_id)
             truth = self.watch.ledger.partition(state.topic_id, tp)
             hidden = truth.transactions.hidden
             for id in state.replicas:
                 log = self._core(id).replicas[tp].log
-                records = scan(log)
+                records = read_all_records(log)
                 values = [
                     (r.offset, r.value)
                     for r in records
@@ -125,13 +125,13 @@ class Verdict:
                 ]
                 self.history.logs.setdefault(label, {})[id] = values
                 if truth.compacted is not None:
-                    left = [record_seen(record) for record in records]
-                    start = self.watch.deletions.start(state.topic_id, tp.partition)
-                    truth.compacted.check_last(
+                    left = [summarize_record(record) for record in records]
+                    start = self.watch.deletions.log_start_offset(state.topic_id, tp.partition)
+                    truth.compacted.check_last_values(
                         left, f"{tp} on broker {id}", is_strict=keeps_tombstones, start=start
                     )
 
-    def learn(self, label: TopicPartition, topic_id: bytes) -> None:
+    def record_removed_offsets(self, label: TopicPartition, topic_id: bytes) -> None:
         """Add to the history which records of a partition may be missing. The topic may have been
         deleted."""
         truth = self.watch.ledger.partition(topic_id, label)
@@ -142,18 +142,18 @@ class Verdict:
                 for at, record in records.items()
                 if at not in truth.transactions.hidden
             }
-        start = self.watch.deletions.start(topic_id, label.partition)
+        start = self.watch.deletions.log_start_offset(topic_id, label.partition)
         if start:
             self.history.deleted[label] = start
 
 
-def scan(log: Any) -> list[Record]:
+def read_all_records(log: Any) -> list[Record]:
     """All records of a log, from its log start offset on."""
     out: list[Record] = []
     offset = log.log_start_offset
     while offset < log.log_end_offset:
         data = memoryview(log.read_bytes(offset, 1 << 20, log.log_end_offset)[0])
-        for position, header in batches(data):
+        for position, header in iter_batches(data):
             records = read_records(data[position : position + header.size])
             out += [record for record in records if record.offset >= log.log_start_offset]
             offset = header.last_offset + 1

@@ -20,29 +20,36 @@ from kcluster.basics.model import (
     TopicId,
     TopicPartition,
 )
-from kcluster.check.deletions import ANY_SIZE, Deletions, passed
-from kcluster.check.invariants import Ledger, Read
-from kcluster.check.producers import producers_of
-from kcluster.check.seen import BatchSeen, Position, ProducerSeen, RecordSeen, ReplicaSeen, require
-from kcluster.check.transaction_rules import aborted_of
+from kcluster.check.deletions import ANY_SIZE, DeletionChecker, segments_below_start
+from kcluster.check.invariants import InvariantChecker, Read
+from kcluster.check.producers import producer_states
+from kcluster.check.seen import (
+    ObservedBatch,
+    ObservedPosition,
+    ObservedProducer,
+    ObservedRecord,
+    ObservedReplica,
+    require,
+)
+from kcluster.check.transaction_rules import aborted_filter_of
 from kcluster.core.broker.upkeep import RetentionDue
 from kcluster.core.cluster_clock import ClusterClock
 from kcluster.core.log.segment import LOG
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.turn import Event, Received, StoodStill
+from kcluster.core.turn import Event, ProcessStalled, Received
 from kcluster.errors import ErrorCode
 from kcluster.sim.checks.fetch_sessions import check_fetch_sessions
-from kcluster.sim.checks.peek import peek, sound_batches
+from kcluster.sim.checks.peek import intact_batch_headers, peek_batches
 from kcluster.sim.checks.turns import TurnChecks
 from kcluster.sim.clients.raw import SimClient
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.process import Asked, Process
+from kcluster.sim.process import Asked, SimProcess
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.produce import PartitionProduceResponse, ProduceRequest
-from kcluster.wire.records.batches import Record, batches, read_header, read_records
+from kcluster.wire.records.batches import Record, iter_batches, read_header, read_records
 from kcluster.wire.records.markers import read_marker
 
 COMPACTIONS_PER_CHECK = 4
@@ -55,20 +62,21 @@ BATCHES_KEPT = 1024
 UNKNOWN_TOPIC = TopicId(b"\xff" * 16)
 
 
-class Watch:
-    """Reports every change of a simulated cluster to `Ledger`, `TurnChecks` and `Deletions`."""
+class ClusterObserver:
+    """Reports every change of a simulated cluster to `InvariantChecker`, `TurnChecks` and
+    `DeletionChecker`."""
 
     def __init__(self, cluster: SimCluster) -> None:
         self.cluster = cluster
-        self.ledger = Ledger()
+        self.ledger = InvariantChecker()
         self._turn_checks = TurnChecks(cluster, self.ledger.elections)
-        self.deletions = Deletions()
+        self.deletions = DeletionChecker()
         self.keyed_topics: set[str] = set()
         """Topics that may be compacted later, so their records are compared one by one from the
         start."""
         self.response_hooks: list[Callable[[int, Message, Any], None]] = []
         """Called with (broker, request, response) for every reply that a broker sends."""
-        self._replicas: dict[tuple[int, TopicPartition], ReplicaSeen] = {}
+        self._replicas: dict[tuple[int, TopicPartition], ObservedReplica] = {}
         self._stamps: dict[int, dict[Any, object]] = {}
         """The last `replica_fingerprint` of each replica, by process."""
         self._states: dict[TopicPartition, r.PartitionChanged] = {}
@@ -80,49 +88,50 @@ class Watch:
         self._at = 0
         """The process whose turn is being checked."""
         self._unsure: dict[int, int] = {}
-        """By process, the turn in which it got `StoodStill`, until the controller has responded
+        """By process, the turn in which it got `ProcessStalled`, until the controller has responded
         that it is still a member."""
-        cluster.watchers.append(self._turned)
-        cluster.ended_hooks.append(self._ended)
+        cluster.watchers.append(self._on_turn_end)
+        cluster.ended_hooks.append(self._on_process_exit)
 
-    def client(self, client: SimClient) -> None:
-        client.leaving = self._leaving
+    def observe_client(self, client: SimClient) -> None:
+        client.leaving = self._check_response
 
     # --- processes ------------------------------------------------------------------------
 
-    def _turned(self, process: Process, events: list[Event]) -> None:
+    def _on_turn_end(self, process: SimProcess, events: list[Event]) -> None:
         self._at = process.id
-        self._turn_checks.received(process, events)
+        self._turn_checks.check_received(process, events)
         for event in events:
-            if isinstance(event, StoodStill):
+            if isinstance(event, ProcessStalled):
                 self._unsure[process.id] = process.turns
             elif (
                 isinstance(event, Received)
                 and isinstance(event.message, bus.HeartbeatReply)
-                # A reply in the same turn as `StoodStill` belongs to a heartbeat before the gap.
+                # A reply in the same turn as `ProcessStalled` belongs to a heartbeat before the
+                # gap.
                 and self._unsure.get(process.id, process.turns) < process.turns
             ):
                 del self._unsure[process.id]
         if process.id == COORDINATOR:
             self._check_controller(process, events)
         else:
-            self._turn_checks.broker(process, process.core, events)
+            self._turn_checks.check_broker(process, process.core, events)
             self._check_broker(process)
             if not process.died_in_turn:
                 check_fetch_sessions(process.core)
             if any(isinstance(event, RetentionDue) and not event.rest for event in events):
                 self._check_disk(process, process.core)
 
-    def _ended(self, process: Process, reason: str) -> None:
+    def _on_process_exit(self, process: SimProcess, reason: str) -> None:
         self.ledger.running.pop(process.id, None)
-        self._turn_checks.ended(process)
+        self._turn_checks.forget_process(process)
         self._unsure.pop(process.id, None)
-        self.deletions.ended(process.id)
+        self.deletions.on_broker_exit(process.id)
         self._images.pop(process.id, None)
         for replica in self._stamps.pop(process.id, ()):
             self._replicas.pop((process.id, replica.tp), None)
 
-    def _check_broker(self, process: Process) -> None:
+    def _check_broker(self, process: SimProcess) -> None:
         core: Any = process.core
         self.ledger.running[process.id] = process.incarnation
         if process.was_damaged:
@@ -130,26 +139,26 @@ class Watch:
         id = process.id
         stamps = self._stamps.setdefault(id, {})
         for tp, replica in core.replicas.items():
-            stamp = stamp_of(replica)
+            stamp = replica_fingerprint(replica)
             if stamps.get(replica) == stamp:
                 continue
             if replica not in stamps:
                 # A new replica must not be compared with a deleted one of the same name.
-                self._forget_gone(id, core, stamps)
+                self._forget_deleted_replicas(id, core, stamps)
             stamps[replica] = stamp
             if replica.state is None and not replica.offline:
                 continue  # The log is open, but the broker has no metadata for it yet.
             key = id, tp
             is_keyed = tp.topic in self.keyed_topics
             is_first = key not in self._replicas
-            seen = replica_seen(process, tp, replica, is_keyed=is_keyed, is_first=is_first)
+            seen = observe_replica(process, tp, replica, is_keyed=is_keyed, is_first=is_first)
             if seen is None:
                 # The log has gone offline in this turn, so its last state was not checked.
                 before = self._replicas.pop(key, None)
                 if before is not None and before.is_leader:
                     # But followers and clients may have got its new high watermark before that.
                     last = replace(before, high_watermark=replica.log.high_watermark)
-                    self.ledger.leader_failed(last, reader(replica.log, last))
+                    self.ledger.on_leader_log_failed(last, batch_reader(replica.log, last))
                 self.ledger.partition(bytes(replica.topic_id), tp).replicas.pop(id, None)
                 if before is not None and replica.offline:
                     # But a consumer may have got its new log start offset: as in Kafka, consumers
@@ -160,15 +169,15 @@ class Watch:
                 continue
             if self._replicas.get(key) != seen:
                 self._replicas[key] = seen
-                self._turn_checks.replica(process, replica)
-                self.ledger.replica(seen, reader(replica.log, seen))
+                self._turn_checks.check_replica(process, replica)
+                self.ledger.check_replica(seen, batch_reader(replica.log, seen))
             # Check this even when only the replica's membership in the ISR has changed.
             self._check_log_start(process, seen)
         if len(stamps) > len(core.replicas):
-            self._forget_gone(id, core, stamps)
+            self._forget_deleted_replicas(id, core, stamps)
         self._check_image(process, core.image)
 
-    def _check_disk(self, process: Process, core: Any) -> None:
+    def _check_disk(self, process: SimProcess, core: Any) -> None:
         """Check the segments on disk after a broker has started a retention check."""
         if not core.has_image or core.state.is_closing or process.died_in_turn:
             return
@@ -176,13 +185,15 @@ class Watch:
             (tp, bytes(replica.topic_id), base)
             for tp, replica in core.replicas.items()
             if replica.log.log_start_offset and not replica.offline
-            for base in passed(
-                replica.log.log_start_offset, replica.log.log_end_offset, segment_files(replica.log)
+            for base in segments_below_start(
+                replica.log.log_start_offset,
+                replica.log.log_end_offset,
+                segment_base_offsets(replica.log),
             )
         }
-        self.deletions.looked(process.id, kept)
+        self.deletions.check_old_segments(process.id, kept)
 
-    def _forget_gone(self, id: int, core: Any, stamps: dict[Any, object]) -> None:
+    def _forget_deleted_replicas(self, id: int, core: Any, stamps: dict[Any, object]) -> None:
         """Forget replicas that were deleted, so that new ones of the same name are not compared
         with them."""
         for replica in [known for known in stamps if core.replicas.get(known.tp) is not known]:
@@ -193,28 +204,28 @@ class Watch:
     def _newest_clock(self) -> ClusterClock:
         """The cluster's clock as the process knows it that has applied most of its jumps. A leader
         may know a jump before its followers, which delete what it has deleted."""
-        images = (process.see("image") for process in self.cluster.processes.values())
+        images = (process.core_attribute("image") for process in self.cluster.processes.values())
         clocks: Iterator[ClusterClock] = (image.clock for image in images if image is not None)
         return max(clocks, key=lambda clock: clock.ahead_ms)
 
-    def _check_log_start(self, process: Process, seen: ReplicaSeen) -> None:
+    def _check_log_start(self, process: SimProcess, seen: ObservedReplica) -> None:
         truth = self.ledger.partition(seen.topic_id, seen.tp)
         state = truth.state
-        self.deletions.start_moved(
+        self.deletions.check_log_start(
             seen, truth.committed, process.wall_ms,
             is_counted_on=state is not None and process.id in (*state.isr, *state.elr),
             has_lost=process.restart == "lossy" or process.was_damaged,
             clock=self._newest_clock(),
         )  # fmt: skip
 
-    def _check_image(self, process: Process, image: ClusterImage) -> None:
+    def _check_image(self, process: SimProcess, image: ClusterImage) -> None:
         if self._images.get(process.id) == image.next_offset:
             return
         self._images[process.id] = image.next_offset
         digest = zlib.crc32(r.encode_all(image.records()))
-        self.ledger.image(f"process {process.id}", image.next_offset, digest)
+        self.ledger.check_image(f"process {process.id}", image.next_offset, digest)
 
-    def _check_controller(self, process: Process, events: list[Event]) -> None:
+    def _check_controller(self, process: SimProcess, events: list[Event]) -> None:
         core: Any = process.core
         image: ClusterImage = core.image
         self._topic_ids = image.topic_names
@@ -225,7 +236,7 @@ class Watch:
             self.ledger.controller_restarted()
         if core.log.committed_offset:
             self._check_image(process, core.log.image)
-        alive = frozenset(broker.id for broker in image.alive())
+        alive = frozenset(broker.id for broker in image.alive_brokers())
         # A broker may join an ISR and be fenced later in the same turn. It keeps its place in the
         # ISR while the cluster starts.
         was_alive, self._alive = self._alive, alive
@@ -237,11 +248,11 @@ class Watch:
             for topic in image.topics.values()
             for index, state in topic.partitions.items()
         }
-        self._turn_checks.controller(core, events, before, states, registered)
+        self._turn_checks.check_controller(core, events, before, states, registered)
         for tp, state in states.items():
             if before.get(tp) is not state:
                 self._states[tp] = state
-                self.ledger.partition_state(tp, state, alive | was_alive)
+                self.ledger.check_partition_state(tp, state, alive | was_alive)
 
     # --- for other parts of the simulator -------------------------------------------------
 
@@ -269,12 +280,12 @@ class Watch:
         replica = self.cluster.processes[broker].replica(tp)
         if replica is None or offset < 0:
             return False
-        batch = self.ledger.partition(bytes(replica.topic_id), tp).at(offset)
+        batch = self.ledger.partition(bytes(replica.topic_id), tp).batch_at(offset)
         return batch is not None and batch.leader_epoch < replica.leader_epoch
 
     # --- clients --------------------------------------------------------------------------
 
-    def _topic_id(self, tp: TopicPartition, topic_id: bytes) -> bytes:
+    def _resolve_topic_id(self, tp: TopicPartition, topic_id: bytes) -> bytes:
         """The id of the topic that a request is about; UNKNOWN_TOPIC when the replica no longer
         exists."""
         if topic_id != ZERO_TOPIC_ID:
@@ -282,7 +293,7 @@ class Watch:
         replica = self.cluster.processes[self._at].replica(tp)
         return bytes(replica.topic_id) if replica is not None else UNKNOWN_TOPIC
 
-    def _leaving(self, request: Message, response: Any, which: Asked) -> None:
+    def _check_response(self, request: Message, response: Any, which: Asked) -> None:
         """Check a response of the process whose turn has just ended."""
         self._turn_checks.check_response(self._at, request, response, which)
         for hook in self.response_hooks:
@@ -293,8 +304,12 @@ class Watch:
                     continue
                 self._check_membership(which)
                 if request.acks == -1 and result.base_offset >= 0:
-                    count = sum(header.record_count for _, header in batches(memoryview(records)))
-                    self.ledger.acknowledged(tp, result.base_offset, count, self._topic_id(tp, id))
+                    count = sum(
+                        header.record_count for _, header in iter_batches(memoryview(records))
+                    )
+                    self.ledger.check_produce_response(
+                        tp, result.base_offset, count, self._resolve_topic_id(tp, id)
+                    )
         elif isinstance(request, FetchRequest) and response.responses:
             wanted = request.topics[0]
             tp = TopicPartition(wanted.topic, wanted.partitions[0].partition)
@@ -302,12 +317,12 @@ class Watch:
             if result.error_code == ErrorCode.NONE and result.records:
                 self._check_membership(which)
                 is_committed = request.isolation_level == READ_COMMITTED
-                topic_id = self._topic_id(tp, wanted.topic_id)
-                truth = self.ledger.named(tp, topic_id)
+                topic_id = self._resolve_topic_id(tp, wanted.topic_id)
+                truth = self.ledger.find_partition(tp, topic_id)
                 has_keys = truth is not None and truth.compacted is not None
-                seen = list(batches_seen(memoryview(bytes(result.records)), has_keys))
-                self.ledger.consumed(
-                    tp, seen, topic_id, aborted_of(result) if is_committed else None
+                seen = list(summarize_batches(memoryview(bytes(result.records)), has_keys))
+                self.ledger.check_fetch_response(
+                    tp, seen, topic_id, aborted_filter_of(result) if is_committed else None
                 )
 
     def _check_membership(self, which: Asked) -> None:
@@ -332,8 +347,8 @@ def partition_responses(
             yield tp, topic.topic_id, data.records, result
 
 
-def stamp_of(replica: Any) -> object:
-    """A value that changes whenever `replica_seen` may change. It is cheaper to compute."""
+def replica_fingerprint(replica: Any) -> object:
+    """A value that changes whenever `observe_replica` may change. It is cheaper to compute."""
     log, leader = replica.log, replica.leader
     if log is None:
         return None
@@ -346,21 +361,21 @@ def stamp_of(replica: Any) -> object:
     )  # fmt: skip
 
 
-def replica_seen(
-    process: Process,
+def observe_replica(
+    process: SimProcess,
     tp: TopicPartition,
     replica: Any,
     *,
     is_keyed: bool = False,
     is_first: bool = False,
-) -> ReplicaSeen | None:
+) -> ObservedReplica | None:
     """The state of a replica for the checks; None when it is offline. With `is_keyed`, it is
     checked like a compacted one. `is_first` is set for the first report since its log was
     opened."""
     if replica.offline or replica.log is None or replica.state is None:
         return None
     log, leader = replica.log, replica.leader
-    return ReplicaSeen(
+    return ObservedReplica(
         broker=process.id,
         incarnation=process.incarnation,
         tp=tp,
@@ -378,33 +393,35 @@ def replica_seen(
         size_bytes=log.size_bytes,
         flushed_end=log.flushed_end,
         partition_epoch=leader.partition_epoch if leader is not None else -1,
-        positions=_positions(process.id, leader) if leader is not None else (),
-        producers_end=_producers_end(log),
-        producers=_producers(log) if is_first else None,
-        producers_in_log=producers_of(sound_batches(log)) if is_first else {},
+        positions=_replica_positions(process.id, leader) if leader is not None else (),
+        producers_end=_producer_state_end(log),
+        producers=_producer_states(log) if is_first else None,
+        producers_in_log=producer_states(intact_batch_headers(log)) if is_first else {},
         last_stable_offset=log.last_stable_offset,
         open_transactions=dict(log.producers.transactions.open),
         is_settled=not process.died_in_turn,
     )
 
 
-def segment_files(log: Any) -> list[int]:
+def segment_base_offsets(log: Any) -> list[int]:
     """The base offsets of the segments on disk, in order."""
     names = log.files.list(log.directory)
     return [int(name.removesuffix(LOG)) for name in names if name.endswith(LOG)]
 
 
-def _positions(me: int, leader: Any) -> tuple[Position, ...]:
+def _replica_positions(me: int, leader: Any) -> tuple[ObservedPosition, ...]:
     return (
-        Position(me, 0, leader.position, True),
+        ObservedPosition(me, 0, leader.position, True),
         *(
-            Position(id, follower.incarnation, follower.log_end, follower.stream is not None)
+            ObservedPosition(
+                id, follower.incarnation, follower.log_end, follower.stream is not None
+            )
             for id, follower in leader.followers.items()
         ),
     )
 
 
-def _producers_end(log: Any) -> int:
+def _producer_state_end(log: Any) -> int:
     """The exclusive end of the newest batch in the producer state.
 
     The producer state also has batches that are staged and not written yet, which matters when the
@@ -413,31 +430,31 @@ def _producers_end(log: Any) -> int:
     return end if end > log.log_end_offset else min(end, log.written_end)
 
 
-def _producers(log: Any) -> dict[int, ProducerSeen]:
+def _producer_states(log: Any) -> dict[int, ObservedProducer]:
     return {
-        id: ProducerSeen(epoch, tuple(batch[3] for batch in batches))
+        id: ObservedProducer(epoch, tuple(batch[3] for batch in batches))
         for id, (epoch, batches) in log.producers.view().items()
     }
 
 
-def reader(log: Any, seen: ReplicaSeen) -> Read:
+def batch_reader(log: Any, seen: ObservedReplica) -> Read:
     """Return a function that reads the batches of a replica, with their records if it is
     compacted."""
-    return lambda start, end: batches_of(log, start, end, has_keys=seen.is_compacted)
+    return lambda start, end: read_log_batches(log, start, end, has_keys=seen.is_compacted)
 
 
-def batches_of(
+def read_log_batches(
     log: Any, start: int, end: int, *, has_keys: bool | None = None
-) -> Iterator[BatchSeen]:
+) -> Iterator[ObservedBatch]:
     """Read the batches of a log between two offsets from its files. With `has_keys`, they contain
     their records."""
     if has_keys is None:
         has_keys = log.config.is_compacted
     while start < end:
-        data = peek(log, start, 1 << 20, end)
+        data = peek_batches(log, start, 1 << 20, end)
         if not data and has_keys:
             # `end` may be an old high watermark, inside a batch that compaction has emptied.
-            data = peek(log, start, 1, log.written_end)
+            data = peek_batches(log, start, 1, log.written_end)
             first = read_header(data)
             is_beyond = not first.record_count and first.base_offset <= start < end
             require(
@@ -446,22 +463,22 @@ def batches_of(
             )  # fmt: skip
             return
         require(bool(data), "INV-15", "offsets have no gaps", f"no record at {start} in {log.tp}")
-        for batch in batches_seen(memoryview(data), has_keys):
+        for batch in summarize_batches(memoryview(data), has_keys):
             if batch.last_offset >= start:
                 yield batch
             start = max(start, batch.last_offset + 1)
 
 
-def batches_seen(data: memoryview, has_keys: bool) -> Iterator[BatchSeen]:
+def summarize_batches(data: memoryview, has_keys: bool) -> Iterator[ObservedBatch]:
     """Decode batches. With `has_keys`, they contain their records."""
-    for position, header in batches(data):
-        yield _batch_seen(bytes(data[position : position + header.size]), has_keys)
+    for position, header in iter_batches(data):
+        yield _summarize_batch(bytes(data[position : position + header.size]), has_keys)
 
 
 @functools.lru_cache(maxsize=BATCHES_KEPT)
-def _batch_seen(whole: bytes, has_keys: bool) -> BatchSeen:
+def _summarize_batch(whole: bytes, has_keys: bool) -> ObservedBatch:
     header = read_header(whole)
-    return BatchSeen(
+    return ObservedBatch(
         header.base_offset,
         header.last_offset,
         header.leader_epoch,
@@ -470,14 +487,14 @@ def _batch_seen(whole: bytes, has_keys: bool) -> BatchSeen:
         header.producer_epoch,
         header.base_sequence,
         header.max_timestamp,
-        tuple(record_seen(record) for record in read_records(whole)) if has_keys else (),
+        tuple(summarize_record(record) for record in read_records(whole)) if has_keys else (),
         header.attributes,
         read_marker(whole) if header.is_control else None,
     )
 
 
-def record_seen(record: Record) -> RecordSeen:
+def summarize_record(record: Record) -> ObservedRecord:
     parts = (record.timestamp, record.value, list(record.headers))
     digest = zlib.crc32(repr(parts).encode())
     value, headers = record.value, tuple(record.headers)
-    return RecordSeen(record.offset, record.key, digest, value is None, value, headers)
+    return ObservedRecord(record.offset, record.key, digest, value is None, value, headers)

@@ -9,7 +9,7 @@ from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kcluster.core.metadata.quotas import Entity
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Step, Task
+from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, SimClient, SimRequest, Sleep, Step, Task
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import alter_client_quotas_request as aq
 from kcluster.wire.messages import alter_partition_reassignments as apr
@@ -45,7 +45,9 @@ def create_topic(
         ],
     )
     request = ct.CreateTopicsRequest(topics=[creatable], timeout_ms=3000)
-    return (yield from _until(client, request, 7, "topics", ErrorCode.TOPIC_ALREADY_EXISTS))
+    return (
+        yield from _retry_until_done(client, request, 7, "topics", ErrorCode.TOPIC_ALREADY_EXISTS)
+    )
 
 
 def delete_topic(client: SimClient, topic: str, topic_id: TopicId | None = None) -> Task:
@@ -56,14 +58,14 @@ def delete_topic(client: SimClient, topic: str, topic_id: TopicId | None = None)
     else:
         state, gone = dt.DeleteTopicState(topic_id=topic_id), ErrorCode.UNKNOWN_TOPIC_ID
     request = dt.DeleteTopicsRequest(topics=[state], timeout_ms=3000)
-    return (yield from _until(client, request, 6, "responses", gone))
+    return (yield from _retry_until_done(client, request, 6, "responses", gone))
 
 
 def grow_topic(client: SimClient, topic: str, count: int) -> Task:
     """Add partitions, and repeat the request until the topic has `count`."""
     wanted = cp.CreatePartitionsTopic(name=topic, count=count, assignments=None)
     request = cp.CreatePartitionsRequest(topics=[wanted], timeout_ms=3000)
-    yield from _until(client, request, 3, "results", ErrorCode.INVALID_PARTITIONS)
+    yield from _retry_until_done(client, request, 3, "results", ErrorCode.INVALID_PARTITIONS)
 
 
 def alter_config(
@@ -71,13 +73,15 @@ def alter_config(
 ) -> Task:
     """Change a config of a topic or of another `kind` of resource, and repeat the request until it
     succeeds. None restores the default."""
-    request = ic.IncrementalAlterConfigsRequest(resources=[_resource(kind, owner, [name], value)])
-    code = yield from _until(client, request, 1, "responses", ErrorCode.INVALID_CONFIG)
+    request = ic.IncrementalAlterConfigsRequest(
+        resources=[_config_resource(kind, owner, [name], value)]
+    )
+    code = yield from _retry_until_done(client, request, 1, "responses", ErrorCode.INVALID_CONFIG)
     if code == ErrorCode.INVALID_CONFIG:
         client.unexpected_errors.append(f"{owner}: {name}={value} was refused")
 
 
-def _resource(
+def _config_resource(
     kind: int, owner: str, names: list[str], value: str | None
 ) -> ic.AlterConfigsResource:
     """Build a resource that sets these configs to one value, or deletes them when that is None."""
@@ -93,7 +97,7 @@ def alter_quota(client: SimClient, entity: Entity, key: str, value: float | None
     parts = [aq.EntityData(entity_type=kind, entity_name=name) for kind, name in entity]
     change = aq.OpData(key=key, value=value or 0.0, remove=value is None)
     request = aq.AlterClientQuotasRequest(entries=[aq.EntryData(entity=parts, ops=[change])])
-    code = yield from _until(client, request, 1, "entries", ErrorCode.INVALID_REQUEST)
+    code = yield from _retry_until_done(client, request, 1, "entries", ErrorCode.INVALID_REQUEST)
     if code == ErrorCode.INVALID_REQUEST:
         client.unexpected_errors.append(f"{key}={value} of {entity} was refused")
 
@@ -106,7 +110,7 @@ def reassign(
     partition = apr.ReassignablePartition(partition_index=tp.partition, replicas=replicas)
     topic = apr.ReassignableTopic(name=tp.topic, partitions=[partition])
     request = apr.AlterPartitionReassignmentsRequest(timeout_ms=2000, topics=[topic])
-    response = yield Call(client.some_broker(), request, 1, 3000)
+    response = yield SimRequest(client.random_broker(), request, 1, 3000)
     if response is None:
         return None
     if response.error_code:
@@ -114,18 +118,20 @@ def reassign(
     return ErrorCode(response.responses[0].partitions[0].error_code)
 
 
-def throttle(client: SimClient, topic: str, rate: int | None) -> Generator[Step, Any, bool]:
+def throttle_replication(
+    client: SimClient, topic: str, rate: int | None
+) -> Generator[Step, Any, bool]:
     """Throttle the replication of `topic` to `rate` bytes a second, or end the throttle when
     `rate` is None. The request is sent once. Returns whether there was a reply."""
     rates = [f"{side}.replication.throttled.rate" for side in ("follower", "leader")]
     replicas = [f"{side}.replication.throttled.replicas" for side in ("follower", "leader")]
     which, limit = (None, None) if rate is None else ("*", str(rate))
     resources = [
-        _resource(TOPIC_RESOURCE, topic, replicas, which),
-        _resource(BROKER_RESOURCE, "", rates, limit),
+        _config_resource(TOPIC_RESOURCE, topic, replicas, which),
+        _config_resource(BROKER_RESOURCE, "", rates, limit),
     ]
     request = ic.IncrementalAlterConfigsRequest(resources=resources)
-    response = yield Call(client.some_broker(), request, 1, 3000)
+    response = yield SimRequest(client.random_broker(), request, 1, 3000)
     if response is None:
         return False
     if any(result.error_code == ErrorCode.INVALID_CONFIG for result in response.responses):
@@ -133,14 +139,14 @@ def throttle(client: SimClient, topic: str, rate: int | None) -> Generator[Step,
     return True
 
 
-def _until(
+def _retry_until_done(
     client: SimClient, request: Message, version: int, results: str, final: ErrorCode
 ) -> Generator[Step, Any, int]:
     """Send the request to one broker after another, until it succeeds or fails with the error
     `final`. Returns the error code. `results` is the name of the reply's list of results, which has
     one item."""
     while True:
-        response = yield Call(client.some_broker(), request, version)
+        response = yield SimRequest(client.random_broker(), request, version)
         if response is not None:
             code: int = getattr(response, results)[0].error_code
             if code in (ErrorCode.NONE, final):
@@ -156,7 +162,7 @@ def delete_records(
     wanted = dr.DeleteRecordsPartition(partition_index=tp.partition, offset=offset)
     topic = dr.DeleteRecordsTopic(name=tp.topic, partitions=[wanted])
     request = dr.DeleteRecordsRequest(topics=[topic], timeout_ms=2000)
-    response = yield Call(leader, request, 2, 3000)
+    response = yield SimRequest(leader, request, 2, 3000)
     if response is None:
         return -1
     result = response.topics[0].partitions[0]

@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Generic, Protocol, TypeVar
 
-from kcluster.client_core.exchange import Exchange, Outgoing, Timeouts
-from kcluster.sim.clients.raw import Call, SimClient
+from kcluster.client_core.exchange import Exchange, OutgoingRequest, Timeouts
+from kcluster.sim.clients.raw import SimClient, SimRequest
 from kcluster.sim.scheduler import MS
 from kcluster.wire.codec.message import Message
 
@@ -26,7 +26,7 @@ OnResponse = Callable[[Any, bool], Any]
 the response that the state machine gets."""
 
 
-class Core(Protocol):
+class SimClientCore(Protocol):
     exchange: Exchange
 
     def tick(self, now_ms: int) -> None: ...
@@ -34,10 +34,10 @@ class Core(Protocol):
     def next_deadline(self) -> int | None: ...
 
 
-C = TypeVar("C", bound=Core)
+C = TypeVar("C", bound=SimClientCore)
 
 
-class Application(Generic[C]):
+class SimApplication(Generic[C]):
     def __init__(self, client: SimClient) -> None:
         self.client = client
         self.core: C | None = None
@@ -51,44 +51,44 @@ class Application(Generic[C]):
     def _now_ms(self) -> int:
         return self.client.cluster.now_ms
 
-    def _exchange(self) -> Exchange:
+    def _new_exchange(self) -> Exchange:
         brokers = list(self.client.cluster.broker_ids)
         self._random.shuffle(brokers)
         return Exchange(brokers, Timeouts(request_ms=3_000, backoff_ms=20, topic_ms=1 << 40))
 
     # --- for subclasses ---------------------------------------------------------------------
 
-    def _work(self, core: C) -> None:
+    def _process_results(self, core: C) -> None:
         """Handle the results of the state machine. Called after each event."""
 
-    def _observe(self, outgoing: Outgoing) -> OnResponse:
+    def _on_request_sent(self, outgoing: OutgoingRequest) -> OnResponse:
         """Observe a request that is being sent, and return the callback for its response."""
         return lambda response, is_old: response
 
-    def _is_old(self, outgoing: Outgoing) -> bool:
+    def _may_be_stale(self, outgoing: OutgoingRequest) -> bool:
         """Whether the response that arrives now may be stale, because another broker has become the
         coordinator."""
         return False
 
-    def _late_ms(self, request: Message) -> int:
-        """Return how long the request is delayed before it is sent: see `Call.late_ms`."""
+    def _send_delay_ms(self, request: Message) -> int:
+        """Return how long the request is delayed before it is sent: see `SimRequest.late_ms`."""
         return 0
 
     # --- the process ------------------------------------------------------------------------
 
     def die(self) -> None:
         """Kill the program, as SIGKILL does."""
-        self.client.cluster.note(f"{self.client.name} dies")
+        self.client.cluster.log_line(f"{self.client.name} dies")
         self.core = None
         self.client.hang_up()
 
-    def _stand_still(self) -> None:
+    def _pause(self) -> None:
         self._missed = []
-        self.client.cluster.note(f"{self.client.name} stands still")
+        self.client.cluster.log_line(f"{self.client.name} stands still")
 
-    def _wake(self) -> None:
+    def _resume(self) -> None:
         """Resume after a pause. Timers run first, and then the responses that arrived meanwhile."""
-        self.client.cluster.note(f"{self.client.name} goes on")
+        self.client.cluster.log_line(f"{self.client.name} goes on")
         missed, self._missed = self._missed or [], None
         self._tick()
         for deliver in missed:
@@ -101,21 +101,21 @@ class Application(Generic[C]):
         core = self.core
         if core is None:
             return
-        self._work(core)
+        self._process_results(core)
         while core.exchange.outgoing:
             outgoing, core.exchange.outgoing = core.exchange.outgoing, []
             for request in outgoing:
                 self._send(core, request)
         deadline = core.next_deadline()
         if deadline is not None:
-            self._tick_by(max(deadline, self._now_ms + 1))
+            self._schedule_tick(max(deadline, self._now_ms + 1))
 
-    def _tick_by(self, at_ms: int) -> None:
+    def _schedule_tick(self, at_ms: int) -> None:
         if self._tick_at_ms is None or at_ms < self._tick_at_ms:
             self._tick_at_ms = at_ms
-            self.client.cluster.scheduler.at(at_ms * MS, lambda: self._timer(at_ms))
+            self.client.cluster.scheduler.at(at_ms * MS, lambda: self._on_timer(at_ms))
 
-    def _timer(self, at_ms: int) -> None:
+    def _on_timer(self, at_ms: int) -> None:
         if self._tick_at_ms == at_ms:
             self._tick_at_ms = None
         if self._missed is None:
@@ -125,25 +125,26 @@ class Application(Generic[C]):
         core = self.core
         if core is not None:
             core.tick(self._now_ms)
-            for connection in core.exchange.take_silent():
-                self.client.drop(connection)
+            for connection in core.exchange.take_timed_out_connections():
+                self.client.disconnect(connection)
             self._advance()
 
-    def _send(self, core: C, outgoing: Outgoing) -> None:
-        on_response = self._observe(outgoing)
+    def _send(self, core: C, outgoing: OutgoingRequest) -> None:
+        on_response = self._on_request_sent(outgoing)
 
-        def handle(response: Any, is_old: bool) -> None:
+        def handle_response(response: Any, is_old: bool) -> None:
             if self._missed is not None:
-                self._missed.append(lambda: handle(response, is_old))
+                self._missed.append(lambda: handle_response(response, is_old))
             elif self.core is core:
                 response = on_response(response, is_old)
-                core.exchange.arrived(outgoing.correlation, response, self._now_ms)
+                core.exchange.on_response(outgoing.correlation, response, self._now_ms)
                 self._advance()
 
         self.client.call(
-            Call(
+            SimRequest(
                 outgoing.broker_id, outgoing.request, outgoing.version, NO_END_MS,
-                has_response=outgoing.response is not None, late_ms=self._late_ms(outgoing.request),
+                has_response=outgoing.response is not None,
+                late_ms=self._send_delay_ms(outgoing.request),
             ),
-            lambda response: handle(response, self._is_old(outgoing)),
+            lambda response: handle_response(response, self._may_be_stale(outgoing)),
         )  # fmt: skip

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from kcluster.basics.model import READ_COMMITTED, ZERO_TOPIC_ID, TopicPartition
-from kcluster.check.transaction_rules import aborted_of
+from kcluster.check.transaction_rules import aborted_filter_of
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Step, Task
+from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, SimClient, SimRequest, Sleep, Step, Task
 from kcluster.wire.messages import fetch as f
 from kcluster.wire.messages import list_offsets as lo
-from kcluster.wire.records.batches import batches, read_records
+from kcluster.wire.records.batches import iter_batches, read_records
 from kcluster.wire.records.markers import read_marker
 
 EARLIEST_TIMESTAMP = -2
@@ -27,7 +27,7 @@ LATEST_TIMESTAMP = -1
 
 
 @dataclass(slots=True)
-class Consumer:
+class SimConsumer:
     """Reads one partition in order, from its start or, with `is_from_latest`, from its end."""
 
     client: SimClient
@@ -56,17 +56,21 @@ class Consumer:
             if leader < 0:
                 return
             source = leader if self.reads_from < 0 else self.reads_from
-            response = yield Call(source, self.request(), self.version, 3000)
+            response = yield SimRequest(source, self.build_fetch_request(), self.version, 3000)
             is_failed = response is None or response.error_code
             if not is_failed and not response.responses:
                 continue  # The consumer is over its quota.
-            yield from self.take(None if is_failed else response.responses[0].partitions[0], leader)
+            yield from self.handle_partition_data(
+                None if is_failed else response.responses[0].partitions[0], leader
+            )
 
-    def take(self, result: f.PartitionData | None, leader: int) -> Generator[Step, Any, None]:
+    def handle_partition_data(
+        self, result: f.PartitionData | None, leader: int
+    ) -> Generator[Step, Any, None]:
         """Act on the partition's part of a response. None stands for a request that has failed."""
         if result is not None and result.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
             self.reads_from = -1
-            yield from self._reset(leader)
+            yield from self._reset_position(leader)
         elif result is None or result.error_code:
             self.client.forget_leader(self.tp)
             self.reads_from = -1
@@ -76,7 +80,7 @@ class Consumer:
         else:
             self._consume_batches(result)
 
-    def request(self) -> f.FetchRequest:
+    def build_fetch_request(self) -> f.FetchRequest:
         partition = f.FetchPartition(
             partition=self.tp.partition,
             fetch_offset=self.position,
@@ -96,7 +100,7 @@ class Consumer:
             isolation_level=READ_COMMITTED if self.is_committed else 0,
         )
 
-    def _reset(self, leader: int) -> Generator[Step, Any, None]:
+    def _reset_position(self, leader: int) -> Generator[Step, Any, None]:
         """Continue at the log start after OFFSET_OUT_OF_RANGE.
 
         The error is correct only when the records at the position were deleted. A previous leader
@@ -129,7 +133,7 @@ class Consumer:
         fails."""
         wanted = lo.ListOffsetsPartition(partition_index=self.tp.partition, timestamp=timestamp)
         topic = lo.ListOffsetsTopic(name=self.tp.topic, partitions=[wanted])
-        response = yield Call(leader, lo.ListOffsetsRequest(replica_id=-1, topics=[topic]), 7)
+        response = yield SimRequest(leader, lo.ListOffsetsRequest(replica_id=-1, topics=[topic]), 7)
         if response is None:
             return -1
         result = response.topics[0].partitions[0]
@@ -137,16 +141,16 @@ class Consumer:
 
     def _consume_batches(self, response: f.PartitionData) -> None:
         fresh = []
-        aborted = aborted_of(response)
+        aborted = aborted_filter_of(response)
         data = memoryview(bytes(response.records or b""))
-        for position, header in batches(data):
+        for position, header in iter_batches(data):
             whole = data[position : position + header.size]
             marker = read_marker(whole) if header.is_control else None
-            for record in () if aborted.hides(header, marker) else read_records(whole):
+            for record in () if aborted.skips_batch(header, marker) else read_records(whole):
                 if record.offset >= self.position:
                     if record.value is not None:
                         fresh.append((record.offset, bytes(record.value)))
                     self.position = record.offset + 1
             # Compaction may have removed the last records of a batch, or all of them.
             self.position = max(self.position, header.last_offset + 1)
-        self.client.history.poll(self.client.name, self.label or self.tp, fresh)
+        self.client.history.record_poll(self.client.name, self.label or self.tp, fresh)

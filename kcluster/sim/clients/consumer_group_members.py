@@ -10,26 +10,26 @@ from collections.abc import Sequence
 from typing import Any
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.groups import Committed
+from kcluster.check.groups import CommitAttempt
 from kcluster.client_core.consumer_membership import JOINS
-from kcluster.client_core.exchange import Outgoing
+from kcluster.client_core.exchange import OutgoingRequest
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore
 from kcluster.client_core.membership import CONSUMER, MembershipSettings
 from kcluster.errors import ErrorCode
 from kcluster.sim.clients.application import OnResponse
 from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
-from kcluster.sim.clients.group_members import Coordinators, GroupMember, GroupPlan
+from kcluster.sim.clients.group_members import CoordinatorTracker, GroupPlan, SimGroupMember
 from kcluster.sim.clients.raw import SimClient
 from kcluster.wire.messages import consumer_group_heartbeat as h
 
 
-class ConsumerGroupMember(GroupMember):
+class ConsumerGroupMember(SimGroupMember):
     def __init__(
         self,
         client: SimClient,
         plan: ConsumerGroupPlan,
         topics: list[str],
-        coordinators: Coordinators,
+        coordinators: CoordinatorTracker,
         instance_id: str | None,
     ) -> None:
         terms = GroupPlan(plan.group, plan.members, plan.classic_assignor, plan.restless * 5)
@@ -42,7 +42,7 @@ class ConsumerGroupMember(GroupMember):
         when its response arrived.
         """
 
-    def _membership(self) -> MembershipSettings:
+    def _membership_settings(self) -> MembershipSettings:
         return MembershipSettings(
             session_ms=self._random.choice([1_500, 3_000]),
             rebalance_ms=4_000,
@@ -58,7 +58,7 @@ class ConsumerGroupMember(GroupMember):
             # A static member cannot come back before the session of its killed process has expired.
             super()._report_problems(core)
 
-    def _observe(self, outgoing: Outgoing) -> OnResponse:
+    def _on_request_sent(self, outgoing: OutgoingRequest) -> OnResponse:
         request = outgoing.request
         if (
             self._pattern is not None
@@ -68,46 +68,50 @@ class ConsumerGroupMember(GroupMember):
             # Other clients can subscribe with a regular expression.
             request.subscribed_topic_names = None
             request.subscribed_topic_regex = self._pattern
-        return super()._observe(outgoing)
+        return super()._on_request_sent(outgoing)
 
     @property
-    def _id(self) -> str:
+    def _member_id(self) -> str:
         assert self.core is not None
         return self.core.membership.member_id
 
     def _record_assignment(self, event: Assigned) -> None:
         assert self.core is not None
         history, generation = self._history, event.generation
-        self.client.cluster.note(f"{self._id} epoch {generation}: {list(event.partitions)}")
+        self.client.cluster.log_line(
+            f"{self._member_id} epoch {generation}: {list(event.partitions)}"
+        )
         # A restarted static member keeps its epoch, so it counts as the same member.
-        who = self._instance_id or self._id
+        who = self._instance_id or self._member_id
         topics = self.core.exchange.topics
         for tp in event.partitions:
             asked, responded = self._assigned_between[topics[tp.topic].topic_id, tp.partition]
-            history.assigned(self.plan.group, generation, who, [tp], asked)
-            history.ownership.given(self._group_partition(tp), self._id, asked, responded)
+            history.record_assignment(self.plan.group, generation, who, [tp], asked)
+            history.ownership.record_assignment(
+                self._group_partition(tp), self._member_id, asked, responded
+            )
 
     def _record_revocation(self, partitions: Sequence[TopicPartition]) -> None:
         for tp in partitions:
-            self._history.ownership.revoked(self._group_partition(tp), self._id)
+            self._history.ownership.record_revocation(self._group_partition(tp), self._member_id)
 
     def _record_response(
         self,
         request: Any,
         response: Any,
         asked: int,
-        commits: dict[TopicPartition, Committed],
+        commits: dict[TopicPartition, CommitAttempt],
         is_old: bool,
     ) -> None:
         if not isinstance(response, h.ConsumerGroupHeartbeatResponse):
             super()._record_response(request, response, asked, commits, is_old)
         elif not response.error_code and self.core is not None:
-            responded = self._history.moment()
+            responded = self._history.next_moment()
             if request.member_epoch > JOINS and not is_old:
                 # A heartbeat without partitions means that the member still owns the same ones.
                 for tp in sorted(self.core.membership.owned):
-                    self._history.ownership.claimed(
-                        self._group_partition(tp), self._id, asked, responded
+                    self._history.ownership.record_claim(
+                        self._group_partition(tp), self._member_id, asked, responded
                     )
             for assigned in response.assignment.topic_partitions if response.assignment else ():
                 for index in assigned.partitions:

@@ -9,11 +9,11 @@ from collections.abc import Callable
 
 from kcluster.sim.clients.consumer_group_members import ConsumerGroupMember
 from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
-from kcluster.sim.clients.group_members import GroupLoad, GroupMember, GroupPlan
+from kcluster.sim.clients.group_members import GroupLoad, GroupPlan, SimGroupMember
 from kcluster.sim.clients.raw import SimClient
 
 
-def begin(
+def start_consumer_group(
     load: GroupLoad, plan: ConsumerGroupPlan, make_client: Callable[[str], SimClient]
 ) -> None:
     """Start the first member of the consumer protocol at once, and the others one after another.
@@ -27,5 +27,5 @@ def begin(
     terms = GroupPlan(plan.group, plan.classic, plan.classic_assignor, plan.restless)
     for number in range(plan.classic):
         client = make_client(f"{plan.group}/classic{number}")
-        classic = GroupMember(client, terms, topics, load.coordinators)
+        classic = SimGroupMember(client, terms, topics, load.coordinators)
         load.add(plan.group, classic, client.random.choice([0, client.random.randint(0, 6000)]))

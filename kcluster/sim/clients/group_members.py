@@ -2,7 +2,7 @@
 
 A member takes a few records at a time, and marks them as processed a little later. By chance it
 leaves, joins again, is killed, or is paused for a while and then continues as if it still had
-its partitions. After `settle`, all members join and stay.
+its partitions. After `stop_member_faults`, all members join and stay.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from random import Random
 from typing import Any
 
 from kcluster.basics.model import NO_EPOCH, NO_LEADER, OFFSETS_TOPIC, TopicPartition
-from kcluster.check.groups import Committed, GroupHistory
+from kcluster.check.groups import CommitAttempt, MemberHistory
 from kcluster.check.ownership import GroupPartition
 from kcluster.check.seen import require
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From
-from kcluster.client_core.exchange import Outgoing, broker_of_connection
+from kcluster.client_core.exchange import OutgoingRequest, broker_of_connection
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore
 from kcluster.client_core.membership import MembershipSettings
 from kcluster.config import Settings
@@ -34,10 +34,10 @@ from kcluster.core.traces import (
     WarningKind,
 )
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients.application import Application, OnResponse
-from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Step, Task
+from kcluster.sim.clients.application import OnResponse, SimApplication
+from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, SimClient, SimRequest, Sleep, Step, Task
 from kcluster.sim.cluster import SimCluster
-from kcluster.sim.process import Process
+from kcluster.sim.process import SimProcess
 from kcluster.sim.scheduler import MS
 from kcluster.wire.consumer_protocol import decode_assignment
 from kcluster.wire.messages import find_coordinator as fc
@@ -75,7 +75,7 @@ class GroupPlan:
         )
 
 
-class Coordinators:
+class CoordinatorTracker:
     """Knows the true coordinator of each group, which the processes learn later. With another
     `topic`, it is that of each transactional id."""
 
@@ -91,9 +91,9 @@ class Coordinators:
         self._leaders: dict[int, tuple[int, int]] = {}
         """The latest leader of each partition: (leader epoch, broker)."""
         self._processes = cluster.processes
-        cluster.listeners.append(self._traced)
+        cluster.listeners.append(self._on_trace)
 
-    def _traced(self, process: Process, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: Any) -> None:
         if isinstance(trace, BecameLeader) and trace.topic == self._topic:
             latest = self._leaders.get(trace.partition, (NO_EPOCH, NO_LEADER))
             self._leaders[trace.partition] = max(latest, (trace.leader_epoch, process.id))
@@ -117,7 +117,7 @@ class Coordinators:
         return state is not None and state.leader_epoch >= epoch
 
 
-class RemovalsAfterPauses:
+class EarlyExpiryChecker:
     """Checks that a group coordinator which was paused removes no member too early. It received no
     heartbeats in that time, so it must wait for at least the shortest session timeout."""
 
@@ -129,9 +129,9 @@ class RemovalsAfterPauses:
         """When each broker continued after a pause."""
         self._follows_expiry = False
         """Whether the last trace was of an expired session. Its rebalance is traced next."""
-        cluster.listeners.append(self._traced)
+        cluster.listeners.append(self._on_trace)
 
-    def _traced(self, process: Process, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: Any) -> None:
         now_ms = self._cluster.now_ms
         if isinstance(trace, Warned) and trace.kind == WarningKind.PROCESS_STOOD_STILL:
             self._resumed_ms[process.id] = now_ms
@@ -147,11 +147,15 @@ class RemovalsAfterPauses:
         )
 
 
-class GroupMember(Application[GroupConsumerCore]):
+class SimGroupMember(SimApplication[GroupConsumerCore]):
     """A process that is a member of a group. With each start it gets a new member id."""
 
     def __init__(
-        self, client: SimClient, plan: GroupPlan, topics: list[str], coordinators: Coordinators
+        self,
+        client: SimClient,
+        plan: GroupPlan,
+        topics: list[str],
+        coordinators: CoordinatorTracker,
     ) -> None:
         super().__init__(client)
         self.plan = plan
@@ -164,7 +168,7 @@ class GroupMember(Application[GroupConsumerCore]):
         self._starts = 0
 
     @property
-    def _history(self) -> GroupHistory:
+    def _history(self) -> MemberHistory:
         return self.client.history.groups
 
     def start(self) -> None:
@@ -175,7 +179,7 @@ class GroupMember(Application[GroupConsumerCore]):
         while not client.is_stopped:
             core = self.core
             if core is None:
-                self._begin()
+                self._join_group()
             elif core.is_out:
                 self._report_problems(core)
                 self.core = None
@@ -187,22 +191,22 @@ class GroupMember(Application[GroupConsumerCore]):
                     case "die":
                         self.die()
                     case _:
-                        self._stand_still()
+                        self._pause()
                         yield Sleep(chance.choice([300, 5_000]))
-                        self._wake()
+                        self._resume()
             yield Sleep(chance.randint(100, 2500))
         if self.core is not None and not self.core.is_out:
             self.core.leave(client.cluster.now_ms)
             self._advance()
 
-    def _begin(self) -> None:
+    def _join_group(self) -> None:
         self._starts += 1
         self.core = GroupConsumerCore(
-            self._exchange(),
+            self._new_exchange(),
             self.plan.group,
             self.topics,
             From(),
-            membership=self._membership(),
+            membership=self._membership_settings(),
             consumer=ConsumerSettings(max_wait_ms=200),
             commit_ms=self._random.choice([50, 500]),
             member_id=f"{self.client.name}/{self._starts}",
@@ -210,7 +214,7 @@ class GroupMember(Application[GroupConsumerCore]):
         self.core.join(self.client.cluster.now_ms)
         self._advance()
 
-    def _membership(self) -> MembershipSettings:
+    def _membership_settings(self) -> MembershipSettings:
         return MembershipSettings(
             session_ms=self._random.choice([1_500, 3_000]),
             rebalance_ms=4_000,
@@ -226,12 +230,12 @@ class GroupMember(Application[GroupConsumerCore]):
         self._taken.clear()
         super().die()
 
-    def _wake(self) -> None:
+    def _resume(self) -> None:
         """Resume after a pause: finish the records first, and then handle the missed responses."""
         assert self.core is not None
-        self.core.done(self._taken)
+        self.core.mark_processed(self._taken)
         self._taken.clear()
-        super()._wake()
+        super()._resume()
 
     def _report_problems(self, core: GroupConsumerCore) -> None:
         if core.problem is not None:
@@ -239,7 +243,7 @@ class GroupMember(Application[GroupConsumerCore]):
         for tp, error in core.consumer.problems:
             self.client.unexpected_errors.append(f"{self.client.name} cannot read {tp}: {error}")
 
-    def _work(self, core: GroupConsumerCore) -> None:
+    def _process_results(self, core: GroupConsumerCore) -> None:
         for event in core.events:
             if isinstance(event, Assigned):
                 self._serial += 1
@@ -249,30 +253,30 @@ class GroupMember(Application[GroupConsumerCore]):
                 self._record_revocation(event.partitions)
         core.events.clear()
         if self._taken and self._random.random() < 0.7:
-            core.done(self._taken)
+            core.mark_processed(self._taken)
             self._taken.clear()
-        core.polled(self.client.cluster.now_ms)
+        core.record_poll(self.client.cluster.now_ms)
         taken = core.take(self._random.randint(1, 20))
         self._taken += taken
         by_partition: dict[TopicPartition, list[tuple[int, bytes]]] = {}
         for consumed in taken:
             record = consumed.record
-            self._history.give(self._group_partition(consumed.tp), record.offset)
+            self._history.record_delivery(self._group_partition(consumed.tp), record.offset)
             if record.value is not None:
                 entry = record.offset, bytes(record.value)
                 by_partition.setdefault(consumed.tp, []).append(entry)
         for tp, entries in by_partition.items():
             # Within one assignment, each record comes once. So each counts as its own consumer.
             who = f"{self.client.name}/{self._starts}/{self._assignments[tp]}"
-            self.client.history.poll(who, tp, entries)
+            self.client.history.record_poll(who, tp, entries)
         if self._taken or core.consumer.has_records:
-            self._tick_by(self._now_ms + self._random.randint(1, 30))
+            self._schedule_tick(self._now_ms + self._random.randint(1, 30))
 
     # --- the history ------------------------------------------------------------------------
 
-    def _observe(self, outgoing: Outgoing) -> OnResponse:
+    def _on_request_sent(self, outgoing: OutgoingRequest) -> OnResponse:
         request = outgoing.request
-        asked, commits = self._history.moment(), self._commits(request)
+        asked, commits = self._history.next_moment(), self._record_commit_attempts(request)
 
         def on_response(response: Any, is_old: bool) -> Any:
             self._record_response(request, response, asked, commits, is_old)
@@ -280,7 +284,7 @@ class GroupMember(Application[GroupConsumerCore]):
 
         return on_response
 
-    def _is_old(self, outgoing: Outgoing) -> bool:
+    def _may_be_stale(self, outgoing: OutgoingRequest) -> bool:
         broker_id = broker_of_connection(outgoing.broker_id)
         return self._coordinators.is_deposed(broker_id, self.plan.group)
 
@@ -295,11 +299,11 @@ class GroupMember(Application[GroupConsumerCore]):
     def _group_partition(self, tp: TopicPartition) -> GroupPartition:
         return self.plan.group, tp
 
-    def _commits(self, request: Any) -> dict[TopicPartition, Committed]:
+    def _record_commit_attempts(self, request: Any) -> dict[TopicPartition, CommitAttempt]:
         if not isinstance(request, oc.OffsetCommitRequest):
             return {}
         return {
-            tp: self._history.committing(
+            tp: self._history.record_commit(
                 self._group_partition(tp),
                 request.member_id,
                 request.generation_id_or_member_epoch,
@@ -315,19 +319,21 @@ class GroupMember(Application[GroupConsumerCore]):
         request: Any,
         response: Any,
         asked: int,
-        commits: dict[TopicPartition, Committed],
+        commits: dict[TopicPartition, CommitAttempt],
         is_old: bool,
     ) -> None:
         history = self._history
         if isinstance(response, sg.SyncGroupResponse) and not response.error_code:
             partitions = decode_assignment(response.assignment)
             generation, member = request.generation_id, request.member_id
-            self.client.cluster.note(f"{self.client.name} generation {generation}: {partitions}")
-            history.assigned(self.plan.group, generation, member, partitions, asked)
+            self.client.cluster.log_line(
+                f"{self.client.name} generation {generation}: {partitions}"
+            )
+            history.record_assignment(self.plan.group, generation, member, partitions, asked)
         elif isinstance(response, oc.OffsetCommitResponse):
             record_commits(history, response, commits)
         elif isinstance(response, of.OffsetFetchResponse) and not is_old:
-            record_reads(history, self.plan.group, self.client.name, response, asked)
+            record_fetched_offsets(history, self.plan.group, self.client.name, response, asked)
 
 
 CERTAINLY_REFUSED = frozenset(
@@ -345,21 +351,21 @@ CERTAINLY_REFUSED = frozenset(
 
 
 def record_commits(
-    history: GroupHistory,
+    history: MemberHistory,
     response: oc.OffsetCommitResponse,
-    commits: Mapping[TopicPartition, Committed],
+    commits: Mapping[TopicPartition, CommitAttempt],
 ) -> None:
     for topic in response.topics:
         for partition in topic.partitions:
             commit = commits[TopicPartition(topic.name, partition.partition_index)]
             if partition.error_code == ErrorCode.NONE:
-                commit.acknowledged = history.moment()
+                commit.acknowledged = history.next_moment()
             elif partition.error_code in CERTAINLY_REFUSED:
                 commit.is_refused = True
 
 
-def record_reads(
-    history: GroupHistory, group: str, who: str, response: of.OffsetFetchResponse, asked: int
+def record_fetched_offsets(
+    history: MemberHistory, group: str, who: str, response: of.OffsetFetchResponse, asked: int
 ) -> None:
     for result in response.groups:
         if result.error_code:
@@ -368,13 +374,13 @@ def record_reads(
             for partition in topic.partitions:
                 if partition.error_code == ErrorCode.NONE:
                     tp = TopicPartition(topic.name, partition.partition_index)
-                    history.read((group, tp), who, partition.committed_offset, asked)
+                    history.record_offset_fetch((group, tp), who, partition.committed_offset, asked)
 
 
 def find_coordinator(client: SimClient, group: str) -> Generator[Step, Any, int | None]:
     """Ask any broker for the id of a group's coordinator. Returns None when that fails."""
     request = fc.FindCoordinatorRequest(coordinator_keys=[group])
-    response = yield Call(client.some_broker(), request, 4)
+    response = yield SimRequest(client.random_broker(), request, 4)
     is_failed = response is None or response.coordinators[0].error_code
     return None if is_failed else int(response.coordinators[0].node_id)
 
@@ -385,32 +391,32 @@ class GroupLoad:
     def __init__(self, cluster: SimCluster, topics: dict[str, int]) -> None:
         self.topics = topics
         self.groups: list[str] = []
-        self.members: list[GroupMember] = []
-        self.coordinators = Coordinators(cluster)
-        RemovalsAfterPauses(cluster)
+        self.members: list[SimGroupMember] = []
+        self.coordinators = CoordinatorTracker(cluster)
+        EarlyExpiryChecker(cluster)
         self._cluster = cluster
-        cluster.listeners.append(self._traced)
+        cluster.listeners.append(self._on_trace)
 
-    def _traced(self, process: Process, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: Any) -> None:
         if (
             isinstance(trace, GroupDeleted)
             and trace.group in self.groups
             # A previous coordinator cannot commit its deletion.
             and not self.coordinators.is_deposed(process.id, trace.group)
         ):
-            self.members[0].client.history.groups.deleted(trace.group)
+            self.members[0].client.history.groups.record_deletion(trace.group)
 
-    def add(self, group: str, member: GroupMember, after_ms: int) -> None:
+    def add(self, group: str, member: SimGroupMember, after_ms: int) -> None:
         if group not in self.groups:
             self.groups.append(group)
         self.members.append(member)
         self._cluster.scheduler.after(after_ms * MS, member.start)
 
-    def begin(self, plan: GroupPlan, make_client: Callable[[str], SimClient]) -> None:
+    def start_classic_group(self, plan: GroupPlan, make_client: Callable[[str], SimClient]) -> None:
         """Start the first member at once, and the others one after another."""
         for number in range(plan.members):
             client = make_client(f"{plan.group}/{number}")
-            member = GroupMember(client, plan, sorted(self.topics), self.coordinators)
+            member = SimGroupMember(client, plan, sorted(self.topics), self.coordinators)
             self.add(plan.group, member, number * client.random.randint(0, 3000))
 
     @property
@@ -420,34 +426,34 @@ class GroupLoad:
         begun = {group for groups in history for group, _, _ in groups.owners}
         return all(group in begun for group in self.groups)
 
-    def settle(self) -> None:
+    def stop_member_faults(self) -> None:
         for member in self.members:
             member.is_settled = True
 
-    def missing(self, tp: TopicPartition, start_offset: int, end_offset: int) -> str:
+    def why_not_committed(self, tp: TopicPartition, start_offset: int, end_offset: int) -> str:
         """Why a group has not committed the end of a partition yet; empty when all have. A
         partition whose records were all deleted needs no commit."""
         for group in self.groups:
-            at = self.members[0].client.history.groups.last_known((group, tp))
+            at = self.members[0].client.history.groups.last_known_commit((group, tp))
             if start_offset < end_offset and at < end_offset:
                 return f"{group} has committed {at} of {tp}, which ends at {end_offset}"
         return ""
 
-    def observe(self, client: SimClient) -> Task:
+    def poll_committed_offsets(self, client: SimClient) -> Task:
         """Fetch the committed offsets of all groups again and again, and repeat old commits."""
         while not client.is_stopped:
             for group in self.groups:
                 yield from self._fetch_offsets(client, group)
-                yield from self._repeat_commit(client, group)
+                yield from self._send_stale_commit(client, group)
             yield Sleep(client.random.randint(20, 300))
 
-    def audit(self, client: SimClient) -> Task:
+    def fetch_final_offsets(self, client: SimClient) -> Task:
         """Fetch the committed offsets at the end of the simulation, until there is a response."""
         for group in self.groups:
             while not (yield from self._fetch_offsets(client, group)):
                 yield Sleep(RETRY_BACKOFF_MS)
 
-    def _repeat_commit(self, client: SimClient, group: str) -> Generator[Step, Any, None]:
+    def _send_stale_commit(self, client: SimClient, group: str) -> Generator[Step, Any, None]:
         """Repeat a commit although another member has replaced it in a later generation. The group
         coordinator has to refuse it."""
         history = client.history.groups
@@ -474,8 +480,8 @@ class GroupLoad:
             member_id=was.member,
             topics=[oc.OffsetCommitRequestTopic(name=tp.topic, partitions=[part])],
         )
-        commit = history.committing((group, tp), was.member, was.generation, was.offset)
-        response = yield Call(coordinator, request, 9)
+        commit = history.record_commit((group, tp), was.member, was.generation, was.offset)
+        response = yield SimRequest(coordinator, request, 9)
         if response is not None:
             record_commits(history, response, {tp: commit})
 
@@ -484,7 +490,7 @@ class GroupLoad:
         coordinator = yield from find_coordinator(client, group)
         if coordinator is None:
             return False
-        history, asked = client.history.groups, client.history.groups.moment()
+        history, asked = client.history.groups, client.history.groups.next_moment()
         topics = [
             of.OffsetFetchRequestTopics(name=topic, partition_indexes=list(range(count)))
             for topic, count in sorted(self.topics.items())
@@ -492,9 +498,9 @@ class GroupLoad:
         request = of.OffsetFetchRequest(
             groups=[of.OffsetFetchRequestGroup(group_id=group, topics=topics)]
         )
-        response = yield Call(coordinator, request, 8)
+        response = yield SimRequest(coordinator, request, 8)
         if response is None or response.groups[0].error_code:
             return False
         if not self.coordinators.is_deposed(coordinator, group):
-            record_reads(history, group, client.name, response, asked)
+            record_fetched_offsets(history, group, client.name, response, asked)
         return True

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kcluster.basics.model import ZERO_TOPIC_ID, TopicId, TopicPartition
-from kcluster.check.history import FAIL, OK, History, Sent
+from kcluster.check.history import FAIL, OK, ClientHistory, SentRecord
 from kcluster.client_core.exchange import ASK_AGAIN, broker_of_connection
 from kcluster.errors import ErrorCode
 from kcluster.sim.cluster import SimCluster
@@ -41,7 +41,7 @@ GIVES_UP_MS = 100
 
 
 @dataclass(slots=True)
-class Call:
+class SimRequest:
     """A request to a broker."""
 
     broker: int
@@ -60,13 +60,13 @@ class Sleep:
     ms: int
 
 
-Step = Call | Sleep | list[Call]
+Step = SimRequest | Sleep | list[SimRequest]
 Task = Generator[Step, Any, Any]
 
 
 @dataclass(slots=True)
-class _Waiting:
-    call: Call
+class _InFlightRequest:
+    call: SimRequest
     done: Callable[[Any], None]
     decoded: tuple[bytes, Any] = b"", None
     """The last reply frame that was decoded, and its message."""
@@ -77,7 +77,7 @@ class _Waiting:
         return self.decoded[1]
 
 
-def request_of(connection: int, response: bytes) -> Asked:
+def request_key(connection: int, response: bytes) -> Asked:
     """Identify the request to which a response frame without its length prefix belongs."""
     return connection, int.from_bytes(response[:4], "big")
 
@@ -90,7 +90,7 @@ def decode_response(request: Message, version: int, frame: bytes) -> Any:
 class SimClient:
     """A simulated client: its connections, open requests, tasks and cached metadata."""
 
-    def __init__(self, cluster: SimCluster, name: str, history: History) -> None:
+    def __init__(self, cluster: SimCluster, name: str, history: ClientHistory) -> None:
         self.cluster = cluster
         self.name = name
         self.history = history
@@ -109,7 +109,7 @@ class SimClient:
         self.deleted_topics: frozenset[TopicId] = frozenset()
         """The ids of topics that are known to be deleted. Metadata about them is outdated."""
         self._connections: dict[int, int] = {}
-        self._waiting: dict[tuple[int, int], _Waiting] = {}
+        self._waiting: dict[tuple[int, int], _InFlightRequest] = {}
         self._correlation = 0
 
     # --- tasks ----------------------------------------------------------------------------
@@ -126,16 +126,16 @@ class SimClient:
             return
         if isinstance(step, Sleep):
             self.cluster.scheduler.after(step.ms * MS, lambda: self._resume_task(task, None))
-        elif isinstance(step, Call):
+        elif isinstance(step, SimRequest):
             self.call(step, lambda response: self._resume_task(task, response))
         else:
             self._call_all(step, task)
 
-    def _call_all(self, calls: list[Call], task: Task) -> None:
+    def _call_all(self, calls: list[SimRequest], task: Task) -> None:
         outcomes: list[Any] = [None] * len(calls)
         left = len(calls)
 
-        def done(index: int, outcome: Any) -> None:
+        def on_response(index: int, outcome: Any) -> None:
             nonlocal left
             outcomes[index] = outcome
             left -= 1
@@ -143,9 +143,9 @@ class SimClient:
                 self._resume_task(task, outcomes)
 
         for index, call in enumerate(calls):
-            self.call(call, lambda outcome, index=index: done(index, outcome))  # type: ignore[misc]
+            self.call(call, lambda outcome, index=index: on_response(index, outcome))  # type: ignore[misc]
 
-    def call(self, call: Call, done: Callable[[Any], None]) -> None:
+    def call(self, call: SimRequest, done: Callable[[Any], None]) -> None:
         if call.late_ms:
             self._send_late(call)
             self.cluster.scheduler.after(GIVES_UP_MS * MS, lambda: done(None))
@@ -160,40 +160,40 @@ class SimClient:
         self._correlation += 1
         correlation = self._correlation
         if call.has_response:
-            self._waiting[connection, correlation] = _Waiting(call, done)
+            self._waiting[connection, correlation] = _InFlightRequest(call, done)
         else:
             self.cluster.scheduler.after(MS, lambda: done(None))
         parts = framing.request_frame(call.request, call.version, correlation, self.name)
         data = b"".join(parts)
-        self.cluster.connections.request(connection, data[4:])
+        self.cluster.connections.send_request(connection, data[4:])
         self.cluster.scheduler.after(
-            call.timeout_ms * MS, lambda: self._timed_out(connection, correlation)
+            call.timeout_ms * MS, lambda: self._on_request_timeout(connection, correlation)
         )
 
-    def _send_late(self, call: Call) -> None:
+    def _send_late(self, call: SimRequest) -> None:
         connection = self.cluster.connections.connect(broker_of_connection(call.broker), self)
         if connection is not None:
             parts = framing.request_frame(call.request, call.version, 0, self.name)
             data = b"".join(parts)[4:]
             self.cluster.scheduler.after(
-                call.late_ms * MS, lambda: self.cluster.connections.request(connection, data)
+                call.late_ms * MS, lambda: self.cluster.connections.send_request(connection, data)
             )
 
-    def _timed_out(self, connection: int, correlation: int) -> None:
+    def _on_request_timeout(self, connection: int, correlation: int) -> None:
         if (connection, correlation) in self._waiting:
             self._close(connection)
 
     def _close(self, connection: int) -> None:
         self.cluster.connections.hang_up(connection)
-        self.closed(connection)
+        self.on_closed(connection)
 
-    def drop(self, broker: int, noticed_ms: int = 0) -> None:
+    def disconnect(self, broker: int, noticed_ms: int = 0) -> None:
         """Close the connection to a broker, which notices that after `noticed_ms`. The next call
         opens another."""
         connection = self._connections.get(broker)
         if connection is not None and noticed_ms:
             self.cluster.scheduler.after(noticed_ms * MS, lambda: self._close(connection))
-            self.closed(connection)
+            self.on_closed(connection)
         elif connection is not None:
             self._close(connection)
 
@@ -206,16 +206,16 @@ class SimClient:
 
     # --- ClientEnd ------------------------------------------------------------------------
 
-    def replied(self, connection: int, frame: bytes) -> None:
-        if waiting := self._waiting.pop(request_of(connection, frame), None):
+    def on_response(self, connection: int, frame: bytes) -> None:
+        if waiting := self._waiting.pop(request_key(connection, frame), None):
             waiting.done(waiting.decode(frame))
 
-    def sees_leaving(self, connection: int, frame: bytes) -> None:
-        which = request_of(connection, frame)
+    def on_response_sent(self, connection: int, frame: bytes) -> None:
+        which = request_key(connection, frame)
         if self.leaving is not None and (waiting := self._waiting.get(which)):
             self.leaving(waiting.call.request, waiting.decode(frame), which)
 
-    def closed(self, connection: int) -> None:
+    def on_closed(self, connection: int) -> None:
         for broker, open in list(self._connections.items()):
             if open == connection:
                 del self._connections[broker]
@@ -225,12 +225,12 @@ class SimClient:
 
     # --- metadata -------------------------------------------------------------------------
 
-    def some_broker(self) -> int:
+    def random_broker(self) -> int:
         return self.random.choice(self.cluster.broker_ids)
 
-    def refresh(self, topic: str) -> Generator[Step, Any, None]:
+    def refresh_metadata(self, topic: str) -> Generator[Step, Any, None]:
         """Request metadata from any broker. Without a reply, the cached metadata stays."""
-        response = yield Call(self.some_broker(), metadata_request(topic), 12, 1000)
+        response = yield SimRequest(self.random_broker(), metadata_request(topic), 12, 1000)
         if response is None:
             return
         for described in response.topics:
@@ -258,7 +258,7 @@ class SimClient:
 
     def find_leader(self, tp: TopicPartition) -> Generator[Step, Any, int]:
         while tp not in self.leaders:
-            yield from self.refresh(tp.topic)
+            yield from self.refresh_metadata(tp.topic)
             if tp not in self.leaders:
                 yield Sleep(RETRY_BACKOFF_MS)
                 if self.is_stopped:
@@ -282,13 +282,13 @@ REFUSED = frozenset({ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.MESSAGE_TOO_LARGE}
 
 
 @dataclass(slots=True)
-class _Batch:
-    sends: list[Sent]
+class _ProducerBatch:
+    sends: list[SentRecord]
     base_sequence: int
 
 
 @dataclass(slots=True)
-class Producer:
+class SimProducer:
     """A plain producer that writes to one partition. `writer.SimTopicWriter` uses kcluster's own
     client.
 
@@ -321,16 +321,16 @@ class Producer:
             if has_values and not self.values:
                 return
             if self.is_idempotent and self.producer_id < 0:
-                yield from self._init()
+                yield from self._init_producer_id()
                 continue
             count = self.client.random.randint(1, self.in_flight if self.is_idempotent else 1)
-            window = [self._batch() for _ in range(count)]
-            yield from self._deliver([batch for batch in window if batch.sends])
+            window = [self._next_batch() for _ in range(count)]
+            yield from self._send_with_retries([batch for batch in window if batch.sends])
             yield Sleep(self.client.random.randint(*self.pause_ms))
 
-    def _init(self) -> Generator[Step, Any, None]:
+    def _init_producer_id(self) -> Generator[Step, Any, None]:
         request = ipi.InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=1000)
-        response = yield Call(self.client.some_broker(), request, 4)
+        response = yield SimRequest(self.client.random_broker(), request, 4)
         if response is not None and response.error_code == 0:
             self.producer_id = response.producer_id
             self.producer_epoch = response.producer_epoch
@@ -338,9 +338,9 @@ class Producer:
         else:
             yield Sleep(RETRY_BACKOFF_MS)
 
-    def _batch(self) -> _Batch:
+    def _next_batch(self) -> _ProducerBatch:
         client = self.client
-        batch = _Batch([], self.next_sequence)
+        batch = _ProducerBatch([], self.next_sequence)
         for _ in range(client.random.randint(1, self.records_max)):
             if self.values:
                 value = self.values.pop(0)
@@ -350,7 +350,7 @@ class Producer:
                 value = f"{client.name}/{self.tp.partition}/{self.sent}".encode()
             self.sent += 1
             key = b"%d" % client.random.randrange(self.keys) if self.keys else None
-            sent = Sent(
+            sent = SentRecord(
                 client.name, self.label or self.tp, value, self.acks, self.is_idempotent, key
             )
             sent.is_tombstone = key is not None and client.random.random() < TOMBSTONES
@@ -359,20 +359,22 @@ class Producer:
         self.next_sequence += len(batch.sends)
         return batch
 
-    def _deliver(self, window: list[_Batch]) -> Generator[Step, Any, None]:
+    def _send_with_retries(self, window: list[_ProducerBatch]) -> Generator[Step, Any, None]:
         client = self.client
         while window:
             leader = yield from client.find_leader(self.tp)
             if leader < 0:
                 return
             calls = [
-                Call(leader, self._request(batch), self.version, 4000, self.acks != 0)
+                SimRequest(
+                    leader, self._build_produce_request(batch), self.version, 4000, self.acks != 0
+                )
                 for batch in window
             ]
             responses = yield calls
-            kept: list[_Batch] = []
+            kept: list[_ProducerBatch] = []
             for batch, response in zip(window, responses, strict=True):
-                if not self._outcome(batch, response, is_first=not kept):
+                if not self._record_outcome(batch, response, is_first=not kept):
                     kept.append(batch)
             window = kept
             if not window or not self.is_idempotent:
@@ -382,7 +384,7 @@ class Producer:
                 return
             yield Sleep(RETRY_BACKOFF_MS)
 
-    def _request(self, batch: _Batch) -> p.ProduceRequest:
+    def _build_produce_request(self, batch: _ProducerBatch) -> p.ProduceRequest:
         wall_ms = WALL_START_MS + self.client.cluster.now_ms
         records = build_batch(
             [
@@ -400,7 +402,7 @@ class Producer:
         )
         return p.ProduceRequest(acks=self.acks, timeout_ms=1500, topic_data=[topic])
 
-    def _outcome(self, batch: _Batch, response: Any, *, is_first: bool) -> bool:
+    def _record_outcome(self, batch: _ProducerBatch, response: Any, *, is_first: bool) -> bool:
         """Record the outcome of a batch. Returns False when it has to be sent again."""
         if response is None:
             return False

@@ -1,7 +1,7 @@
 """A simulated consumer that reads several partitions, with a fetch session on each broker.
 
 It keeps its sessions as Java's `FetchSessionHandler` does (KIP-227). For each partition it has a
-`Consumer`, which knows the position and acts on the partition's part of a response.
+`SimConsumer`, which knows the position and acts on the partition's part of a response.
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from kcluster.sim.clients.consumer import Consumer
-from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Task
+from kcluster.sim.clients.consumer import SimConsumer
+from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, SimClient, SimRequest, Sleep, Task
 from kcluster.wire.messages import fetch as f
 
 PAUSED = 0.05
@@ -18,24 +18,26 @@ PAUSED = 0.05
 
 
 @dataclass(slots=True)
-class Session:
+class FetchSessionHandler:
     id: int = 0
     epoch: int = f.INITIAL_EPOCH
     topics: list[f.FetchTopic] = field(default_factory=list)
     """What the broker has in this session, with one partition in each entry."""
 
-    def request(self, parts: list[Consumer]) -> f.FetchRequest:
+    def build_request(self, parts: list[SimConsumer]) -> f.FetchRequest:
         """The request for these partitions. It names only what the broker does not have yet."""
         known = self.topics if self.epoch else []
-        self.topics = [part.request().topics[0] for part in parts]
-        request = parts[0].request()
+        self.topics = [part.build_fetch_request().topics[0] for part in parts]
+        request = parts[0].build_fetch_request()
         request.session_id, request.session_epoch = self.id, self.epoch
         request.topics = [topic for topic in self.topics if topic not in known]
-        kept = [_named(topic) for topic in self.topics]
-        request.forgotten_topics_data = [entry for entry in map(_named, known) if entry not in kept]
+        kept = [_as_forgotten_topic(topic) for topic in self.topics]
+        request.forgotten_topics_data = [
+            entry for entry in map(_as_forgotten_topic, known) if entry not in kept
+        ]
         return request
 
-    def responded(self, response: Any) -> None:
+    def handle_response(self, response: Any) -> None:
         if response is None or response.error_code:
             self.epoch = f.INITIAL_EPOCH  # The next request closes this session.
         else:
@@ -43,35 +45,35 @@ class Session:
             self.epoch = self.epoch + 1 if self.id else f.INITIAL_EPOCH
 
 
-def _named(topic: f.FetchTopic) -> f.ForgottenTopic:
+def _as_forgotten_topic(topic: f.FetchTopic) -> f.ForgottenTopic:
     return f.ForgottenTopic(topic.topic, topic.topic_id, [topic.partitions[0].partition])
 
 
-def read_in_sessions(client: SimClient, parts: list[Consumer], version: int) -> Task:
+def read_in_sessions(client: SimClient, parts: list[SimConsumer], version: int) -> Task:
     """Fetch from all brokers at once, again and again."""
-    sessions = {id: Session() for id in client.cluster.broker_ids}
+    sessions = {id: FetchSessionHandler() for id in client.cluster.broker_ids}
     while not client.is_stopped:
-        sources: dict[int, list[Consumer]] = {}
+        sources: dict[int, list[SimConsumer]] = {}
         for topic in sorted({part.tp.topic for part in parts if part.tp not in client.leaders}):
-            yield from client.refresh(topic)
+            yield from client.refresh_metadata(topic)
         leaders = dict(client.leaders)
         for part in parts:
             if part.tp in leaders and client.random.random() >= PAUSED:
                 source = leaders[part.tp] if part.reads_from < 0 else part.reads_from
                 sources.setdefault(source, []).append(part)
         calls = [
-            Call(id, sessions[id].request(members), version, 1000)
+            SimRequest(id, sessions[id].build_request(members), version, 1000)
             for id, members in sources.items()
         ]
         responses = yield calls or Sleep(RETRY_BACKOFF_MS)
         for (id, assigned), response in zip(sources.items(), responses or (), strict=True):
-            sessions[id].responded(response)
+            sessions[id].handle_response(response)
             for part in assigned:
-                for result in [None] if response is None else _results(part, response):
-                    yield from part.take(result, leaders[part.tp])
+                for result in [None] if response is None else _partition_results(part, response):
+                    yield from part.handle_partition_data(result, leaders[part.tp])
 
 
-def _results(part: Consumer, response: f.FetchResponse) -> list[f.PartitionData]:
+def _partition_results(part: SimConsumer, response: f.FetchResponse) -> list[f.PartitionData]:
     """The partition's part of a response, if that has one."""
     id = part.client.topic_ids[part.tp.topic]
     topics = [

@@ -7,17 +7,17 @@ from random import Random
 from typing import Any, Final
 
 from kcluster.basics.model import SHARE_STATE_TOPIC, TopicPartition
-from kcluster.check.history import History
+from kcluster.check.history import ClientHistory
 from kcluster.config.dead_letters import ENABLED
 from kcluster.config.groups import DEAD_LETTER_COPY, DEAD_LETTER_TOPIC
 from kcluster.core.metadata.image import GROUP_RESOURCE
 from kcluster.sim.checks.dead_letters import LETTERS
 from kcluster.sim.checks.rare import RareStates
-from kcluster.sim.checks.share_watch import STATE_PARTITIONS, ShareClient, ShareWatch
-from kcluster.sim.checks.watch import Watch
+from kcluster.sim.checks.share_watch import STATE_PARTITIONS, ShareClient, ShareGroupObserver
+from kcluster.sim.checks.watch import ClusterObserver
 from kcluster.sim.clients.admin import alter_config, create_topic
 from kcluster.sim.clients.group_members import find_coordinator
-from kcluster.sim.clients.raw import Call, SimClient, Sleep, Step, Task
+from kcluster.sim.clients.raw import SimClient, SimRequest, Sleep, Step, Task
 from kcluster.sim.clients.share_members import ShareMember, SharePlan
 from kcluster.wire.messages import alter_share_group_offsets as alter
 from kcluster.wire.messages import delete_share_group_offsets as delete
@@ -58,9 +58,9 @@ class ShareLoad:
             for number in range(count)
         ]
         self._members: list[ShareMember] = []
-        self._watch: ShareWatch
+        self._watch: ShareGroupObserver
 
-    def settings(self, min_isr: str) -> dict[str, str]:
+    def broker_settings(self, min_isr: str) -> dict[str, str]:
         """Return the broker settings for share groups, or none without such groups, because the
         settings would only change how the other load runs."""
         if not self.plans:
@@ -68,7 +68,7 @@ class ShareLoad:
         limits = dict(zip(LIMITS, map(str, self._limits), strict=True))
         return SHARE_SETTINGS | limits | {"share.coordinator.state.topic.min.isr": min_isr}
 
-    def configure(self, client: SimClient, watch: Watch) -> Task:
+    def configure_groups(self, client: SimClient, watch: ClusterObserver) -> Task:
         """Give the groups their settings. A broker has them when it knows a later topic."""
         for plan in self.plans:
             reset = "earliest" if plan.terms.is_earliest else "latest"
@@ -84,9 +84,9 @@ class ShareLoad:
             configs |= {"retention.ms": "-1", "retention.bytes": "-1"}
             yield from create_topic(client, LETTERS.topic, 1, 3, configs=configs)
 
-    def begin(
+    def start_members(
         self,
-        watch: Watch,
+        watch: ClusterObserver,
         rare: RareStates,
         topics: list[str],
         partitions: Callable[[], list[TopicPartition]],
@@ -95,33 +95,33 @@ class ShareLoad:
         """Start the members one after another. Returns their clients. The administrators have
         clients of `make_client`, and change the offsets of `partitions`."""
         terms = {plan.group: plan.terms for plan in self.plans}
-        self._watch = ShareWatch(watch, terms, topics, rare.reached)
+        self._watch = ShareGroupObserver(watch, terms, topics, rare.reached)
         for plan in self.plans:
             members = []
             for number in range(plan.members):
-                client = ShareClient(watch.cluster, f"{plan.group}/{number}", History())
+                client = ShareClient(watch.cluster, f"{plan.group}/{number}", ClientHistory())
                 client.watch = self._watch
                 members.append(ShareMember(client, plan, topics))
                 client.run_task(members[-1].task(number * client.random.randint(0, 2000)))
             self._members += members
             if plan.is_administered:
                 admin = make_client(f"{plan.group}/admin")
-                admin.run_task(self._administer(admin, members, partitions))
+                admin.run_task(self._run_administrator(admin, members, partitions))
         admin = make_client("share state topic")
         admin.run_task(alter_config(admin, SHARE_STATE_TOPIC, "segment.ms", "2000"))
         return [member.client for member in self._members]
 
-    def settle(self) -> None:
+    def stop_member_faults(self) -> None:
         for member in self._members:
             member.is_settled = True
 
-    def missing(self, partitions: Sequence[TopicPartition]) -> str:
+    def why_not_finished(self, partitions: Sequence[TopicPartition]) -> str:
         """Why the groups have not finished yet; empty when they have."""
         if not self.plans:
             return ""
         for plan in self.plans:
             for tp in partitions:
-                if unfinished := self._watch.state(plan.group, tp).unfinished():
+                if unfinished := self._watch.state(plan.group, tp).describe_unfinished():
                     return f"SHR-4, SHR-11: {unfinished}"
         for state in self._watch.states():
             if state.life is not None and self._watch.is_deleted(state):
@@ -130,7 +130,7 @@ class ShareLoad:
 
     # --- the administrator ----------------------------------------------------------------
 
-    def _administer(
+    def _run_administrator(
         self,
         client: SimClient,
         members: list[ShareMember],
@@ -143,16 +143,16 @@ class ShareLoad:
             if client.is_stopped:
                 return
             for member in members:
-                member.go_away()
+                member.suspend_membership()
             until_ms = client.cluster.now_ms + EMPTY_WITHIN_MS
             while client.cluster.now_ms < until_ms:
-                if (yield from self._change(client, members[0].plan.group, partitions())):
+                if (yield from self._reset_or_delete(client, members[0].plan.group, partitions())):
                     break
                 yield Sleep(200)
             for member in members:
-                member.come_back()
+                member.resume_membership()
 
-    def _change(
+    def _reset_or_delete(
         self, client: SimClient, group: str, partitions: list[TopicPartition]
     ) -> Generator[Step, Any, bool]:
         """Ask once for a reset or a deletion. Returns whether it has succeeded."""
@@ -169,15 +169,15 @@ class ShareLoad:
             states[0].resets.add(start)
             part = alter.AlterShareGroupOffsetsRequestPartition(tp.partition, start)
             topic = alter.AlterShareGroupOffsetsRequestTopic(tp.topic, [part])
-            call = Call(coordinator, alter.AlterShareGroupOffsetsRequest(group, [topic]), 0)
+            call = SimRequest(coordinator, alter.AlterShareGroupOffsetsRequest(group, [topic]), 0)
         else:
             states = [watch.state(group, other) for other in partitions if other.topic == tp.topic]
             named = delete.DeleteShareGroupOffsetsRequestTopic(tp.topic)
-            call = Call(coordinator, delete.DeleteShareGroupOffsetsRequest(group, [named]), 0)
+            call = SimRequest(coordinator, delete.DeleteShareGroupOffsetsRequest(group, [named]), 0)
             if way == "group":
-                call = Call(coordinator, DeleteGroupsRequest([group]), 2)
+                call = SimRequest(coordinator, DeleteGroupsRequest([group]), 2)
             watch.deleting.add((group, tp.topic if way == "offsets" else None))
-        client.cluster.note(f"{client.name}: {call.request}")
+        client.cluster.log_line(f"{client.name}: {call.request}")
         response = yield call
         if response is None or (way != "group" and response.error_code):
             return False
@@ -185,6 +185,6 @@ class ShareLoad:
         if (result.partitions[0] if way == "reset" else result).error_code:
             return False
         for state in states:
-            state.was_reset(start, asked)
+            state.check_reset(start, asked)
         watch.reached["share offsets reset" if way == "reset" else "share offsets deleted"] += 1
         return True

@@ -11,10 +11,10 @@ from dataclasses import dataclass, replace
 from random import Random
 from typing import Final
 
-from kcluster.check.share_states import Terms
+from kcluster.check.share_states import ShareGroupSettings
 from kcluster.client_core.share_consumer import ShareConsumerCore, ShareSettings
 from kcluster.client_core.share_records import AcquiredRecord
-from kcluster.sim.clients.application import Application
+from kcluster.sim.clients.application import SimApplication
 from kcluster.sim.clients.raw import SimClient, Sleep, Task
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 
@@ -30,7 +30,7 @@ class SharePlan:
     """The randomly chosen properties of one share group."""
 
     group: str
-    terms: Terms
+    terms: ShareGroupSettings
     members: int
     restless: float
     """The chance that something happens to a member, each time that it may."""
@@ -46,10 +46,12 @@ class SharePlan:
         group: str, choice: Random, limits: tuple[int, int, int], has_dead_letters: bool
     ) -> SharePlan:
         """Choose the properties of a group at random. `limits` are the first three fields of
-        `Terms`, which all groups have in common."""
+        `ShareGroupSettings`, which all groups have in common."""
         return SharePlan(
             group,
-            Terms(*limits, choice.random() < 0.6, choice.random() < 0.5, has_dead_letters),
+            ShareGroupSettings(
+                *limits, choice.random() < 0.6, choice.random() < 0.5, has_dead_letters
+            ),
             choice.choice([1, 2, 3, 4]),
             choice.choice([0.05, 0.3, 0.6]),
             choice.choice([0.02, 0.1, 0.4]),
@@ -58,7 +60,7 @@ class SharePlan:
         )
 
 
-class ShareMember(Application[ShareConsumerCore]):
+class ShareMember(SimApplication[ShareConsumerCore]):
     """A process that is a member of a share group. With each start it gets a new member id."""
 
     def __init__(self, client: SimClient, plan: SharePlan, topics: list[str]) -> None:
@@ -78,31 +80,31 @@ class ShareMember(Application[ShareConsumerCore]):
             if self._is_away:
                 pass
             elif self.core is None:
-                self._begin()
+                self._join_group()
             elif not self.is_settled and chance.random() < self.plan.restless:
                 if chance.random() < 0.3:
                     broker = chance.choice(self.client.cluster.broker_ids)
-                    self.client.drop(broker, noticed_ms=chance.randint(1, 1500))
+                    self.client.disconnect(broker, noticed_ms=chance.randint(1, 1500))
                 else:
-                    self._stop()
+                    self._interrupt_randomly()
                     if self._missed is not None:
                         yield Sleep(chance.choice([300, 3_000]))
                         if not self._is_away:
-                            self._wake()
+                            self._resume()
             yield Sleep(chance.randint(50, 1500))
 
-    def go_away(self) -> None:
+    def suspend_membership(self) -> None:
         """Close, kill or pause the member, and keep it inactive until `resume_membership`."""
         self._is_away = True
         if self.core is not None and self._missed is None:
-            self._stop()
+            self._interrupt_randomly()
 
-    def come_back(self) -> None:
+    def resume_membership(self) -> None:
         self._is_away = False
         if self._missed is not None:
-            self._wake()
+            self._resume()
 
-    def _stop(self) -> None:
+    def _interrupt_randomly(self) -> None:
         assert self.core is not None
         match self._random.choice(["close", "die", "stand still"]):
             case "close":
@@ -112,9 +114,9 @@ class ShareMember(Application[ShareConsumerCore]):
             case "die":
                 self.die()
             case _:
-                self._stand_still()
+                self._pause()
 
-    def _begin(self) -> None:
+    def _join_group(self) -> None:
         chance = self._random
         self._starts += 1
         self._taken.clear()
@@ -126,7 +128,9 @@ class ShareMember(Application[ShareConsumerCore]):
             close_ms=2_000,
         )
         id = f"{self.client.name}/{self._starts}"
-        self.core = ShareConsumerCore(self._exchange(), self.plan.group, self._topics, id, settings)
+        self.core = ShareConsumerCore(
+            self._new_exchange(), self.plan.group, self._topics, id, settings
+        )
         self.core.join(self._now_ms)
         self._advance()
 
@@ -135,7 +139,7 @@ class ShareMember(Application[ShareConsumerCore]):
         if self.core is not None and (self.core.is_closed or self.core.problem is not None):
             self.die()
 
-    def _work(self, core: ShareConsumerCore) -> None:
+    def _process_results(self, core: ShareConsumerCore) -> None:
         chance, now_ms = self._random, self._now_ms
         problems = [*core.problems, *filter(None, [core.problem])]
         self.client.unexpected_errors += [f"{self.client.name}: {problem}" for problem in problems]
@@ -148,7 +152,7 @@ class ShareMember(Application[ShareConsumerCore]):
             core.settings = replace(core.settings, max_records=MOST_RECORDS)
         if now_ms >= self._busy_until_ms:
             for record in self._taken:
-                core.acknowledge(record, self._kind(record), now_ms)
+                core.acknowledge(record, self._choose_ack_type(record), now_ms)
             self._taken = core.poll(now_ms, chance.choice([None, 2, 10]))
             if not self._taken:
                 return
@@ -156,9 +160,9 @@ class ShareMember(Application[ShareConsumerCore]):
             if not self.is_settled and chance.random() < self.plan.stalls:
                 work_ms = round(self.plan.terms.lock_ms * chance.uniform(0.7, 1.5))
             self._busy_until_ms = now_ms + work_ms
-        self._tick_by(max(self._busy_until_ms, now_ms + 1))
+        self._schedule_tick(max(self._busy_until_ms, now_ms + 1))
 
-    def _kind(self, record: AcquiredRecord) -> AcknowledgeType:
+    def _choose_ack_type(self, record: AcquiredRecord) -> AcknowledgeType:
         if record.record.offset % POISON == POISON - 1:
             return AcknowledgeType.RELEASE
         is_failed = not self.is_settled and self._random.random() < self.plan.failures

@@ -12,7 +12,7 @@ from collections.abc import Callable, Generator
 from typing import Any, Final
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
-from kcluster.check.streams_groups import StreamsGroupTruth
+from kcluster.check.streams_groups import StreamsGroupChecker
 from kcluster.client_core.assignors import RANGE
 from kcluster.core.coordinators.placement import partition_of
 from kcluster.core.metadata.image import GROUP_RESOURCE
@@ -20,12 +20,17 @@ from kcluster.core.metadata.records import GroupPlacement
 from kcluster.core.turn import Event
 from kcluster.errors import ErrorCode
 from kcluster.sim.changes import REPLICAS
-from kcluster.sim.checks.watch import Watch
+from kcluster.sim.checks.watch import ClusterObserver
 from kcluster.sim.clients.admin import alter_config, create_topic
-from kcluster.sim.clients.group_members import GroupLoad, GroupMember, GroupPlan, find_coordinator
-from kcluster.sim.clients.raw import Call, SimClient, Sleep, Step, Task
+from kcluster.sim.clients.group_members import (
+    GroupLoad,
+    GroupPlan,
+    SimGroupMember,
+    find_coordinator,
+)
+from kcluster.sim.clients.raw import SimClient, SimRequest, Sleep, Step, Task
 from kcluster.sim.clients.streams_members import HEARTBEAT_MS, OUTAGES, StreamsMember
-from kcluster.sim.process import Process
+from kcluster.sim.process import SimProcess
 from kcluster.wire.messages import streams_group_heartbeat as h
 from kcluster.wire.messages.streams_group_describe import StreamsGroupDescribeRequest
 
@@ -41,7 +46,7 @@ STREAMS_SETTINGS: Final = {
 class StreamsLoad(GroupLoad):
     """One streams group. Its `members` are the classic ones from before the migration."""
 
-    def __init__(self, watch: Watch, group: str, reached: Counter[str]) -> None:
+    def __init__(self, watch: ClusterObserver, group: str, reached: Counter[str]) -> None:
         """`reached` counts the rare states of `rare_states`."""
         self._choice = choice = watch.cluster.random(f"streams group {group}")
         self._inputs = {"0": f"{group}-input", "1": f"{group}-repartition"}
@@ -49,7 +54,7 @@ class StreamsLoad(GroupLoad):
         super().__init__(watch.cluster, dict.fromkeys(self._inputs.values(), self._partitions))
         self.groups.append(group)
         self._watch, self._reached = watch, reached
-        self._truth = StreamsGroupTruth(group)
+        self._truth = StreamsGroupChecker(group)
         self._standbys = choice.choice([0, 1, 2, 2])
         self._restless = choice.choice([0.1, 0.3, 0.6])
         """The chance of an outage, each time that there may be one."""
@@ -58,18 +63,18 @@ class StreamsLoad(GroupLoad):
         index = partition_of(group, partitions, GroupPlacement.ABSOLUTE_HASH)
         self._log = TopicPartition(OFFSETS_TOPIC, index)
         self._batches_read = 0
-        watch.cluster.watchers.append(self._turned)
+        watch.cluster.watchers.append(self._on_turn_end)
 
-    def _turned(self, process: Process, events: list[Event]) -> None:
+    def _on_turn_end(self, process: SimProcess, events: list[Event]) -> None:
         if self._watch.state(self._log) is not None:
             log = self._watch.ledger.partition(self._watch.topic_id(self._log), self._log)
             for batch in log.committed[self._batches_read :]:
                 self._batches_read += 1
-                self._truth.committed(() if batch.is_transactional else batch.records)
+                self._truth.check_records(() if batch.is_transactional else batch.records)
 
-    def _traced(self, process: Process, trace: Any) -> None:
+    def _on_trace(self, process: SimProcess, trace: Any) -> None:
         if self.members:
-            super()._traced(process, trace)
+            super()._on_trace(process, trace)
 
     def run(
         self, client: SimClient, topics: dict[str, int], make_client: Callable[[str], SimClient]
@@ -81,13 +86,13 @@ class StreamsLoad(GroupLoad):
             self.topics |= topics
             plan = GroupPlan(group, 1, RANGE, restless=0.0)
             classic = make_client(f"{group}/classic")
-            self.add(group, GroupMember(classic, plan, sorted(topics), self.coordinators), 0)
+            self.add(group, SimGroupMember(classic, plan, sorted(topics), self.coordinators), 0)
             yield Sleep(choice.randint(1_000, 4_000))
             classic.is_stopped = True
             while classic.running:
                 yield Sleep(100)
             self._reached["migration to a streams group"] += 1
-        members = self._start(make_client)
+        members = self._start_members(make_client)
         # The members have to wait for their source topic, and then for the internal topics.
         yield from create_topic(client, self._inputs["0"], self._partitions, REPLICAS)
         name = "streams.num.standby.replicas"
@@ -101,7 +106,7 @@ class StreamsLoad(GroupLoad):
         for member in members:
             member.restless = 0.0
 
-    def _start(self, make_client: Callable[[str], SimClient]) -> list[StreamsMember]:
+    def _start_members(self, make_client: Callable[[str], SimClient]) -> list[StreamsMember]:
         group, (source, repartition) = self._truth.group, self._inputs.values()
         counting = h.Subtopology(
             "1",
@@ -121,7 +126,7 @@ class StreamsLoad(GroupLoad):
             member.client.run_task(member.task())
         return members
 
-    def unassigned(self) -> str:
+    def why_not_assigned(self) -> str:
         """Why the members do not have exactly the tasks of the topology; empty when they do."""
         owned = [member.owned for threads in self._processes for member in threads]
         active = Counter(task for roles in owned for task in roles.active)
@@ -137,11 +142,11 @@ class StreamsLoad(GroupLoad):
         coordinator = yield from find_coordinator(client, group)
         if coordinator is not None:
             first = len(self._truth.states) - 1
-            response = yield Call(coordinator, StreamsGroupDescribeRequest([group]), 1)
+            response = yield SimRequest(coordinator, StreamsGroupDescribeRequest([group]), 1)
             if (
                 response is not None
                 and response.groups[0].error_code in (0, ErrorCode.GROUP_ID_NOT_FOUND)
                 and not self.coordinators.is_deposed(coordinator, group)
             ):
-                self._truth.described(response.groups[0], first)
+                self._truth.check_description(response.groups[0], first)
         return (yield from super()._fetch_offsets(client, group))

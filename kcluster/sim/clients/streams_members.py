@@ -12,12 +12,12 @@ from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.ownership import GroupPartition
-from kcluster.check.streams_groups import Roles, StreamsGroupTruth
+from kcluster.check.streams_groups import StreamsGroupChecker, TasksByRole
 from kcluster.check.streams_groups import Task as StreamsTask
 from kcluster.client_core.consumer_membership import JOINS, LEAVES
 from kcluster.errors import RETRIABLE, ErrorCode, error_name
-from kcluster.sim.clients.group_members import Coordinators, find_coordinator, record_commits
-from kcluster.sim.clients.raw import Call, SimClient, Sleep, Step, Task
+from kcluster.sim.clients.group_members import CoordinatorTracker, find_coordinator, record_commits
+from kcluster.sim.clients.raw import SimClient, SimRequest, Sleep, Step, Task
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import offset_commit as oc
 from kcluster.wire.messages import streams_group_heartbeat as h
@@ -34,8 +34,8 @@ class StreamsMember:
         process: str,
         topology: h.Topology,
         inputs: Mapping[str, str],
-        truth: StreamsGroupTruth,
-        coordinators: Coordinators,
+        truth: StreamsGroupChecker,
+        coordinators: CoordinatorTracker,
     ) -> None:
         """`inputs` has the topic that each subtopology reads."""
         self.client, self.process = client, process
@@ -46,9 +46,9 @@ class StreamsMember:
         """The chance that the member loses a response, and that it joins again."""
         self.outage: tuple[str, int] | None = None
         """What happens next to the member's process, and for how many ms."""
-        self.owned = Roles()
-        self._assigned = Roles()
-        self._reported: Roles | None = None
+        self.owned = TasksByRole()
+        self._assigned = TasksByRole()
+        self._reported: TasksByRole | None = None
         """The tasks in the last heartbeat; None if that has failed."""
         self._since: dict[StreamsTask, int] = {}
         """The member epoch in which the member has got each active task."""
@@ -60,51 +60,51 @@ class StreamsMember:
         while True:
             if self.outage is not None:
                 (kind, for_ms), self.outage = self.outage, None
-                client.cluster.note(f"{self._id} {kind}")
+                client.cluster.log_line(f"{self._id} {kind}")
                 if kind != STANDS_STILL:
-                    self._drop_out()
+                    self._reset_membership()
                     if kind == CLOSES:
                         leave = h.StreamsGroupHeartbeatRequest(self._truth.group, self._id, LEAVES)
-                        yield from self._ask(leave, 1)
+                        yield from self._send_to_coordinator(leave, 1)
                     self._id = f"{client.name}/{client.cluster.now_ms}"
                 yield Sleep(for_ms)
             elif client.random.random() < self.restless:
                 # Java keeps its member id when it is fenced, or has not polled in time.
-                self._drop_out()
+                self._reset_membership()
             if self.owned.active:
-                yield from self._commit(client.random.choice(sorted(self.owned.active)))
+                yield from self._commit_offset(client.random.choice(sorted(self.owned.active)))
             if client.random.random() < 0.6:
-                self._revoke()
-            yield from self._heartbeat()
+                self._revoke_tasks()
+            yield from self._send_heartbeat()
             yield Sleep(client.random.randint(HEARTBEAT_MS // 3, HEARTBEAT_MS))
 
-    def _place(self, task: StreamsTask) -> GroupPartition:
+    def _input_partition(self, task: StreamsTask) -> GroupPartition:
         subtopology, partition = task
         return self._truth.group, TopicPartition(self._inputs[subtopology], partition)
 
-    def _revoke(self) -> None:
+    def _revoke_tasks(self) -> None:
         for task in self.owned.active - self._assigned.active:
-            self._history.ownership.revoked(self._place(task), self._id)
+            self._history.ownership.record_revocation(self._input_partition(task), self._id)
             del self._since[task]
         self.owned = self._assigned
 
-    def _drop_out(self) -> None:
-        self._assigned, self._reported, self._epoch = Roles(), None, JOINS
-        self._revoke()
+    def _reset_membership(self) -> None:
+        self._assigned, self._reported, self._epoch = TasksByRole(), None, JOINS
+        self._revoke_tasks()
 
-    def _ask(self, request: Message, version: int) -> Generator[Step, Any, Any]:
+    def _send_to_coordinator(self, request: Message, version: int) -> Generator[Step, Any, Any]:
         """Send a request to the group coordinator. Returns None if there is no response, or one of
         a coordinator that has been replaced, because the rules do not hold for that."""
         if self._coordinator is None:
             self._coordinator = yield from find_coordinator(self.client, self._truth.group)
         if self._coordinator is None:
             return None
-        response = yield Call(self._coordinator, request, version, 1_000)
+        response = yield SimRequest(self._coordinator, request, version, 1_000)
         if response is None or self._coordinators.is_deposed(self._coordinator, self._truth.group):
             self._coordinator = response = None
         return None if self.client.random.random() < self.restless else response
 
-    def _heartbeat(self) -> Task:
+    def _send_heartbeat(self) -> Task:
         request = h.StreamsGroupHeartbeatRequest(self._truth.group, self._id, self._epoch)
         if self._epoch == JOINS:
             request.topology, request.process_id = self._topology, self.process
@@ -112,42 +112,50 @@ class StreamsMember:
         if self._reported != self.owned:
             request.active_tasks, request.standby_tasks = map(_task_ids, self.owned)
             request.warmup_tasks = []
-        asked, self._reported = self._history.moment(), None
-        response = yield from self._ask(request, 1)
+        asked, self._reported = self._history.next_moment(), None
+        response = yield from self._send_to_coordinator(request, 1)
         if response is None:
             return
-        code, responded = response.error_code, self._history.moment()
+        code, responded = response.error_code, self._history.next_moment()
         if code in RETRIABLE:
             self._coordinator = None
         elif code in _FENCED or code == ErrorCode.GROUP_ID_NOT_FOUND:
             # The group is not found while it has classic members, and after it has expired.
             is_refused = code in _FENCED and self._epoch == JOINS
             self._truth.require(not is_refused, "STR-1", self._id, error_name(code))
-            self._drop_out()
+            self._reset_membership()
         elif code:
             self.client.unexpected_errors.append(f"{self._id}: {response.error_message}")
         else:
             self._epoch, self._reported = response.member_epoch, self.owned
             for task in self.owned.active:
-                self._history.ownership.claimed(self._place(task), self._id, asked, responded)
+                self._history.ownership.record_claim(
+                    self._input_partition(task), self._id, asked, responded
+                )
             if response.active_tasks is not None:
-                self._assigned = new = Roles.of(response)
-                self.client.cluster.note(f"{self._id} epoch {self._epoch}: {[*map(sorted, new)]}")
+                self._assigned = new = TasksByRole.of(response)
+                self.client.cluster.log_line(
+                    f"{self._id} epoch {self._epoch}: {[*map(sorted, new)]}"
+                )
                 for task in sorted(new.active - self.owned.active):
-                    self._history.ownership.given(self._place(task), self._id, asked, responded)
+                    self._history.ownership.record_assignment(
+                        self._input_partition(task), self._id, asked, responded
+                    )
                     self._since[task] = self._epoch
-                self.owned = Roles(self.owned.active | new.active, self.owned.standby | new.standby)
+                self.owned = TasksByRole(
+                    self.owned.active | new.active, self.owned.standby | new.standby
+                )
 
-    def _commit(self, task: StreamsTask) -> Task:
+    def _commit_offset(self, task: StreamsTask) -> Task:
         """Commit with any epoch since the task was assigned. The history has the first of them as
         the generation, which rises when the task moves."""
-        place, since = self._place(task), self._since[task]
-        commit = self._history.committing(place, self._id, since, self._history.moment())
+        place, since = self._input_partition(task), self._since[task]
+        commit = self._history.record_commit(place, self._id, since, self._history.next_moment())
         epoch, (group, tp) = self.client.random.choice([since, self._epoch]), place
         part = oc.OffsetCommitRequestPartition(tp.partition, commit.offset)
         topics = [oc.OffsetCommitRequestTopic(name=tp.topic, partitions=[part])]
         request = oc.OffsetCommitRequest(group, epoch, self._id, topics=topics)
-        if (response := (yield from self._ask(request, 9))) is not None:
+        if (response := (yield from self._send_to_coordinator(request, 9))) is not None:
             record_commits(self._history, response, {tp: commit})
             is_stale = response.topics[0].partitions[0].error_code == ErrorCode.STALE_MEMBER_EPOCH
             self._truth.require(not is_stale, "STR-2", self._id, task, "in epoch", epoch)

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.history import FAIL, OK, UNKNOWN, Sent
+from kcluster.check.history import FAIL, OK, UNKNOWN, SentRecord
 from kcluster.check.seen import require
-from kcluster.check.transaction_rules import Owners
+from kcluster.check.transaction_rules import EpochOwners
 from kcluster.client_core.admin import AdminCore
 from kcluster.client_core.coordination import GROUP, TRANSACTION
-from kcluster.client_core.exchange import Outgoing
+from kcluster.client_core.exchange import OutgoingRequest
 from kcluster.client_core.group_operations import committed
 from kcluster.client_core.producer import ProducerCore, ProducerSettings
 from kcluster.client_core.producer_transactions import ProducerTransactions
@@ -25,9 +25,14 @@ from kcluster.client_core.transaction_offsets import GroupMember
 from kcluster.errors import RETRIABLE, ErrorCode
 from kcluster.sim.checks.transactional_offsets import MARK
 from kcluster.sim.clients.application import OnResponse
-from kcluster.sim.clients.group_members import Coordinators
+from kcluster.sim.clients.group_members import CoordinatorTracker
 from kcluster.sim.clients.raw import SimClient, Sleep, Step, Task
-from kcluster.sim.clients.writer import POLL_MS, REQUEST_MS, Producing, errors_of
+from kcluster.sim.clients.writer import (
+    POLL_MS,
+    REQUEST_MS,
+    ProducerApplication,
+    produce_error_codes,
+)
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.add_offsets_to_txn import AddOffsetsToTxnResponse
 from kcluster.wire.messages.add_partitions_to_txn import AddPartitionsToTxnResponse
@@ -81,13 +86,13 @@ class TransactionPlan:
     """A producer ends after this number of committed transactions."""
 
 
-class TransactionalProducer(Producing):
+class SimTransactionalProducer(ProducerApplication):
     def __init__(
         self,
         client: SimClient,
         plan: TransactionPlan,
-        owners: Owners,
-        coordinators: dict[int, Coordinators],
+        owners: EpochOwners,
+        coordinators: dict[int, CoordinatorTracker],
         *,
         has_rival: bool,
     ) -> None:
@@ -104,13 +109,13 @@ class TransactionalProducer(Producing):
         self._coordinators = coordinators
         self._began_ms = 0
         """When the current transaction began."""
-        self._sends: list[Sent] = []
+        self._sends: list[SentRecord] = []
         """The records of the current transaction."""
         self._gives_up = False
         """Whether the program aborts the current transaction while a late request is under way."""
         self._number = 0
         """The next number of the input to process."""
-        core = self._begin(
+        core = self._create_core(
             ProducerSettings(
                 delivery_ms=plan.delivery_ms,
                 request_ms=REQUEST_MS,
@@ -122,7 +127,7 @@ class TransactionalProducer(Producing):
         self._transactions: ProducerTransactions = core.transactions
 
     @property
-    def is_over(self) -> bool:
+    def has_stopped(self) -> bool:
         return (
             self.core is None
             or self.client.is_stopped
@@ -134,28 +139,28 @@ class TransactionalProducer(Producing):
         core = self.core
         assert core is not None
         self._tick()
-        yield from self._until(lambda: self._transactions.is_ready)
+        yield from self._wait_until(lambda: self._transactions.is_ready)
         if self.plan.has_input:
-            yield from self._read_input()
-        while not self.is_over:
-            yield from self._transact(core)
+            yield from self._fetch_input_offset()
+        while not self.has_stopped:
+            yield from self._run_transaction(core)
             yield Sleep(self._random.randint(*self.plan.pause_ms))
-            yield from self._until(lambda: self._transactions.is_ready)
+            yield from self._wait_until(lambda: self._transactions.is_ready)
         if self._transactions.problem is not None:
-            self.client.cluster.note(f"{self.client.name}: {self._transactions.problem}")
+            self.client.cluster.log_line(f"{self.client.name}: {self._transactions.problem}")
         self.core = None
 
-    def _until(self, condition: Callable[[], bool]) -> Generator[Step, Any, None]:
+    def _wait_until(self, condition: Callable[[], bool]) -> Generator[Step, Any, None]:
         """Wait until the condition holds or the producer has ended."""
-        while not (condition() or self.is_over):
+        while not (condition() or self.has_stopped):
             yield Sleep(POLL_MS)
 
-    def _transact(self, core: ProducerCore) -> Generator[Step, Any, None]:
+    def _run_transaction(self, core: ProducerCore) -> Generator[Step, Any, None]:
         chance, plan, transactions = self._random, self.plan, self._transactions
         self._sends, self._began_ms, self._gives_up = [], self._now_ms, False
         transactions.begin(self._now_ms)
         for _ in range(chance.choice([1, 1, 2, 3])):
-            if transactions.drops_records or self._gives_up or self.is_over:
+            if transactions.must_drop_records or self._gives_up or self.has_stopped:
                 break
             for tp in sorted(
                 chance.sample(plan.partitions, chance.randint(1, len(plan.partitions)))
@@ -169,23 +174,25 @@ class TransactionalProducer(Producing):
                     self._sends.append(sent)
             self._tick()
             if chance.random() < 0.8:
-                yield from self._until(lambda: core.is_idle or self._gives_up)
-        is_open = not (transactions.drops_records or self._gives_up or self.is_over)
+                yield from self._wait_until(lambda: core.is_idle or self._gives_up)
+        is_open = not (transactions.must_drop_records or self._gives_up or self.has_stopped)
         if plan.has_input and is_open:
             transactions.send_offsets(GroupMember(plan.id), {plan.partitions[0]: self._number + 1})
             core.flush(self._now_ms)
             self._advance()
-            yield from self._until(lambda: transactions.has_sent_offsets)
+            yield from self._wait_until(lambda: transactions.has_sent_offsets)
         if self._gives_up:
             pass
         elif chance.random() < plan.stalls:
             yield Sleep(plan.timeout_ms + chance.randint(0, 500))
         elif chance.random() < OPEN_LONGER:
             yield Sleep(chance.randint(0, plan.timeout_ms // 2))
-        if not self.is_over:
-            yield from self._end(core, commits=not self._gives_up and chance.random() > plan.aborts)
+        if not self.has_stopped:
+            yield from self._end_transaction(
+                core, commits=not self._gives_up and chance.random() > plan.aborts
+            )
 
-    def _end(self, core: ProducerCore, *, commits: bool) -> Generator[Step, Any, None]:
+    def _end_transaction(self, core: ProducerCore, *, commits: bool) -> Generator[Step, Any, None]:
         transactions = self._transactions
         if commits:
             transactions.commit(self._now_ms)
@@ -193,7 +200,7 @@ class TransactionalProducer(Producing):
             transactions.abort()
         core.flush(self._now_ms)
         self._advance()
-        yield from self._until(lambda: transactions.has_ended)
+        yield from self._wait_until(lambda: transactions.has_ended)
         problem = transactions.problem
         if not transactions.has_ended or transactions.is_commit_unknown:
             return
@@ -203,15 +210,15 @@ class TransactionalProducer(Producing):
         if is_committed:
             if self.plan.has_input:
                 number = self._number + 1
-                yield from self._read_input()
+                yield from self._fetch_input_offset()
                 require(
-                    self._number >= number or self.is_over, "TXN-12",
+                    self._number >= number or self.has_stopped, "TXN-12",
                     "no offset is returned that a transaction has replaced",
                     lambda: f"{self.plan.id} has committed {number}, and gets {self._number}",
                 )  # fmt: skip
             self.commits += 1
 
-    def _read_input(self) -> Generator[Step, Any, None]:
+    def _fetch_input_offset(self) -> Generator[Step, Any, None]:
         """Fetch the committed input offset, to continue where the last committed transaction has
         ended."""
         if self.core is None:
@@ -221,7 +228,7 @@ class TransactionalProducer(Producing):
             committed(self.plan.id, [place], require_stable=True), self._now_ms, FOR_EVER_MS
         )
         self._advance()
-        yield from self._until(lambda: running.is_done)
+        yield from self._wait_until(lambda: running.is_done)
         if running.error is not None:
             self.client.unexpected_errors.append(f"{self.client.name}: {running.error}")
         if running.result is not None:
@@ -229,20 +236,20 @@ class TransactionalProducer(Producing):
 
     # --- requests and replies ---------------------------------------------------------------
 
-    def _late_ms(self, request: Message) -> int:
-        late_ms = super()._late_ms(request)
+    def _send_delay_ms(self, request: Message) -> int:
+        late_ms = super()._send_delay_ms(request)
         if late_ms and isinstance(request, ProduceRequest):
             self._gives_up = self._random.random() < 0.5
         return late_ms
 
-    def _is_old(self, outgoing: Outgoing) -> bool:
+    def _may_be_stale(self, outgoing: OutgoingRequest) -> bool:
         if isinstance(outgoing.request, ProduceRequest):
             return False
         is_of_group = isinstance(outgoing.request, OffsetFetchRequest | TxnOffsetCommitRequest)
         coordinators = self._coordinators[GROUP if is_of_group else TRANSACTION]
         return coordinators.is_deposed(outgoing.broker_id, self.plan.id)
 
-    def _observe(self, outgoing: Outgoing) -> OnResponse:
+    def _on_request_sent(self, outgoing: OutgoingRequest) -> OnResponse:
         request: Any = outgoing.request
         asked_us = self.client.cluster.scheduler.now_us
         if isinstance(request, EndTxnRequest) and request.committed:
@@ -261,12 +268,14 @@ class TransactionalProducer(Producing):
                 case ApiVersionsResponse() if self.plan.version == 1:
                     response.finalized_features = []
                 case InitProducerIdResponse(error_code=0):
-                    self._given(response)
+                    self._record_producer_epoch(response)
                 case EndTxnResponse(error_code=0):
-                    self._owners.ended((request.producer_id, request.producer_epoch), asked_us)
+                    self._owners.check_not_fenced(
+                        (request.producer_id, request.producer_epoch), asked_us
+                    )
                     if response.producer_id >= 0:
-                        self._given(response)
-            for code in codes_of(response) - RETRIABLE:
+                        self._record_producer_epoch(response)
+            for code in response_error_codes(response) - RETRIABLE:
                 is_excused = code == ErrorCode.TRANSACTION_ABORTABLE if is_unsure else is_old
                 if not (is_excused or (code in OUT and self._may_be_fenced)):
                     self.client.unexpected_errors.append(
@@ -277,11 +286,13 @@ class TransactionalProducer(Producing):
 
         return on_response
 
-    def _given(self, response: InitProducerIdResponse | EndTxnResponse) -> None:
+    def _record_producer_epoch(self, response: InitProducerIdResponse | EndTxnResponse) -> None:
         """Record the producer id and epoch that the response has for the next transaction."""
         producer = response.producer_id, response.producer_epoch
-        self._owners.given(producer, self.client.name, self.client.cluster.scheduler.now_us)
-        self.client.cluster.note(f"{self.client.name} is {producer}")
+        self._owners.check_init_response(
+            producer, self.client.name, self.client.cluster.scheduler.now_us
+        )
+        self.client.cluster.log_line(f"{self.client.name} is {producer}")
 
     @property
     def _may_be_fenced(self) -> bool:
@@ -296,11 +307,11 @@ class TransactionalProducer(Producing):
         )
 
 
-def codes_of(response: Any) -> set[ErrorCode]:
+def response_error_codes(response: Any) -> set[ErrorCode]:
     """The errors in a response of a transaction coordinator, a group coordinator or a leader."""
     match response:
         case ProduceResponse():
-            return errors_of(response)
+            return produce_error_codes(response)
         case AddPartitionsToTxnResponse():
             codes = {result.partition_error_code
                      for topic in response.results_by_topic_v3_and_below

@@ -14,13 +14,13 @@ from random import Random
 from typing import Final
 
 from kcluster.basics.model import TRANSACTIONS_TOPIC, TopicPartition
-from kcluster.check.transaction_rules import Owners
+from kcluster.check.transaction_rules import EpochOwners
 from kcluster.client_core.coordination import GROUP, TRANSACTION
 from kcluster.core.coordinators.transactions import transaction
 from kcluster.sim.clients.admin import alter_config
-from kcluster.sim.clients.group_members import Coordinators
+from kcluster.sim.clients.group_members import CoordinatorTracker
 from kcluster.sim.clients.raw import SimClient, Sleep, Task
-from kcluster.sim.clients.transactional_producer import TransactionalProducer, TransactionPlan
+from kcluster.sim.clients.transactional_producer import SimTransactionalProducer, TransactionPlan
 from kcluster.sim.mutants.mutant import Patch
 
 PAYMENTS: Final = "payments"
@@ -50,11 +50,11 @@ class TransactionLoad:
         self.partitions = [
             TopicPartition(PAYMENTS, index) for index in range(PARTITIONS * bool(count))
         ]
-        self.owners = Owners()
-        self._coordinators: dict[int, Coordinators] = {}
+        self.owners = EpochOwners()
+        self._coordinators: dict[int, CoordinatorTracker] = {}
         """The true coordinators, by key type."""
         self._starts = 0
-        self._latest: dict[str, TransactionalProducer] = {}
+        self._latest: dict[str, SimTransactionalProducer] = {}
         """The newest producer of each transactional id."""
         self._expiration_ms = choice.choice(["4000", "604800000"])
         self._last_epoch = choice.choice([3, 10, transaction.LAST_EPOCH])
@@ -74,46 +74,48 @@ class TransactionLoad:
             for number in range(count)
         ]
 
-    def few_epochs(self) -> AbstractContextManager[None]:
+    def limit_producer_epochs(self) -> AbstractContextManager[None]:
         """Let producers run out of epochs, which takes too long with 32,766 of them."""
         return Patch(transaction, "LAST_EPOCH", lambda was: self._last_epoch).applied()
 
-    def settings(self, min_isr: str) -> dict[str, str]:
+    def broker_settings(self, min_isr: str) -> dict[str, str]:
         """Return the broker settings for transactions, or none without transactional ids, because
         the settings would only change how the other load runs."""
         if not self.plans:
             return {}
         return TRANSACTION_SETTINGS | {MIN_ISR: min_isr, EXPIRATION: self._expiration_ms}
 
-    def begin(self, make_client: Callable[[str], SimClient], groups: Coordinators) -> None:
+    def start_producers(
+        self, make_client: Callable[[str], SimClient], groups: CoordinatorTracker
+    ) -> None:
         self._coordinators[GROUP] = groups
         for plan in self.plans:
             client = make_client(plan.id)
             if TRANSACTION not in self._coordinators:
-                self._coordinators[TRANSACTION] = Coordinators(
+                self._coordinators[TRANSACTION] = CoordinatorTracker(
                     client.cluster, TRANSACTIONS_TOPIC, TOPIC_PARTITIONS
                 )
-            client.run_task(self._run(plan, client, make_client))
+            client.run_task(self._run_producers(plan, client, make_client))
             for name, value in MANY_SEGMENTS.items():
                 client.run_task(alter_config(client, TRANSACTIONS_TOPIC, name, value))
 
-    def finish(self, make_client: Callable[[str], SimClient]) -> None:
+    def commit_final_transactions(self, make_client: Callable[[str], SimClient]) -> None:
         """Let each transactional id commit one more transaction, now that all faults have ended."""
         for plan in self.plans:
             last = replace(plan, aborts=0.0, stalls=0.0, delivery_ms=60_000, commits_max=1)
             client = make_client(f"{plan.id}/last")
             client.run_task(self._commit_once(last, make_client))
 
-    def _producer(
+    def _new_producer(
         self, plan: TransactionPlan, make_client: Callable[[str], SimClient]
-    ) -> TransactionalProducer:
+    ) -> SimTransactionalProducer:
         """Create a producer. It and the previous one with its transactional id may fence each
         other."""
         if (before := self._latest.get(plan.id)) is not None:
             before.has_rival = True
         self._starts += 1
         client = make_client(f"{plan.id}/{self._starts}")
-        self._latest[plan.id] = TransactionalProducer(
+        self._latest[plan.id] = SimTransactionalProducer(
             client, plan, self.owners, self._coordinators, has_rival=before is not None
         )
         return self._latest[plan.id]
@@ -123,11 +125,11 @@ class TransactionLoad:
         producer may fence the first one."""
         commits = 0
         while not commits:
-            producer = self._producer(plan, make_client)
+            producer = self._new_producer(plan, make_client)
             yield from producer.task()
             commits = producer.commits
 
-    def _run(
+    def _run_producers(
         self,
         plan: TransactionPlan,
         client: SimClient,
@@ -135,10 +137,12 @@ class TransactionLoad:
     ) -> Task:
         """Start one producer after another, until `client` is stopped."""
         while not client.is_stopped:
-            producer = self._producer(plan, make_client)
+            producer = self._new_producer(plan, make_client)
             producer.client.run_task(producer.task())
             until_ms = client.cluster.now_ms + client.random.choice([300, 2_000, 6_000])
-            while not (client.is_stopped or producer.is_over or client.cluster.now_ms > until_ms):
+            while not (
+                client.is_stopped or producer.has_stopped or client.cluster.now_ms > until_ms
+            ):
                 yield Sleep(50)
             if client.random.random() > ZOMBIES:
                 producer.die()

@@ -8,11 +8,11 @@ from __future__ import annotations
 from typing import Any
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.history import OK, Sent
-from kcluster.client_core.exchange import ASK_AGAIN, Outgoing
+from kcluster.check.history import OK, SentRecord
+from kcluster.client_core.exchange import ASK_AGAIN, OutgoingRequest
 from kcluster.client_core.producer import Delivery, Failed, ProducerCore, ProducerSettings
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients.application import Application, OnResponse
+from kcluster.sim.clients.application import OnResponse, SimApplication
 from kcluster.sim.clients.raw import TOMBSTONES, SimClient, Sleep, Task
 from kcluster.sim.world import WALL_START_MS
 from kcluster.wire.codec.message import Message
@@ -28,18 +28,18 @@ ANY_PARTITION = -1
 """The state machine chooses the partition of each record."""
 
 
-class Producing(Application[ProducerCore]):
+class ProducerApplication(SimApplication[ProducerCore]):
     """A program that sends records and records them in the history."""
 
     _may_be_late: tuple[type[Message], ...] = (ProduceRequest,)
     """The kinds of requests that may arrive when the client has given them up."""
     _count = 0
 
-    def _begin(self, settings: ProducerSettings) -> ProducerCore:
-        self.core = core = ProducerCore(self._exchange(), settings, self._random)
+    def _create_core(self, settings: ProducerSettings) -> ProducerCore:
+        self.core = core = ProducerCore(self._new_exchange(), settings, self._random)
         return core
 
-    def _send_record(self, tp: TopicPartition, keys: int, mark: bytes = b"") -> Sent:
+    def _send_record(self, tp: TopicPartition, keys: int, mark: bytes = b"") -> SentRecord:
         """Send a record. `keys` is the number of different keys; with 0, it has none. `mark` comes
         last in its value."""
         assert self.core is not None
@@ -48,7 +48,7 @@ class Producing(Application[ProducerCore]):
         is_tombstone = key is not None and not mark and chance.random() < TOMBSTONES
         value = f"{client.name}/{self._count}".encode() + mark
         self._count += 1
-        sent = Sent(
+        sent = SentRecord(
             client.name, tp, value, self.core.settings.acks, key=key, is_tombstone=is_tombstone
         )
         client.history.sends.append(sent)
@@ -59,26 +59,26 @@ class Producing(Application[ProducerCore]):
             partition=None if tp.partition == ANY_PARTITION else tp.partition,
             timestamp_ms=WALL_START_MS + self._now_ms,
             now_ms=self._now_ms,
-            on_delivery=lambda delivery: self._delivered(sent, delivery),
+            on_delivery=lambda delivery: self._on_delivery(sent, delivery),
         )
         return sent
 
-    def _late_ms(self, request: Message) -> int:
+    def _send_delay_ms(self, request: Message) -> int:
         if not isinstance(request, self._may_be_late) or self._random.random() >= LATE:
             return 0
         return self._random.choice([150, 1_000, 4_000])
 
-    def _delivered(self, sent: Sent, delivery: Delivery) -> None:
+    def _on_delivery(self, sent: SentRecord, delivery: Delivery) -> None:
         sent.tp = delivery.tp or sent.tp
         sent.offset = delivery.offset
 
-    def _work(self, core: ProducerCore) -> None:
+    def _process_results(self, core: ProducerCore) -> None:
         callbacks, core.callbacks = core.callbacks, []
         for callback, delivery in callbacks:
             callback(delivery)
 
 
-class Writer(Producing):
+class SimTopicWriter(ProducerApplication):
     """Writes to a topic until its client is stopped."""
 
     def __init__(self, client: SimClient, tp: TopicPartition, keys: int) -> None:
@@ -99,7 +99,7 @@ class Writer(Producing):
         )
 
     def task(self) -> Task:
-        core, chance = self._begin(self.settings), self._random
+        core, chance = self._create_core(self.settings), self._random
         while not self.client.is_stopped:
             for _ in range(chance.randint(1, self._records_max)):
                 if not core.is_full:
@@ -112,33 +112,37 @@ class Writer(Producing):
             yield Sleep(POLL_MS)
         self.core = None
 
-    def _delivered(self, sent: Sent, delivery: Delivery) -> None:
-        super()._delivered(sent, delivery)
+    def _on_delivery(self, sent: SentRecord, delivery: Delivery) -> None:
+        super()._on_delivery(sent, delivery)
         error = delivery.error
         if error is None:
             sent.outcome = OK
         else:
             sent.error = error.code.name
 
-    def _observe(self, outgoing: Outgoing) -> OnResponse:
+    def _on_request_sent(self, outgoing: OutgoingRequest) -> OnResponse:
         def on_response(response: Any, is_old: bool) -> Any:
             if isinstance(response, ProduceResponse):
                 # The client recovers from OUT_OF_ORDER_SEQUENCE_NUMBER, which must not happen here.
-                for code in errors_of(response) - ASK_AGAIN - {ErrorCode.DUPLICATE_SEQUENCE_NUMBER}:
+                for code in (
+                    produce_error_codes(response)
+                    - ASK_AGAIN
+                    - {ErrorCode.DUPLICATE_SEQUENCE_NUMBER}
+                ):
                     self.client.unexpected_errors.append(f"{self.client.name} got {code.name}")
             return response
 
         return on_response
 
-    def _work(self, core: ProducerCore) -> None:
-        super()._work(core)
+    def _process_results(self, core: ProducerCore) -> None:
+        super()._process_results(core)
         for event in core.events:
             if isinstance(event, Failed) and event.code != ErrorCode.REQUEST_TIMED_OUT:
                 self.client.unexpected_errors.append(f"{self.client.name}: {event}")
         core.events.clear()
 
 
-def errors_of(response: ProduceResponse) -> set[ErrorCode]:
+def produce_error_codes(response: ProduceResponse) -> set[ErrorCode]:
     return {
         ErrorCode(partition.error_code)
         for topic in response.responses

@@ -38,7 +38,7 @@ from kcluster.sim.mutants.share import SHARE_MUTANTS
 from kcluster.sim.mutants.streams import STREAMS_MUTANTS
 from kcluster.sim.mutants.transaction import TRANSACTION_MUTANTS
 from kcluster.sim.simulation import Simulation
-from kcluster.sim.starter import end_with_starter
+from kcluster.sim.starter import exit_with_parent
 
 MUTANTS = REPLICATION_MUTANTS | CONTROLLER_MUTANTS | LOG_MUTANTS
 ALL_MUTANTS = MUTANTS | GROUP_MUTANTS | TRANSACTION_MUTANTS | SHARE_MUTANTS | STREAMS_MUTANTS
@@ -118,7 +118,7 @@ INEXPRESSIBLE = {
 
 
 @dataclass(frozen=True, slots=True)
-class Catch:
+class MutantDetection:
     """How a simulation noticed a mutant."""
 
     by: str
@@ -129,19 +129,19 @@ class Catch:
     detail: str
 
 
-def catch(mutant: Mutant, seed: int) -> Catch | None:
+def detect_mutant(mutant: Mutant, seed: int) -> MutantDetection | None:
     """Run one simulation with the mutant. Return None when it notices nothing."""
     with mutant.applied():
-        return _failure(seed, mutant.load)
+        return _run_and_detect(seed, mutant.load)
 
 
 @cache
-def is_quiet(seed: int, load: Load) -> bool:
+def passes_unmutated(seed: int, load: Load) -> bool:
     """Whether the seed passes without any mutant. A seed that fails by itself proves nothing."""
-    return _failure(seed, load) is None
+    return _run_and_detect(seed, load) is None
 
 
-def _failure(seed: int, load: Load) -> Catch | None:
+def _run_and_detect(seed: int, load: Load) -> MutantDetection | None:
     groups, consumer_groups, transactions, share_groups, session_consumers, streams_groups = load
     simulation = Simulation(
         seed, groups=groups, consumer_groups=consumer_groups, transactions=transactions,
@@ -157,16 +157,16 @@ def _failure(seed: int, load: Load) -> Catch | None:
     except StepLimit as limit:
         by, detail = "steps without end", str(limit)
     except Exception as error:
-        if not is_effect(error):
+        if not is_caused_by_mutant(error):
             raise
         by, detail = f"{type(error).__name__} in a core", str(error)
     else:
         unexpected_errors = ["unexpected client error"] if result.unexpected_errors else []
         by, detail = ", ".join([*result.anomalies.counts, *unexpected_errors]), str(result)
-    return Catch(by, simulation.cluster.scheduler.steps, detail) if by else None
+    return MutantDetection(by, simulation.cluster.scheduler.steps, detail) if by else None
 
 
-def is_effect(error: Exception) -> bool:
+def is_caused_by_mutant(error: Exception) -> bool:
     """Whether a mutant made a state machine fail. Otherwise its own function is wrong, so nothing
     was tested: it does not fit the one that it replaces, or raises the error itself."""
     raised_in = traceback.extract_tb(error.__traceback__)[-1].filename
@@ -174,7 +174,7 @@ def is_effect(error: Exception) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Hunt:
+class MutantSearch:
     """The result of trying one seed after another until a simulation catches a mutant."""
 
     name: str
@@ -182,63 +182,69 @@ class Hunt:
     """The number of seeds that were tried."""
     seed: int
     """The last seed that was tried."""
-    catch: Catch | None
+    catch: MutantDetection | None
     """None when no seed caught the mutant."""
 
 
-def hunt(name: str, start: int, seeds_max: int) -> Hunt:
+def search_seeds(name: str, start: int, seeds_max: int) -> MutantSearch:
     for seed in range(start, start + seeds_max):
         mutant = ALL_MUTANTS[name]
-        detection = catch(mutant, seed)
-        if detection is not None and is_quiet(seed, mutant.load):
-            return Hunt(name, seed - start + 1, seed, detection)
-    return Hunt(name, seeds_max, start + seeds_max - 1, None)
+        detection = detect_mutant(mutant, seed)
+        if detection is not None and passes_unmutated(seed, mutant.load):
+            return MutantSearch(name, seed - start + 1, seed, detection)
+    return MutantSearch(name, seeds_max, start + seeds_max - 1, None)
 
 
-def _pool(processes: int) -> ProcessPoolExecutor:
-    return ProcessPoolExecutor(processes, get_context("spawn"), initializer=end_with_starter)
+def _process_pool(processes: int) -> ProcessPoolExecutor:
+    return ProcessPoolExecutor(processes, get_context("spawn"), initializer=exit_with_parent)
 
 
-def hunts(
+def run_searches(
     names: Sequence[str], starts: Sequence[int], seeds_max: int, processes: int
-) -> Iterator[tuple[Mutant, list[Hunt]]]:
+) -> Iterator[tuple[Mutant, list[MutantSearch]]]:
     """Yield the searches for each mutant, in the order of `names`, as soon as they have ended."""
-    with _pool(processes) as pool:
+    with _process_pool(processes) as pool:
         running = [
-            [pool.submit(hunt, name, start, seeds_max) for start in starts] for name in names
+            [pool.submit(search_seeds, name, start, seeds_max) for start in starts]
+            for name in names
         ]
         for name, futures in zip(names, running, strict=True):
             yield ALL_MUTANTS[name], [future.result() for future in futures]
 
 
-def _seeds(searches: Sequence[Hunt]) -> str:
+def _format_seed_count(searches: Sequence[MutantSearch]) -> str:
     """The median number of seeds, or how many searches never caught the mutant."""
     if missed := sum(search.catch is None for search in searches):
         return f"{missed} of {len(searches)} never"
     return f"{median(search.seeds for search in searches):g}"
 
 
-def _by(searches: Sequence[Hunt]) -> str:
+def _format_detectors(searches: Sequence[MutantSearch]) -> str:
     return "; ".join(
         dict.fromkeys(search.catch.by for search in searches if search.catch is not None)
     )
 
 
-def row(mutant: Mutant) -> str:
+def format_table_row(mutant: Mutant) -> str:
     """The first columns of the mutant's row in the table: those that do not depend on seeds."""
     bugs = ", ".join(mutant.bugs) or "-"
     return f"| `{mutant.name}` | {mutant.what} | {mutant.breaks} | {bugs} |"
 
 
-def reason(bug: str) -> str:
+def format_inexpressible(bug: str) -> str:
     return f"- {bug}: {INEXPRESSIBLE[bug]}."
 
 
-def lines(mutant: Mutant, found: Sequence[Hunt], *, is_markdown: bool) -> str:
+def format_result(mutant: Mutant, found: Sequence[MutantSearch], *, is_markdown: bool) -> str:
     if is_markdown:
-        return f"{row(mutant)} {_seeds(found)} | {_by(found)} |"
+        return (
+            f"{format_table_row(mutant)} {_format_seed_count(found)} | {_format_detectors(found)} |"
+        )
     bugs = ", ".join(mutant.bugs) or "-"
-    return f"{mutant.name:32} {_seeds(found):>12}  {mutant.breaks:26} {bugs:24} {_by(found)}"
+    return (
+        f"{mutant.name:32} {_format_seed_count(found):>12}  {mutant.breaks:26}"
+        f" {bugs:24} {_format_detectors(found)}"
+    )
 
 
 HEADING = (
@@ -247,7 +253,7 @@ HEADING = (
 )  # fmt: skip
 
 
-def pins(found: Iterable[Hunt]) -> dict[str, dict[str, int]]:
+def cheapest_seeds(found: Iterable[MutantSearch]) -> dict[str, dict[str, int]]:
     """For each mutant, the seed that catches it in the fewest steps."""
     cheapest: dict[str, dict[str, int]] = {}
     for search in found:
@@ -257,29 +263,31 @@ def pins(found: Iterable[Hunt]) -> dict[str, dict[str, int]]:
     return cheapest
 
 
-def lost(
+def find_stale_pins(
     names: Sequence[str], pinned: Mapping[str, Mapping[str, int]], processes: int
 ) -> list[str]:
     """The mutants that their pinned seed no longer catches. A seed takes another course whenever a
     state machine changes."""
     known = [name for name in names if name in pinned]
     seeds = [pinned[name]["seed"] for name in known]
-    with _pool(processes) as pool:
+    with _process_pool(processes) as pool:
         caught = pool.map(is_caught, known, seeds)
         return [name for name, is_still in zip(known, caught, strict=True) if not is_still]
 
 
 def is_caught(name: str, seed: int) -> bool:
-    return catch(ALL_MUTANTS[name], seed) is not None
+    return detect_mutant(ALL_MUTANTS[name], seed) is not None
 
 
-def _pin(path: Path, searches: Iterable[Hunt]) -> None:
+def _write_pinned_seeds(path: Path, searches: Iterable[MutantSearch]) -> None:
     known = json.loads(path.read_text()) if path.exists() else {}
     known = {name: pin for name, pin in known.items() if name in ALL_MUTANTS}
-    path.write_text(json.dumps(dict(sorted((known | pins(searches)).items())), indent=2) + "\n")
+    path.write_text(
+        json.dumps(dict(sorted((known | cheapest_seeds(searches)).items())), indent=2) + "\n"
+    )
 
 
-def _print(line: str) -> None:
+def _print_line(line: str) -> None:
     sys.stdout.write(line + "\n")
     sys.stdout.flush()
 
@@ -315,22 +323,22 @@ def main() -> int:
     starts = [int(start) for start in options.starts.split(",")]
     names = options.names or list(ALL_MUTANTS)
     if options.lost:
-        names = lost(names, json.loads(options.pin.read_text()), options.processes)
+        names = find_stale_pins(names, json.loads(options.pin.read_text()), options.processes)
     if options.markdown:
-        _print(HEADING)
-    everything: list[Hunt] = []
-    for mutant, searches in hunts(names, starts, options.seeds, options.processes):
-        _print(lines(mutant, searches, is_markdown=options.markdown))
+        _print_line(HEADING)
+    everything: list[MutantSearch] = []
+    for mutant, searches in run_searches(names, starts, options.seeds, options.processes):
+        _print_line(format_result(mutant, searches, is_markdown=options.markdown))
         if options.details:
             for search in searches:
-                _print(
+                _print_line(
                     f"    seed {search.seed}: {search.catch.detail if search.catch else 'nothing'}"
                 )
         everything += searches
         if options.pin is not None:
-            _pin(options.pin, everything)
+            _write_pinned_seeds(options.pin, everything)
     if options.markdown and not options.names:
-        _print("\nThese bugs cannot occur in the design of kcluster:\n")
+        _print_line("\nThese bugs cannot occur in the design of kcluster:\n")
         for bug in INEXPRESSIBLE:
-            _print(reason(bug))
+            _print_line(format_inexpressible(bug))
     return 0 if all(search.catch is not None for search in everything) else 1

@@ -8,31 +8,31 @@ from typing import Any
 import msgspec
 
 from kcluster.core.broker import roles
-from kcluster.core.broker.replicas import Replicas
+from kcluster.core.broker.replicas import LocalReplicas
 from kcluster.core.controller import reassignment
-from kcluster.core.controller.brokers import Brokers
-from kcluster.core.controller.outbox import Outbox, PendingResponse
-from kcluster.core.controller.partitions import Partitions
-from kcluster.core.controller.reassignment import Assignment
+from kcluster.core.controller.brokers import BrokerSessions
+from kcluster.core.controller.outbox import ControllerOutbox, PendingResponse
+from kcluster.core.controller.partitions import PartitionControl
+from kcluster.core.controller.reassignment import ReplicaAssignment
 from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.replication.replica import Replica
 from kcluster.core.traces import Cause
 from kcluster.core.turn import Delete, Synced
-from kcluster.sim.mutants.mutant import Mutant, Patch, always, by_name, patch
+from kcluster.sim.mutants.mutant import Mutant, Patch, always_return, index_by_name, patch
 from kcluster.wire.bus import servers as bus
 
 
-def _takes_any_epoch(was: Any) -> Any:
-    def refusal(self: Any, state: Any, broker_id: int, change: Any) -> Any:
+def _accepts_stale_isr_change(was: Any) -> Any:
+    def buggy_refusal(self: Any, state: Any, broker_id: int, change: Any) -> Any:
         change = msgspec.structs.replace(
             change, leader_epoch=state.leader_epoch, partition_epoch=state.partition_epoch
         )
         return was(self, state, broker_id, change)
 
-    return refusal
+    return buggy_refusal
 
 
-def _takes_the_fenced(was: Any) -> Any:
+def _admits_fenced_replica(was: Any) -> Any:
     def may_be_in_sync(self: Any, state: Any, id: int, broker_epoch: int) -> Any:
         broker = self.image.brokers.get(id)
         return broker is not None and broker.broker_epoch == broker_epoch
@@ -40,7 +40,7 @@ def _takes_the_fenced(was: Any) -> Any:
     return may_be_in_sync
 
 
-def _takes_any_broker_epoch(was: Any) -> Any:
+def _ignores_broker_epoch(was: Any) -> Any:
     def may_be_in_sync(self: Any, state: Any, id: int, broker_epoch: int) -> Any:
         broker = self.image.brokers.get(id)
         return was(self, state, id, broker.broker_epoch if broker is not None else -1)
@@ -48,61 +48,61 @@ def _takes_any_broker_epoch(was: Any) -> Any:
     return may_be_in_sync
 
 
-def _elects_anybody(was: Any) -> Any:
+def _forces_unclean_election(was: Any) -> Any:
     return lambda self, topic, state, **options: was(
         self, topic, state, **(options | {"is_unclean": True})
     )
 
 
-def _keeps_its_epochs(was: Any) -> Any:
-    def fence(self: Any, decision: Any, brokers: Any, cause: str) -> Any:
+def _skips_fence_on_restart(was: Any) -> Any:
+    def buggy_fence(self: Any, decision: Any, brokers: Any, cause: str) -> Any:
         if cause != Cause.BROKER_RESTARTED:
             was(self, decision, brokers, cause)
 
-    return fence
+    return buggy_fence
 
 
-def _leads_again(was: Any) -> Any:
-    def lead(self: Any, turn: Any, me: int, state: Any) -> Any:
+def _reuses_leader_epoch(was: Any) -> Any:
+    def buggy_lead(self: Any, turn: Any, me: int, state: Any) -> Any:
         latest = self.log.epochs
         if latest.latest == state.leader_epoch:
             latest.epochs.pop()
             latest.starts.pop()
         return was(self, turn, me, state)
 
-    return lead
+    return buggy_lead
 
 
-def _takes_a_death_for_any(was: Any) -> Any:
+def _fences_any_incarnation(was: Any) -> Any:
     return lambda self, decision, broker_id, _: was(self, decision, broker_id, 1 << 60)
 
 
-def _responds_at_once(was: Any) -> Any:
-    def respond(self: Any, target: int, message: Any, payload: Any = ()) -> Any:
+def _responds_before_sync(was: Any) -> Any:
+    def buggy_respond(self: Any, target: int, message: Any, payload: Any = ()) -> Any:
         if isinstance(message, bus.Registered | bus.Forwarded):
             return was(self, target, message, payload)
         self.pending.appendleft(PendingResponse(0, target, message, payload))
         return None
 
-    return respond
+    return buggy_respond
 
 
-def _applies_what_is_written(was: Any) -> Any:
-    def settle(self: Any, turn: Any) -> Any:
+def _commits_before_sync(was: Any) -> Any:
+    def buggy_settle(self: Any, turn: Any) -> Any:
         before = self._syncs_under_way
         was(self, turn)
         for _ in range(self._syncs_under_way - before):
             self.synced(turn, Synced("", 0))
         self._syncs_under_way = 0
 
-    return settle
+    return buggy_settle
 
 
-def _hears_no_sync(was: Any) -> Any:
+def _ignores_real_syncs(was: Any) -> Any:
     return lambda self, turn, event: was(self, turn, event) if not event.path else None
 
 
-def _spreads_nothing(was: Any) -> Any:
+def _responds_before_applied(was: Any) -> Any:
     def release_spread(self: Any, turn: Any) -> Any:
         while self._unapplied:
             respond = self._unapplied.popleft().pending
@@ -111,98 +111,102 @@ def _spreads_nothing(was: Any) -> Any:
     return release_spread
 
 
-def _deletes_what_it_does_not_know(was: Any) -> Any:
+def _deletes_stray_replicas(was: Any) -> Any:
     def set_aside(self: Any, turn: Any, directory: str, cause: str) -> Any:
-        turn.disk.append(Delete(self._move(turn, directory, "delete")))
+        turn.disk.append(Delete(self._rename_with_suffix(turn, directory, "delete")))
 
     return set_aside
 
 
-def _completes_at_once(was: Any) -> Any:
-    def completed(assignment: Any, isr: Any, min_isr: int) -> Any:
+def _completes_reassignment_early(was: Any) -> Any:
+    def buggy_completed(assignment: Any, isr: Any, min_isr: int) -> Any:
         if not (assignment.adding or assignment.removing):
             return None
-        return Assignment(assignment.target, [], []), assignment.target
+        return ReplicaAssignment(assignment.target, [], []), assignment.target
 
-    return completed
+    return buggy_completed
 
 
-def _takes_what_was_meant_for_the_dead(was: Any) -> Any:
+def _accepts_stale_messages(was: Any) -> Any:
     return lambda envelope, address, *_: envelope.target == address
 
 
-CONTROLLER_MUTANTS = by_name(
+CONTROLLER_MUTANTS = index_by_name(
     Mutant(
         "changes-without-compare-and-set",
         "the controller accepts an ISR change that was requested in an older epoch",
-        "INV-9", ("KIP-497", "KAFKA-8836"), patch(Partitions, "_refusal", _takes_any_epoch),
+        "INV-9", ("KIP-497", "KAFKA-8836"),
+        patch(PartitionControl, "_isr_change_error", _accepts_stale_isr_change),
     ),
     Mutant(
         "fenced-replica-joins",
         "the controller adds a fenced replica to an ISR",
-        "INV-9, INV-10", ("KAFKA-13916",), patch(Partitions, "_may_be_in_sync", _takes_the_fenced),
+        "INV-9, INV-10", ("KAFKA-13916",),
+        patch(PartitionControl, "_may_be_in_sync", _admits_fenced_replica),
     ),
     Mutant(
         "stale-broker-epoch-joins",
         "the controller does not compare the broker epochs of the replicas in a proposed ISR",
         "INV-10", ("KIP-903", "KAFKA-14617"),
-        patch(Partitions, "_may_be_in_sync", _takes_any_broker_epoch),
+        patch(PartitionControl, "_may_be_in_sync", _ignores_broker_epoch),
     ),
     Mutant(
         "takes-messages-of-the-dead",
         "a process accepts messages for its previous incarnation, or from one that has ended",
         "INV-10", ("KIP-380", "KAFKA-7235"),
-        patch(bus, "accepts", _takes_what_was_meant_for_the_dead),
+        patch(bus, "accepts_envelope", _accepts_stale_messages),
     ),
     Mutant(
         "lossy-restart-keeps-trust",
         "a replica stays in the ISR and the ELR after it has lost data in a power failure",
-        "INV-11", ("KIP-966",), patch(Partitions, "lost_data", always(None)),
+        "INV-11", ("KIP-966",), patch(PartitionControl, "on_data_lost", always_return(None)),
     ),
     Mutant(
         "unclean-election",
         "a replica outside the ISR and the ELR is elected although unclean election is off",
-        "INV-12", (), patch(Partitions, "_rules", _elects_anybody),
+        "INV-12", (), patch(PartitionControl, "_election_rules", _forces_unclean_election),
     ),
     Mutant(
         "restart-keeps-its-epoch",
         "a restarted broker continues to lead in the leader epochs of its previous incarnation",
         "INV-13, REP-6", (),
-        (Patch(Brokers, "fence", _keeps_its_epochs), Patch(Replica, "_lead", _leads_again)),
+        (Patch(BrokerSessions, "fence", _skips_fence_on_restart),
+            Patch(Replica, "_become_leader", _reuses_leader_epoch)),
     ),
     Mutant(
         "death-names-a-broker",
         "the notice that an incarnation has died also fences the incarnation that replaced it",
-        "REP-6", (), patch(Brokers, "died", _takes_a_death_for_any),
+        "REP-6", (), patch(BrokerSessions, "on_process_exit", _fences_any_incarnation),
     ),
     Mutant(
         "answers-before-the-sync",
         "the controller responds before its decision is synced to disk",
-        "INV-17, REP-7", (), patch(Outbox, "respond", _responds_at_once),
+        "INV-17, REP-7", (), patch(ControllerOutbox, "respond", _responds_before_sync),
     ),
     Mutant(
         "applies-before-the-sync",
         "the metadata log counts records as committed before they are synced to disk",
         "INV-17", ("KAFKA-10533",),
         (
-            Patch(MetadataLog, "settle", _applies_what_is_written),
-            Patch(MetadataLog, "synced", _hears_no_sync),
+            Patch(MetadataLog, "settle", _commits_before_sync),
+            Patch(MetadataLog, "synced", _ignores_real_syncs),
         ),
     ),
     Mutant(
         "deletes-what-it-does-not-know",
         "a broker deletes partitions on its disk that the metadata does not contain",
-        "INV-17", ("NATS #7556",), patch(Replicas, "_set_aside", _deletes_what_it_does_not_know),
+        "INV-17", ("NATS #7556",), patch(LocalReplicas, "_set_aside", _deletes_stray_replicas),
     ),
     Mutant(
         "completes-before-in-sync",
         "a reassignment completes at once, and its new replicas count as in sync",
-        "INV-1, INV-2, INV-10", (), patch(reassignment, "completed", _completes_at_once),
+        "INV-1, INV-2, INV-10", (),
+        patch(reassignment, "try_complete", _completes_reassignment_early),
     ),
     Mutant(
         "stops-as-leader",
         "a broker may stop before its leaderships have moved to other brokers",
-        "REP-8", (), patch(Partitions, "move_away", always(None)),
+        "REP-8", (), patch(PartitionControl, "move_leaderships", always_return(None)),
     ),
     Mutant(
         "applies-all-at-once",
@@ -212,6 +216,6 @@ CONTROLLER_MUTANTS = by_name(
     Mutant(
         "creates-before-all-know",
         "CreateTopics gets its response before the brokers have applied the change",
-        "REP-10", (), patch(Outbox, "_release_applied", _spreads_nothing),
+        "REP-10", (), patch(ControllerOutbox, "_release_applied", _responds_before_applied),
     ),
 )  # fmt: skip

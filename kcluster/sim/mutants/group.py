@@ -8,67 +8,72 @@ from kcluster.client_core.consumer import From, Place
 from kcluster.client_core.group_consumer import GroupConsumerCore
 from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
-from kcluster.core.coordinators.groups.offsets import Offsets
+from kcluster.core.coordinators.groups.offsets import GroupOffsetStore
 from kcluster.core.coordinators.shard import Shard
 from kcluster.errors import ErrorCode
-from kcluster.sim.mutants.mutant import Mutant, always, by_name, patch
+from kcluster.sim.mutants.mutant import Mutant, always_return, index_by_name, patch
 
 GROUPS = 2
 CONSUMER_GROUPS = 2
 
 
-def _responds_at_once(was: Any) -> Any:
-    def append(self: Any, turn: Any, batch: Any, done: Any, *rest: Any) -> Any:
+def _responds_before_commit(was: Any) -> Any:
+    def buggy_append(self: Any, turn: Any, batch: Any, done: Any, *rest: Any) -> Any:
         base_offset = was(self, turn, batch, None, *rest)
         if done is not None:
             done(turn, ErrorCode.NONE)
         return base_offset
 
-    return append
+    return buggy_append
 
 
-def _shows_what_is_staged(was: Any) -> Any:
+def _shows_uncommitted_offsets(was: Any) -> Any:
     return lambda self, place, high_watermark: was(self, place, 1 << 62)
 
 
-def _begins_at_the_end(was: Any) -> Any:
-    def begin(self: Any, tp: Any, committed: int, leader_epoch: int, now_ms: int) -> None:
+def _starts_at_log_end(was: Any) -> Any:
+    def buggy_begin(self: Any, tp: Any, committed: int, leader_epoch: int, now_ms: int) -> None:
         if tp in self.membership.owned:
             self.consumer.add(tp, From(Place.END), now_ms)
 
-    return begin
+    return buggy_begin
 
 
-GROUP_MUTANTS = by_name(
+GROUP_MUTANTS = index_by_name(
     Mutant(
         "group-answers-early",
         "a group coordinator responds before its records are committed",
-        "lost-commit, REP-7", (), patch(Shard, "append", _responds_at_once), GROUPS,
+        "lost-commit, REP-7", (), patch(Shard, "append", _responds_before_commit), GROUPS,
     ),
     Mutant(
         "anybody-commits",
         "offset commits are accepted from members of any generation",
-        "stale-commit, lost-commit", (), patch(commits, "_check", always(None)), GROUPS,
+        "stale-commit, lost-commit", (),
+        patch(commits, "_check_classic_commit", always_return(None)), GROUPS,
     ),
     Mutant(
         "shows-staged-offsets",
         "OffsetFetch returns offsets whose records are not committed yet",
-        "lost-commit, REP-7", (), patch(Offsets, "settle", _shows_what_is_staged), GROUPS,
+        "lost-commit, REP-7", (),
+        patch(GroupOffsetStore, "committed_offset", _shows_uncommitted_offsets), GROUPS,
     ),
     Mutant(
         "gives-before-it-is-free",
         "a partition is assigned to a member while its previous owner still holds it",
-        "two-holders", (), patch(ConsumerGroup, "is_free", always(True)), None, CONSUMER_GROUPS,
+        "two-holders", (), patch(ConsumerGroup, "is_free", always_return(True)), None,
+        CONSUMER_GROUPS,
     ),
     Mutant(
         "any-epoch-commits",
         "offset commits of the consumer protocol are accepted from members outside the group",
-        "stale-commit, lost-commit", (), patch(commits, "_check_consumer", always(None)), None,
+        "stale-commit, lost-commit", (),
+        patch(commits, "_check_consumer_commit", always_return(None)), None,
         CONSUMER_GROUPS,
     ),
     Mutant(
         "begins-at-the-end",
         "a member starts to read at the end of a partition, not at the committed offset",
-        "skipped-record", (), patch(GroupConsumerCore, "_begin", _begins_at_the_end), GROUPS,
+        "skipped-record", (), patch(GroupConsumerCore, "_start_reading", _starts_at_log_end),
+        GROUPS,
     ),
 )  # fmt: skip

@@ -75,7 +75,7 @@ def patch(owner: Any, attribute: str, change: Callable[[Any], Any]) -> tuple[Pat
     return (Patch(owner, attribute, change),)
 
 
-def always(value: Any) -> Callable[[Any], Any]:
+def always_return(value: Any) -> Callable[[Any], Any]:
     """Replace a function by one that returns `value` for any arguments."""
     return lambda was: lambda *_, **__: value
 
@@ -85,7 +85,7 @@ def always_property(value: Any) -> Callable[[Any], Any]:
     return lambda was: property(lambda self: value)
 
 
-def by_name(*mutants: Mutant) -> dict[str, Mutant]:
+def index_by_name(*mutants: Mutant) -> dict[str, Mutant]:
     named = {mutant.name: mutant for mutant in mutants}
     assert len(named) == len(mutants), "two mutants have the same name"
     return named

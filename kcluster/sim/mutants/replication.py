@@ -10,7 +10,7 @@ from unittest.mock import ANY
 import msgspec
 
 from kcluster.core.broker.checkpoints import Checkpoints
-from kcluster.core.broker.roles import Roles
+from kcluster.core.broker.roles import ReplicaRoles
 from kcluster.core.log import pushed
 from kcluster.core.log.checkpoints import HIGH_WATERMARKS
 from kcluster.core.log.leader_epochs import LeaderEpochs
@@ -21,36 +21,43 @@ from kcluster.core.replication.leader import LeaderState
 from kcluster.core.replication.replica import Replica
 from kcluster.core.replication.streams import OutgoingStreams
 from kcluster.errors import ErrorCode
-from kcluster.sim.mutants.mutant import Mutant, Patch, always, always_property, by_name, patch
+from kcluster.sim.mutants.mutant import (
+    Mutant,
+    Patch,
+    always_property,
+    always_return,
+    index_by_name,
+    patch,
+)
 
 
 def _truncates_to_own_high_watermark(was: Any) -> Any:
-    def follow(self: Any, turn: Any, state: Any, incoming: Any) -> Any:
+    def buggy_follow(self: Any, turn: Any, state: Any, incoming: Any) -> Any:
         if self.log.high_watermark < self.log.log_end_offset:
             self.log.truncate_to(turn, max(self.log.high_watermark, self.log.log_start_offset))
         return was(self, turn, state, incoming)
 
-    return follow
+    return buggy_follow
 
 
 def _restarts_at_the_high_watermark(was: Any) -> Any:
-    def restore(self: Any, turn: Any, log: Any, restart: Any, **options: Any) -> Any:
+    def buggy_restore(self: Any, turn: Any, log: Any, restart: Any, **options: Any) -> Any:
         was(self, turn, log, restart, **options)
         log.truncate_to(turn, max(log.high_watermark, log.log_start_offset))
 
-    return restore
+    return buggy_restore
 
 
-def _believes_a_checkpoint_beyond_the_end(was: Any) -> Any:
-    def restore(self: Any, turn: Any, log: Any, restart: Any, **options: Any) -> Any:
-        checkpointed = self._checkpointed(HIGH_WATERMARKS, log.tp)
+def _trusts_checkpoint_past_log_end(was: Any) -> Any:
+    def buggy_restore(self: Any, turn: Any, log: Any, restart: Any, **options: Any) -> Any:
+        checkpointed = self._checkpointed_offset(HIGH_WATERMARKS, log.tp)
         was(self, turn, log, restart, **options)
         log.high_watermark = max(checkpointed, log.high_watermark)
 
-    return restore
+    return buggy_restore
 
 
-def _claims_the_epoch_that_was_asked_for(was: Any) -> Any:
+def _echoes_requested_epoch(was: Any) -> Any:
     def end_offset_for(self: Any, epoch: int, log_end_offset: int) -> Any:
         found, end_offset = was(self, epoch, log_end_offset)
         return (epoch, end_offset) if found >= 0 else (found, end_offset)
@@ -58,51 +65,51 @@ def _claims_the_epoch_that_was_asked_for(was: Any) -> Any:
     return end_offset_for
 
 
-def _shrinks_at_once(was: Any) -> Any:
-    def propose(self: Any, isr: Any, *rest: Any) -> Any:
+def _shrinks_isr_unconfirmed(was: Any) -> Any:
+    def buggy_propose(self: Any, isr: Any, *rest: Any) -> Any:
         out = was(self, isr, *rest)
         self.maximal_isr = frozenset(isr)
         return out
 
-    return propose
+    return buggy_propose
 
 
 _LOOKED_AT: dict[Any, Any] = {}
 """By leader state: the replica positions when it last computed the high watermark."""
 
 
-def _looks_only_when_positions_move(was: Any) -> Any:
+def _skips_watermark_on_isr_change(was: Any) -> Any:
     _LOOKED_AT.clear()
 
-    def advance(self: Any, *rest: Any) -> Any:
+    def buggy_advance(self: Any, *rest: Any) -> Any:
         ends = self.position, *(follower.log_end for follower in self.followers.values())
         if _LOOKED_AT.get(self) == ends:
             return False
         _LOOKED_AT[self] = ends
         return was(self, *rest)
 
-    return advance
+    return buggy_advance
 
 
-def _lets_it_fall(was: Any) -> Any:
-    def advance(self: Any, *rest: Any) -> Any:
+def _lowers_high_watermark(was: Any) -> Any:
+    def buggy_advance(self: Any, *rest: Any) -> Any:
         log = self.log
         before, log.high_watermark = log.high_watermark, 0
         if not was(self, *rest):
             log.high_watermark = before
         return log.high_watermark != before
 
-    return advance
+    return buggy_advance
 
 
-def _joins_with_the_high_watermark(was: Any) -> Any:
+def _joins_isr_at_high_watermark(was: Any) -> Any:
     def may_join(self: Any, follower: Any) -> Any:
         return follower.stream is not None and follower.log_end >= self.log.high_watermark
 
     return may_join
 
 
-def _counts_who_diverges(was: Any) -> Any:
+def _counts_diverged_follower(was: Any) -> Any:
     def open_stream(self: Any, source: int, inc: int, entry: Any, replica: Any, turn: Any) -> Any:
         was(self, source, inc, entry, replica, turn)
         leader = replica.leader
@@ -110,12 +117,12 @@ def _counts_who_diverges(was: Any) -> Any:
         if follower.stream is None and follower.newest_stream == (inc, entry.stream):
             follower.incarnation = inc
             position = min(entry.log_end_offset, leader.position)
-            follower.moved(position, leader.position, turn.now_ms)
+            follower.update_position(position, leader.position, turn.now_ms)
 
     return open_stream
 
 
-def _opens_in_any_epoch(was: Any) -> Any:
+def _accepts_old_leader_epoch(was: Any) -> Any:
     def open_stream(self: Any, source: int, incarnation: int, entry: Any, turn: Any) -> Any:
         name = self._state.image.topic_names.get(entry.topic_id)
         replica = self._state.replicas.get((name, entry.partition))
@@ -126,7 +133,7 @@ def _opens_in_any_epoch(was: Any) -> Any:
     return open_stream
 
 
-def _remembers_who_opens(was: Any) -> Any:
+def _tracks_opening_follower(was: Any) -> Any:
     def open_stream(self: Any, source: int, incarnation: int, *rest: Any) -> Any:
         self._opener = source, incarnation
         return was(self, source, incarnation, *rest)
@@ -134,8 +141,8 @@ def _remembers_who_opens(was: Any) -> Any:
     return open_stream
 
 
-def _asks_once(was: Any) -> Any:
-    def divergence(self: Any, replica: Any, entry: Any) -> Any:
+def _checks_divergence_once(was: Any) -> Any:
+    def buggy_divergence(self: Any, replica: Any, entry: Any) -> Any:
         agreed = self.__dict__.setdefault("_agreed", set())
         key = replica.topic_id, replica.tp, self._opener
         is_within = replica.log.log_start_offset <= entry.log_end_offset <= replica.log.written_end
@@ -146,10 +153,10 @@ def _asks_once(was: Any) -> Any:
             agreed.add(key)
         return found
 
-    return divergence
+    return buggy_divergence
 
 
-def _states_the_latest_epoch(was: Any) -> Any:
+def _reports_empty_epoch(was: Any) -> Any:
     def send_opens(self: Any, turn: Any) -> Any:
         logs = [replica.log for replica in self.to_open]
         before = [log.last_epoch for log in logs]
@@ -163,12 +170,12 @@ def _states_the_latest_epoch(was: Any) -> Any:
 
 
 def _forgets_epoch_0(was: Any) -> Any:
-    def finish(self: Any, log: Any) -> Any:
+    def buggy_finish(self: Any, log: Any) -> Any:
         if self._restart != "clean" and self.cache.epochs[:1] == [0]:
             del self.cache.epochs[0], self.cache.starts[0]
         return was(self, log)
 
-    return finish
+    return buggy_finish
 
 
 def _numbers_streams_by_partition(was: Any) -> Any:
@@ -186,7 +193,7 @@ def _numbers_streams_by_partition(was: Any) -> Any:
     return send_opens
 
 
-def _takes_an_old_number(was: Any) -> Any:
+def _accepts_old_stream_number(was: Any) -> Any:
     def open_stream(self: Any, source: int, inc: int, entry: Any, replica: Any, turn: Any) -> Any:
         replica.leader.followers[source].newest_stream = (0, 0)
         return was(self, source, inc, entry, replica, turn)
@@ -194,7 +201,7 @@ def _takes_an_old_number(was: Any) -> Any:
     return open_stream
 
 
-def _keeps_the_high_watermark_below(was: Any) -> Any:
+def _keeps_old_high_watermark(was: Any) -> Any:
     def truncate_towards(self: Any, turn: Any, *arguments: Any) -> Any:
         before = self.log.high_watermark
         changed = was(self, turn, *arguments)
@@ -204,77 +211,79 @@ def _keeps_the_high_watermark_below(was: Any) -> Any:
     return truncate_towards
 
 
-def _responds_as(error: ErrorCode, other: ErrorCode) -> Any:
+def _maps_error_code(error: ErrorCode, other: ErrorCode) -> Any:
     """Return a change that makes the leader handle the error code `error` as if it were `other`."""
 
-    def change(was: Any) -> Any:
-        def decided(self: Any, proposal: Any, outcome: Any, now_ms: int) -> Any:
+    def wrap_original(was: Any) -> Any:
+        def buggy_decided(self: Any, proposal: Any, outcome: Any, now_ms: int) -> Any:
             if outcome.error == error:
                 outcome = msgspec.structs.replace(outcome, error=other)
             return was(self, proposal, outcome, now_ms)
 
-        return decided
+        return buggy_decided
 
-    return change
+    return wrap_original
 
 
-def _counts_what_is_written(was: Any) -> Any:
+def _counts_unflushed_records(was: Any) -> Any:
     return property(lambda self: self.written_end)
 
 
-def _finds_every_crc_right(was: Any) -> Any:
+def _accepts_any_crc(was: Any) -> Any:
     return SimpleNamespace(iscsi=lambda data: ANY)
 
 
-REPLICATION_MUTANTS = by_name(
+REPLICATION_MUTANTS = index_by_name(
     Mutant(
         "truncates-to-high-watermark",
         "a follower truncates to its own high watermark before it asks the leader",
-        "INV-1, INV-8", ("KIP-101",), patch(Replica, "_follow", _truncates_to_own_high_watermark),
+        "INV-1, INV-8", ("KIP-101",),
+        patch(Replica, "_become_follower", _truncates_to_own_high_watermark),
     ),
     Mutant(
         "restarts-at-high-watermark",
         "a restarted broker truncates its logs to the high watermark of its checkpoint",
         "INV-1, INV-8", ("KAFKA-1211",),
-        patch(Checkpoints, "restore", _restarts_at_the_high_watermark),
+        patch(Checkpoints, "open_log", _restarts_at_the_high_watermark),
     ),
     Mutant(
         "joins-below-epoch-start",
         "a follower joins the ISR before it has reached the start of the new leader epoch",
-        "INV-2", ("KAFKA-7128",), patch(LeaderState, "may_join", _joins_with_the_high_watermark),
+        "INV-2", ("KAFKA-7128",), patch(LeaderState, "may_join", _joins_isr_at_high_watermark),
     ),
     Mutant(
         "truncates-without-dialogue",
         "a leader responds with the epoch that a follower named, even when its own log lacks it",
         "INV-3, REP-2", ("KAFKA-6361", "KIP-279"),
-        patch(LeaderEpochs, "end_offset_for", _claims_the_epoch_that_was_asked_for),
+        patch(LeaderEpochs, "end_offset_for", _echoes_requested_epoch),
     ),
     Mutant(
         "shrinks-at-once",
         "a leader stops waiting for a replica as soon as it proposes to remove it from the ISR",
-        "INV-4", (), patch(LeaderState, "_propose", _shrinks_at_once),
+        "INV-4", (), patch(LeaderState, "_propose_isr", _shrinks_isr_unconfirmed),
     ),
     Mutant(
         "isr-change-moves-nothing",
         "a leader does not compute the high watermark again when the ISR has changed",
-        "INV-4", ("KAFKA-13091",), patch(LeaderState, "advance", _looks_only_when_positions_move),
+        "INV-4", ("KAFKA-13091",),
+        patch(LeaderState, "advance_high_watermark", _skips_watermark_on_isr_change),
     ),
     Mutant(
         "high-watermark-falls",
         "a leader lowers its high watermark when the lowest replica position falls",
-        "INV-5", (), patch(LeaderState, "advance", _lets_it_fall),
+        "INV-5", (), patch(LeaderState, "advance_high_watermark", _lowers_high_watermark),
     ),
     Mutant(
         "checkpoint-beyond-the-end",
         "a replica accepts a checkpointed high watermark that lies beyond the end of its log",
         "INV-5", ("KAFKA-3978",),
-        patch(Checkpoints, "restore", _believes_a_checkpoint_beyond_the_end),
+        patch(Checkpoints, "open_log", _trusts_checkpoint_past_log_end),
     ),
     Mutant(
         "high-watermark-below-the-start",
         "a follower that restarts its log at the leader's log start keeps a lower high watermark",
         "INV-5", ("KAFKA-9491",),
-        patch(Replica, "truncate_towards", _keeps_the_high_watermark_below),
+        patch(Replica, "truncate_to_leader", _keeps_old_high_watermark),
     ),
     Mutant(
         "commits-below-min-isr",
@@ -285,31 +294,32 @@ REPLICATION_MUTANTS = by_name(
     Mutant(
         "opens-in-any-epoch",
         "a leader accepts a stream from a follower that names an older leader epoch",
-        "INV-7", ("KIP-320", "KAFKA-7395"), patch(Roles, "_open", _opens_in_any_epoch),
+        "INV-7", ("KIP-320", "KAFKA-7395"),
+        patch(ReplicaRoles, "_open_stream", _accepts_old_leader_epoch),
     ),
     Mutant(
         "asks-once-where-to-truncate",
         "a leader that has compared logs with a follower does not do so again in a later epoch",
         "INV-7", ("KAFKA-7164",),
         (
-            Patch(OutgoingStreams, "open", _remembers_who_opens),
-            Patch(OutgoingStreams, "_divergence", _asks_once),
+            Patch(OutgoingStreams, "open", _tracks_opening_follower),
+            Patch(OutgoingStreams, "_find_divergence", _checks_divergence_once),
         ),
     ),
     Mutant(
         "counts-who-diverges",
         "a leader counts the position of a follower that must truncate its log first",
-        "INV-7", ("KAFKA-13141",), patch(OutgoingStreams, "open", _counts_who_diverges),
+        "INV-7", ("KAFKA-13141",), patch(OutgoingStreams, "open", _counts_diverged_follower),
     ),
     Mutant(
         "forgets-empty-epochs",
         "the epoch cache lacks the leader epochs in which nothing was written",
-        "INV-8", ("KAFKA-7415",), patch(PartitionLog, "assign_epoch", always(None)),
+        "INV-8", ("KAFKA-7415",), patch(PartitionLog, "assign_epoch", always_return(None)),
     ),
     Mutant(
         "states-empty-epochs",
         "a follower reports an epoch that has no records, which truncation can never remove",
-        "INV-8", ("KAFKA-10706",), patch(IncomingStreams, "_send_opens", _states_the_latest_epoch),
+        "INV-8", ("KAFKA-10706",), patch(IncomingStreams, "_send_opens", _reports_empty_epoch),
     ),
     Mutant(
         "forgets-epoch-0",
@@ -322,8 +332,8 @@ REPLICATION_MUTANTS = by_name(
         "a leader withdraws a proposed ISR that the controller may already have accepted",
         "INV-4, INV-9", ("KAFKA-14144",),
         patch(
-            LeaderState, "decided",
-            _responds_as(ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.INELIGIBLE_REPLICA),
+            LeaderState, "on_isr_outcome",
+            _maps_error_code(ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.INELIGIBLE_REPLICA),
         ),
     ),
     Mutant(
@@ -331,8 +341,8 @@ REPLICATION_MUTANTS = by_name(
         "a leader never withdraws a proposed ISR that the controller has refused",
         "INV-9", (),
         patch(
-            LeaderState, "decided",
-            _responds_as(ErrorCode.INELIGIBLE_REPLICA, ErrorCode.INVALID_UPDATE_VERSION),
+            LeaderState, "on_isr_outcome",
+            _maps_error_code(ErrorCode.INELIGIBLE_REPLICA, ErrorCode.INVALID_UPDATE_VERSION),
         ),
     ),
     Mutant(
@@ -341,22 +351,22 @@ REPLICATION_MUTANTS = by_name(
         "INV-8, REP-3", (),
         (
             Patch(IncomingStreams, "_send_opens", _numbers_streams_by_partition),
-            Patch(OutgoingStreams, "open", _takes_an_old_number),
+            Patch(OutgoingStreams, "open", _accepts_old_stream_number),
         ),
     ),
     Mutant(
         "marks-need-data",
         "followers learn of a new high watermark only with the next record",
-        "REP-4", (), patch(OutgoingStreams, "_push_watermarks", always(None)),
+        "REP-4", (), patch(OutgoingStreams, "_push_watermarks", always_return(None)),
     ),
     Mutant(
         "counts-before-the-flush",
         "a written record counts before it is flushed, although flush.messages requires a flush",
-        "INV-18", (), patch(PartitionLog, "acknowledgeable_end", _counts_what_is_written),
+        "INV-18", (), patch(PartitionLog, "acknowledgeable_end", _counts_unflushed_records),
     ),
     Mutant(
         "trusts-what-is-pushed",
         "a follower appends pushed batches without checking their CRC",
-        "INV-3", (), patch(pushed, "crc32", _finds_every_crc_right),
+        "INV-3", (), patch(pushed, "crc32", _accepts_any_crc),
     ),
 )  # fmt: skip

@@ -8,23 +8,23 @@ from msgspec.structs import replace
 
 from kcluster.core.broker.shares import partition
 from kcluster.core.broker.shares.fetching import DelayedShareFetch
-from kcluster.core.broker.shares.in_flight import ACKNOWLEDGED, ARCHIVED, AVAILABLE, InFlight
+from kcluster.core.broker.shares.in_flight import ACKNOWLEDGED, ARCHIVED, AVAILABLE, InFlightRecords
 from kcluster.core.broker.shares.partition import SharePartition
-from kcluster.core.broker.shares.shares import Shares
+from kcluster.core.broker.shares.shares import SharePartitions
 from kcluster.core.coordinators import share_state
 from kcluster.core.coordinators.groups.share import offsets
 from kcluster.core.coordinators.share_state import ShareStateShard
-from kcluster.core.purgatory import Later
+from kcluster.core.purgatory import DelayedCall
 from kcluster.core.traces import Returned
 from kcluster.errors import ErrorCode
-from kcluster.sim.mutants.mutant import Mutant, Patch, always, by_name, patch
+from kcluster.sim.mutants.mutant import Mutant, Patch, always_return, index_by_name, patch
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.records.share_state_records import NO_START
 
 SHARE_GROUPS = 2
 
 
-def _mutant(
+def _share_mutant(
     name: str, what: str, breaks: str, bugs: tuple[str, ...], patches: tuple[Patch, ...]
 ) -> Mutant:
     count = SHARE_GROUPS + (breaks == "SHR-13")  # A third group has a dead-letter topic.
@@ -35,57 +35,57 @@ def _set_accepted(self: Any, runs: Any, before: Any, after: Any) -> None:
     """Change the state of the accepted records among `runs`."""
     for first, end, kind in runs:
         if kind == AcknowledgeType.ACCEPT and self.flight is not None:
-            for entry in self.flight.within(first, end):
+            for entry in self.flight.ranges_between(first, end):
                 entry.state = after if entry.state is before else entry.state
-            self._change()
+            self._mark_changed()
 
 
-def _is_free_until_stored(was: Any) -> Any:
-    def acknowledge(self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
-        def stored(later: Any, error: ErrorCode) -> None:
+def _frees_records_until_stored(was: Any) -> Any:
+    def buggy_acknowledge(self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
+        def on_stored(later: Any, error: ErrorCode) -> None:
             _set_accepted(self, runs, AVAILABLE, ACKNOWLEDGED)
             done(later, error)
 
-        was(self, holder, runs, turn, stored)
+        was(self, holder, runs, turn, on_stored)
         _set_accepted(self, runs, ACKNOWLEDGED, AVAILABLE)
 
-    return acknowledge
+    return buggy_acknowledge
 
 
 def _acquires_whole_batches(was: Any) -> Any:
-    def select(log: Any, free: Any, known_end: int, *rest: Any) -> Any:
+    def buggy_select(log: Any, free: Any, known_end: int, *rest: Any) -> Any:
         found = was(log, free, known_end, *rest)
         if found.acquired and found.acquired[0][0] == known_end:
             found.acquired[0] = found.batches[0][0], found.acquired[0][1]
         return found
 
-    return select
+    return buggy_select
 
 
-def _timer_goes_on(was: Any) -> Any:
-    def acknowledge(self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
+def _keeps_lock_timer(was: Any) -> Any:
+    def buggy_acknowledge(self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
         was(self, holder, runs, turn, done)
-        timer = Later(lambda later: _set_accepted(self, runs, ACKNOWLEDGED, AVAILABLE))
+        timer = DelayedCall(lambda later: _set_accepted(self, runs, ACKNOWLEDGED, AVAILABLE))
         self._context.locks.add(turn, self.settings.lock_duration_ms, timer)
 
-    return acknowledge
+    return buggy_acknowledge
 
 
-def _confirms_at_once(was: Any) -> Any:
-    def acknowledge(self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
+def _confirms_before_storing(was: Any) -> Any:
+    def buggy_acknowledge(self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
         was(self, holder, runs, turn, lambda later, error: None)
         done(turn, ErrorCode.NONE)
 
-    return acknowledge
+    return buggy_acknowledge
 
 
 def _archives_gaps(was: Any) -> Any:
-    def init(self: Any, *arguments: Any) -> None:
+    def buggy_init(self: Any, *arguments: Any) -> None:
         was(self, *arguments)
         for entry in self.ranges:
             entry.state = entry.state if entry.count else ARCHIVED
 
-    return init
+    return buggy_init
 
 
 def _ignores_expiry_after_a_store(was: Any) -> Any:
@@ -97,39 +97,39 @@ def _ignores_expiry_after_a_store(was: Any) -> Any:
     return give_back
 
 
-def _takes_any_order(was: Any) -> Any:
+def _accepts_stale_snapshot(was: Any) -> Any:
     return lambda stored, new: was(stored, replace(new, snapshot_epoch=stored.snapshot_epoch + 1))
 
 
-def _stores_no_archived(was: Any) -> Any:
+def _omits_archived_records(was: Any) -> Any:
     return lambda self: [batch for batch in was(self) if batch.delivery_state != ARCHIVED]
 
 
-def _archives_what_it_reads(was: Any) -> Any:
-    def load(self: Any, snapshot: Any) -> None:
+def _archives_on_load(was: Any) -> Any:
+    def buggy_load(self: Any, snapshot: Any) -> None:
         was(self, snapshot)
         if self.flight is not None:
-            self._archive([(run.first, run.end) for run in self.flight.archiving(1, 0)])
+            self._archive([(run.first, run.end) for run in self.flight.archiving_ranges(1, 0)])
 
-    return load
+    return buggy_load
 
 
-def _is_open_until_full(was: Any) -> Any:
+def _overshoots_lock_limit(was: Any) -> Any:
     return lambda self, flight: 1 << 62 if flight.end < was(self, flight) else was(self, flight)
 
 
-def _keeps_the_decision(was: Any) -> Any:
-    def initial(self: Any, turn: Any, command: Any, stored: Any) -> Any:
+def _keeps_state_epoch(was: Any) -> Any:
+    def buggy_initial(self: Any, turn: Any, command: Any, stored: Any) -> Any:
         new = was(self, turn, command, stored)
         old = stored or new
         return replace(new, state_epoch=old.state_epoch, decision_offset=old.decision_offset)
 
-    return initial
+    return buggy_initial
 
 
 def _stops_at_a_foreign_record(was: Any) -> Any:
     def give_back(self: Any, lock: Any, cause: str, turn: Any) -> None:
-        first = next(iter(self._locks()))
+        first = next(iter(self._active_locks()))
         if cause != Returned.SESSION_ENDED or first.holder is lock.holder:
             was(self, lock, cause, turn)
 
@@ -147,138 +147,144 @@ def _keeps_the_first_connection(was: Any) -> Any:
     return session_of
 
 
-def _confirming(fetch: Any) -> Any:
+def _confirmation_flags(fetch: Any) -> Any:
     """Return a dict that says for each fetch of this broker whether it waits for a confirmation.
     The fetch itself has no attribute for that."""
     return vars(fetch._shares).setdefault("confirming", {})
 
 
-def _notes_why_it_waits(was: Any) -> Any:
-    def look(self: Any, *arguments: Any) -> Any:
+def _tracks_wait_reason(was: Any) -> Any:
+    def buggy_look(self: Any, *arguments: Any) -> Any:
         ready, is_confirming = was(self, *arguments)
-        _confirming(self)[self] = is_confirming
+        _confirmation_flags(self)[self] = is_confirming
         return ready, is_confirming
 
-    return look
+    return buggy_look
 
 
 def _wakes_only_for_confirmations(was: Any) -> Any:
-    def wake(self: Any) -> None:
+    def buggy_wake(self: Any) -> None:
         for fetch in self.fetches:
-            if _confirming(fetch).get(fetch, True):
+            if _confirmation_flags(fetch).get(fetch, True):
                 fetch.wake()
 
-    return wake
+    return buggy_wake
 
 
 def _skips_nothing_in_compacted_logs(was: Any) -> Any:
-    def select(log: Any, *rest: Any) -> Any:
+    def buggy_select(log: Any, *rest: Any) -> Any:
         found = was(log, *rest)
         return replace(found, skipped=[]) if log.config.is_compacted else found
 
-    return select
+    return buggy_select
 
 
-SHARE_MUTANTS = by_name(
-    _mutant(
+SHARE_MUTANTS = index_by_name(
+    _share_mutant(
         "free-while-it-is-stored",
         "an accepted record can be acquired until its acceptance is stored",
-        "SHR-1", ("KAFKA-18084",), patch(SharePartition, "acknowledge", _is_free_until_stored),
+        "SHR-1", ("KAFKA-18084",),
+        patch(SharePartition, "acknowledge", _frees_records_until_stored),
     ),
-    _mutant(
+    _share_mutant(
         "acquires-a-batch-again",
         "a fetch acquires a whole batch, although its first records are in flight already",
-        "SHR-1", ("KAFKA-19954",), patch(partition, "select", _acquires_whole_batches),
+        "SHR-1", ("KAFKA-19954",), patch(partition, "select_records", _acquires_whole_batches),
     ),
-    _mutant(
+    _share_mutant(
         "lock-timer-goes-on",
         "the timer of a lock releases records that were accepted",
-        "SHR-2", ("KAFKA-19476",), patch(SharePartition, "acknowledge", _timer_goes_on),
+        "SHR-2", ("KAFKA-19476",), patch(SharePartition, "acknowledge", _keeps_lock_timer),
     ),
-    _mutant(
+    _share_mutant(
         "accepts-before-it-stores",
         "an acknowledgement is confirmed before the share coordinator has stored it",
-        "SHR-2", (), patch(SharePartition, "acknowledge", _confirms_at_once),
+        "SHR-2", (), patch(SharePartition, "acknowledge", _confirms_before_storing),
     ),
-    _mutant(
+    _share_mutant(
         "delivers-without-confirmation",
         "a leader delivers records without asking the share coordinator whether its state is valid",
         "SHR-2, SHR-7, SHR-8", (),
         patch(SharePartition, "is_confirmed", lambda was: lambda self, since: was(self, 0)),
     ),
-    _mutant(
+    _share_mutant(
         "skips-between-stored-ranges",
         "a new leader archives the records between the ranges of the stored state",
-        "SHR-3", ("KAFKA-18494",), patch(InFlight, "__init__", _archives_gaps),
+        "SHR-3", ("KAFKA-18494",), patch(InFlightRecords, "__init__", _archives_gaps),
     ),
-    _mutant(
+    _share_mutant(
         "added-partitions-begin-at-the-end",
         "a partition that is added to a topic of a share group begins like one of a new topic",
-        "SHR-3", ("KAFKA-20742",), patch(offsets, "first_start", always(NO_START)),
+        "SHR-3", ("KAFKA-20742",), patch(offsets, "initial_start_offset", always_return(NO_START)),
     ),
-    _mutant(
+    _share_mutant(
         "lock-outlasts-a-store",
         "a lock does not expire if the state was stored while it was held",
         "SHR-4", ("KAFKA-19476",),
         patch(SharePartition, "give_back", _ignores_expiry_after_a_store),
     ),
-    _mutant(
+    _share_mutant(
         "stores-an-earlier-state",
         "the share coordinator stores a snapshot that arrives after a later one",
-        "SHR-2, SHR-5", ("KAFKA-19476",), patch(share_state, "check_write", _takes_any_order),
+        "SHR-2, SHR-5", ("KAFKA-19476",),
+        patch(share_state, "check_write", _accepts_stale_snapshot),
     ),
-    _mutant(
+    _share_mutant(
         "forgets-archived-records",
         "archived records after the start offset are not stored",
-        "SHR-5", (), patch(InFlight, "stored", _stores_no_archived),
+        "SHR-5", (), patch(InFlightRecords, "to_state_batches", _omits_archived_records),
     ),
-    _mutant(
+    _share_mutant(
         "limits-only-before-the-read",
         "a fetch may acquire any number of records if the limit is not reached before it",
-        "SHR-6", ("KAFKA-19555",), patch(SharePartition, "window_end", _is_open_until_full),
+        "SHR-6", ("KAFKA-19555",), patch(SharePartition, "window_end", _overshoots_lock_limit),
     ),
-    _mutant(
+    _share_mutant(
         "reading-fences-nobody",
         "the share coordinator does not store the epoch of a leader that reads a state",
-        "SHR-7", ("KAFKA-17796",), patch(ShareStateShard, "fence", always(None)),
+        "SHR-7", ("KAFKA-17796",),
+        patch(ShareStateShard, "fence_older_leaders", always_return(None)),
     ),
-    _mutant(
+    _share_mutant(
         "reset-keeps-the-epoch",
         "a reset of offsets does not fence the leaders that have the state from before it",
-        "SHR-8", ("KAFKA-20910",), patch(ShareStateShard, "_initial", _keeps_the_decision),
+        "SHR-8", ("KAFKA-20910",), patch(ShareStateShard, "_initial_snapshot", _keeps_state_epoch),
     ),
-    _mutant(
+    _share_mutant(
         "release-stops-at-a-foreign-record",
         "the end of a session releases no records that follow those of another member",
         "SHR-9", ("KAFKA-19953",), patch(SharePartition, "give_back", _stops_at_a_foreign_record),
     ),
-    _mutant(
+    _share_mutant(
         "old-connection-ends-the-session",
         "the end of a member's previous connection closes its new session",
-        "SHR-9", ("KAFKA-19950",), patch(Shares, "session_of", _keeps_the_first_connection),
+        "SHR-9", ("KAFKA-19950",),
+        patch(SharePartitions, "resolve_session", _keeps_the_first_connection),
     ),
-    _mutant(
+    _share_mutant(
         "share-fetch-is-not-woken",
         "a waiting fetch is not woken when records are released",
         "SHR-10", ("KAFKA-19567",),
         (
-            Patch(SharePartition, "_wake", _wakes_only_for_confirmations),
-            Patch(DelayedShareFetch, "_look", _notes_why_it_waits),
+            Patch(SharePartition, "_wake_fetches", _wakes_only_for_confirmations),
+            Patch(DelayedShareFetch, "_find_ready_partitions", _tracks_wait_reason),
         ),
     ),
-    _mutant(
+    _share_mutant(
         "compacted-batches-stay-available",
         "batches of a compacted log that have nothing for members are not archived",
-        "SHR-11", ("KAFKA-17351",), patch(partition, "select", _skips_nothing_in_compacted_logs),
+        "SHR-11", ("KAFKA-17351",),
+        patch(partition, "select_records", _skips_nothing_in_compacted_logs),
     ),
-    _mutant(
+    _share_mutant(
         "keeps-states-of-deleted-topics",
         "the share coordinator keeps the states of deleted topics",
-        "SHR-12", ("KAFKA-19695",), patch(ShareStateShard, "forget_deleted_topics", always(None)),
+        "SHR-12", ("KAFKA-19695",),
+        patch(ShareStateShard, "forget_deleted_topics", always_return(None)),
     ),
-    _mutant(
+    _share_mutant(
         "new-leader-writes-no-letters",
         "a new leader archives the records that are stored as archiving, without dead letters",
-        "SHR-13", (), patch(SharePartition, "_load", _archives_what_it_reads),
+        "SHR-13", (), patch(SharePartition, "_load_snapshot", _archives_on_load),
     ),
 )  # fmt: skip

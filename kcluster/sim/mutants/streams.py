@@ -7,18 +7,18 @@ from typing import Any
 
 from kcluster.core.coordinators.groups import commits, records
 from kcluster.core.coordinators.groups.consumer import transitions
-from kcluster.core.coordinators.groups.group import Group
+from kcluster.core.coordinators.groups.group import ClassicGroup
 from kcluster.core.coordinators.groups.streams import records as streams_records
-from kcluster.core.coordinators.groups.streams.assignor import Placement
+from kcluster.core.coordinators.groups.streams.assignor import TaskPlacement
 from kcluster.core.coordinators.groups.streams.group import StreamsGroup
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.sim.mutants.mutant import Mutant, always, by_name, patch
+from kcluster.sim.mutants.mutant import Mutant, always_return, index_by_name, patch
 from kcluster.wire.records.group_records import STREAMS_TYPES, decode_key
 
 _mutant = partial(Mutant, groups=0, streams_groups=2)
 
 
-def _compares_epoch_0(was: Any) -> Any:
+def _fences_rejoining_member(was: Any) -> Any:
     def find_member(draft: Any, member_id: str, instance_id: Any, epoch: int, owned: Any) -> Any:
         if epoch == 0 and member_id in draft.group.members:
             raise ApiError(ErrorCode.FENCED_MEMBER_EPOCH)
@@ -27,52 +27,55 @@ def _compares_epoch_0(was: Any) -> Any:
     return find_member
 
 
-def _knows_no_task_of_the_commit(was: Any) -> Any:
+def _checks_commit_of_wrong_task(was: Any) -> Any:
     return lambda *args: was(*args[:4], [("another topic", 0)], *args[5:])
 
 
-def _stays_classic(was: Any) -> Any:
-    def replay(shard: Any, encoded_key: bytes, *rest: Any) -> None:
+def _keeps_group_classic(was: Any) -> Any:
+    def buggy_replay(shard: Any, encoded_key: bytes, *rest: Any) -> None:
         key: Any = decode_key(encoded_key)
-        if not (key.KEY in STREAMS_TYPES and isinstance(shard.groups.get(key.group_id), Group)):
+        if not (
+            key.KEY in STREAMS_TYPES and isinstance(shard.groups.get(key.group_id), ClassicGroup)
+        ):
             was(shard, encoded_key, *rest)
 
-    return replay
+    return buggy_replay
 
 
-def _lags_without_an_assignment(was: Any) -> Any:
+def _lags_assignment_epoch(was: Any) -> Any:
     """Make the assignment epoch lag when no assignment was computed, which its time of 0 shows."""
     return lambda group, epoch, at_ms: was(group, epoch if at_ms else max(epoch - 1, 1), at_ms)
 
 
-def _asks_the_first_holder(was: Any) -> Any:
+def _considers_one_standby(was: Any) -> Any:
     return lambda self, task, holders: was(self, task, holders[:1])
 
 
-STREAMS_MUTANTS = by_name(
+STREAMS_MUTANTS = index_by_name(
     _mutant(
         "compares-epoch-0", "a member that is still in its streams group cannot join again",
-        "STR-1", ("KAFKA-19233",), patch(transitions, "find_member", _compares_epoch_0),
+        "STR-1", ("KAFKA-19233",), patch(transitions, "find_member", _fences_rejoining_member),
     ),
     _mutant(
         "only-the-current-epoch-commits", "a member cannot commit its task in an earlier epoch",
-        "STR-2", ("KAFKA-19779",), patch(commits, "_check_consumer", _knows_no_task_of_the_commit),
+        "STR-2", ("KAFKA-19779",),
+        patch(commits, "_check_consumer_commit", _checks_commit_of_wrong_task),
     ),
     _mutant(
         "offsets-make-it-classic", "a streams group whose offsets are loaded first becomes classic",
-        "STR-3", ("KAFKA-20254",), patch(records, "replay", _stays_classic),
+        "STR-3", ("KAFKA-20254",), patch(records, "replay", _keeps_group_classic),
     ),
     _mutant(
         "empty-group-is-assigning", "the assignment epoch lags when the last member has left",
         "STR-4", ("KAFKA-20442",),
-        patch(streams_records, "target_epoch_entry", _lags_without_an_assignment),
+        patch(streams_records, "target_epoch_entry", _lags_assignment_epoch),
     ),
     _mutant(
         "asks-one-standby", "the assignor considers only one former standby of a task",
-        "STR-5", ("KAFKA-20899",), patch(Placement, "keep", _asks_the_first_holder),
+        "STR-5", ("KAFKA-20899",), patch(TaskPlacement, "keep_with_holder", _considers_one_standby),
     ),
     _mutant(
         "gives-unreleased-tasks", "a task is assigned before its previous owner has released it",
-        "STR-6", (), patch(StreamsGroup, "is_free", always(True)),
+        "STR-6", (), patch(StreamsGroup, "is_free", always_return(True)),
     ),
 )  # fmt: skip

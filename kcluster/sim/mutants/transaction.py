@@ -8,25 +8,25 @@ import msgspec
 
 from kcluster.core.broker.apis.fetch import DelayedFetch
 from kcluster.core.broker.transactional_produce import TransactionalProduce
-from kcluster.core.coordinators.groups.offsets import Offsets
+from kcluster.core.coordinators.groups.offsets import GroupOffsetStore
 from kcluster.core.coordinators.groups.shard import GroupShard
 from kcluster.core.coordinators.transactions import transaction
-from kcluster.core.coordinators.transactions.markers import Markers
+from kcluster.core.coordinators.transactions.markers import MarkerSender
 from kcluster.core.coordinators.transactions.shard import TransactionShard
-from kcluster.core.coordinators.transactions.transaction import Producer, State
-from kcluster.core.log.compaction.plan import Plan
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch, State
+from kcluster.core.log.compaction.plan import CompactionPlan
 from kcluster.core.log.partition_log import PartitionLog
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.unfinished_transactions import UnfinishedTransactions
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.sim.mutants.mutant import Mutant, Patch, always, by_name, patch
+from kcluster.sim.mutants.mutant import Mutant, Patch, always_return, index_by_name, patch
 
 IDS = 2
 """How many transactional ids a simulation with one of these mutants has."""
 
 
-def _stores_no_partitions(was: Any) -> Any:
-    def write(self: Any, turn: Any, id: str, new: Any, done: Any, **options: Any) -> None:
+def _skips_storing_partitions(was: Any) -> Any:
+    def buggy_write(self: Any, turn: Any, id: str, new: Any, done: Any, **options: Any) -> None:
         entry = self.entries.get(id)
         if (
             new is None
@@ -38,7 +38,7 @@ def _stores_no_partitions(was: Any) -> Any:
         entry.transaction = new
         done(turn, ErrorCode.NONE)
 
-    return write
+    return buggy_write
 
 
 def _includes_the_first_unstable_offset(was: Any) -> Any:
@@ -46,33 +46,33 @@ def _includes_the_first_unstable_offset(was: Any) -> Any:
 
 
 def _forgets_open_transactions(was: Any) -> Any:
-    def decode(cls: Any, *rest: Any) -> Any:
+    def buggy_decode(cls: Any, *rest: Any) -> Any:
         producers = was.__func__(cls, *rest)
         producers.transactions.open.clear()
         return producers
 
-    return classmethod(decode)
+    return classmethod(buggy_decode)
 
 
 def _forgets_producers_without_batches(was: Any) -> Any:
-    def decode(cls: Any, *rest: Any) -> Any:
+    def buggy_decode(cls: Any, *rest: Any) -> Any:
         producers = was.__func__(cls, *rest)
         for id in [id for id, known in producers.items() if not known.batches]:
             del producers._producers[id]
         return producers
 
-    return classmethod(decode)
+    return classmethod(buggy_decode)
 
 
-def _names_no_aborts_after_waiting(was: Any) -> Any:
-    def respond(self: Any, turn: Any, reading: Any) -> None:
+def _omits_aborts_after_waiting(was: Any) -> Any:
+    def buggy_respond(self: Any, turn: Any, reading: Any) -> None:
         if self.roles:
             for topic in reading.response.responses:
                 for part in topic.partitions:
                     part.aborted_transactions = part.aborted_transactions and []
         was(self, turn, reading)
 
-    return respond
+    return buggy_respond
 
 
 def _times_out_without_a_new_epoch(was: Any) -> Any:
@@ -83,8 +83,8 @@ def _times_out_without_a_new_epoch(was: Any) -> Any:
     return time_out
 
 
-def _takes_any_epoch(was: Any) -> Any:
-    def check_producer(old: Any, producer: Producer) -> Any:
+def _ignores_producer_epoch(was: Any) -> Any:
+    def check_producer(old: Any, producer: ProducerIdAndEpoch) -> Any:
         if old is not None and old.producer.id == producer.id:
             return old
         return was(old, producer)
@@ -92,19 +92,19 @@ def _takes_any_epoch(was: Any) -> Any:
     return check_producer
 
 
-def _keeps_guards(was: Any) -> Any:
-    def end(self: Any, *rest: Any) -> Any:
+def _keeps_verification_guards(was: Any) -> Any:
+    def buggy_end(self: Any, *rest: Any) -> Any:
         guards = dict(self.guards)
         try:
             return was(self, *rest)
         finally:
             self.guards.update(guards)
 
-    return end
+    return buggy_end
 
 
 def _stays_busy_after_a_failed_append(was: Any) -> Any:
-    def write(self: Any, turn: Any, id: str, *rest: Any, **options: Any) -> None:
+    def buggy_write(self: Any, turn: Any, id: str, *rest: Any, **options: Any) -> None:
         try:
             was(self, turn, id, *rest, **options)
         except ApiError:
@@ -112,11 +112,11 @@ def _stays_busy_after_a_failed_append(was: Any) -> Any:
                 self.entries[id].end_offset = 1 << 62
             raise
 
-    return write
+    return buggy_write
 
 
 def _raises_the_epoch_of_a_failed_fence(was: Any) -> Any:
-    def write(self: Any, turn: Any, id: str, new: Any, *rest: Any, **options: Any) -> None:
+    def buggy_write(self: Any, turn: Any, id: str, new: Any, *rest: Any, **options: Any) -> None:
         try:
             was(self, turn, id, new, *rest, **options)
         except ApiError:
@@ -127,31 +127,31 @@ def _raises_the_epoch_of_a_failed_fence(was: Any) -> Any:
                 )
             raise
 
-    return write
+    return buggy_write
 
 
 def _fences_with_two_epochs(was: Any) -> Any:
-    def fence(old: Any, *rest: Any, **options: Any) -> Any:
+    def buggy_fence(old: Any, *rest: Any, **options: Any) -> Any:
         new = was(old, *rest, **options)
         id, epoch = new.producer
-        return msgspec.structs.replace(new, producer=Producer(id, epoch + 1))
+        return msgspec.structs.replace(new, producer=ProducerIdAndEpoch(id, epoch + 1))
 
-    return fence
+    return buggy_fence
 
 
-def _takes_errors_for_markers(was: Any) -> Any:
-    def responded(self: Any, turn: Any, decided: Any, partitions: Any, response: Any) -> None:
+def _ignores_marker_errors(was: Any) -> Any:
+    def buggy_responded(self: Any, turn: Any, decided: Any, partitions: Any, response: Any) -> None:
         for marker in response.markers if response is not None else ():
             for topic in marker.topics:
                 for part in topic.partitions:
                     part.error_code = ErrorCode.NONE
         was(self, turn, decided, partitions, response)
 
-    return responded
+    return buggy_responded
 
 
-def _knows_the_aborts_of_one_segment(was: Any) -> Any:
-    def job(self: Any, *rest: Any) -> Any:
+def _misses_cross_segment_aborts(was: Any) -> Any:
+    def buggy_job(self: Any, *rest: Any) -> Any:
         planned = was(self, *rest)
         inside = [
             (id, first, last)
@@ -163,11 +163,11 @@ def _knows_the_aborts_of_one_segment(was: Any) -> Any:
         ]
         return msgspec.structs.replace(planned, aborted=inside)
 
-    return job
+    return buggy_job
 
 
 def _ends_without_a_new_epoch(was: Any) -> Any:
-    def end_2(old: Any, producer: Producer, **options: Any) -> Any:
+    def end_2(old: Any, producer: ProducerIdAndEpoch, **options: Any) -> Any:
         new = was(old, producer, **options)
         return new and msgspec.structs.replace(
             new, producer=producer, previous_producer_id=-1, next_producer_id=-1, version=0
@@ -186,135 +186,141 @@ def _refuses_a_repeated_marker(was: Any) -> Any:
     return check_marker
 
 
-def _gives_the_highest_epoch(was: Any) -> Any:
-    def initialize(*rest: Any) -> Any:
+def _hands_out_reserved_epoch(was: Any) -> Any:
+    def buggy_initialize(*rest: Any) -> Any:
         with patch(transaction, "LAST_EPOCH", lambda last: last + 1)[0].applied():
             return was(*rest)
 
-    return initialize
+    return buggy_initialize
 
 
 def _loads_no_pending_offsets(was: Any) -> Any:
-    def replay(self: Any, key: bytes, value: bytes, offset: int, producer_id: int) -> None:
+    def buggy_replay(self: Any, key: bytes, value: bytes, offset: int, producer_id: int) -> None:
         if producer_id < 0:
             was(self, key, value, offset, producer_id)
 
-    return replay
+    return buggy_replay
 
 
-def _mutant(
+def _transaction_mutant(
     name: str, what: str, breaks: str, bugs: tuple[str, ...], patches: tuple[Patch, ...]
 ) -> Mutant:
     return Mutant(name, what, breaks, bugs, patches, groups=0, transactions=IDS)
 
 
-TRANSACTION_MUTANTS = by_name(
-    _mutant(
+TRANSACTION_MUTANTS = index_by_name(
+    _transaction_mutant(
         "adds-partitions-in-memory",
         "partitions that are added to an open transaction are not stored, so the next coordinator "
         "does not know them",
         "TXN-1, TXN-6", ("Redpanda #6018",),
-        patch(TransactionShard, "_write", _stores_no_partitions),
+        patch(TransactionShard, "_store_state", _skips_storing_partitions),
     ),
-    _mutant(
+    _transaction_mutant(
         "ends-without-a-new-epoch",
         "the producer epoch stays the same after a transaction, so a late EndTxn ends the next one",
         "TXN-1, TXN-5", ("KAFKA-17754",),
-        patch(transaction, "end_2", _ends_without_a_new_epoch),
+        patch(transaction, "end_transaction_v2", _ends_without_a_new_epoch),
     ),
-    _mutant(
+    _transaction_mutant(
         "new-coordinator-sends-no-markers",
         "a new coordinator writes no markers for transactions that the last one has decided",
-        "TXN-2, TXN-7", ("KAFKA-5131",), patch(TransactionShard, "_decide_again", always(None)),
+        "TXN-2, TXN-7", ("KAFKA-5131",),
+        patch(TransactionShard, "_rewrite_decision", always_return(None)),
     ),
-    _mutant(
+    _transaction_mutant(
         "reads-the-first-unstable-offset",
         "consumers with read_committed read the first record of an open transaction",
         "TXN-3", ("Redpanda #3036",),
         patch(PartitionLog, "last_stable_offset", _includes_the_first_unstable_offset),
     ),
-    _mutant(
+    _transaction_mutant(
         "restart-forgets-open-transactions",
         "a restarted broker does not know the transactions that were open before its last snapshot",
         "TXN-3, TXN-14", ("Redpanda #10671",),
-        patch(Producers, "decode", _forgets_open_transactions),
+        patch(ProducerStates, "decode", _forgets_open_transactions),
     ),
-    _mutant(
+    _transaction_mutant(
         "names-no-aborts-after-waiting",
         "a fetch that has waited for records gets a response without the aborted transactions",
-        "TXN-4", ("KAFKA-5376",), patch(DelayedFetch, "respond", _names_no_aborts_after_waiting),
+        "TXN-4", ("KAFKA-5376",), patch(DelayedFetch, "respond", _omits_aborts_after_waiting),
     ),
-    _mutant(
+    _transaction_mutant(
         "times-out-without-a-new-epoch",
         "a producer is not fenced when its transaction is aborted after the timeout",
         "TXN-5", ("KAFKA-6119",), patch(transaction, "time_out", _times_out_without_a_new_epoch),
     ),
-    _mutant(
+    _transaction_mutant(
         "any-epoch-ends",
         "a producer of any epoch can end a transaction",
-        "TXN-5", ("KAFKA-9600",), patch(transaction, "check_producer", _takes_any_epoch),
+        "TXN-5", ("KAFKA-9600",), patch(transaction, "check_producer", _ignores_producer_epoch),
     ),
-    _mutant(
+    _transaction_mutant(
         "verifies-nothing",
         "a leader appends transactional batches without asking the coordinator",
-        "TXN-6", ("KAFKA-12671",), patch(TransactionalProduce, "_unverified", always([])),
+        "TXN-6", ("KAFKA-12671",),
+        patch(TransactionalProduce, "_unverified_partitions", always_return([])),
     ),
-    _mutant(
+    _transaction_mutant(
         "markers-remove-no-guard",
         "a leader goes on to accept batches of a transaction when its marker is written",
-        "TXN-6", ("KAFKA-14884",), patch(UnfinishedTransactions, "end", _keeps_guards),
+        "TXN-6", ("KAFKA-14884",),
+        patch(UnfinishedTransactions, "record_marker", _keeps_verification_guards),
     ),
-    _mutant(
+    _transaction_mutant(
         "stays-busy-after-a-failed-append",
         "a transactional id stays busy when its next state could not be stored",
         "TXN-7", ("KAFKA-5351", "KAFKA-7519"),
-        patch(TransactionShard, "_write", _stays_busy_after_a_failed_append),
+        patch(TransactionShard, "_store_state", _stays_busy_after_a_failed_append),
     ),
-    _mutant(
+    _transaction_mutant(
         "takes-errors-for-markers",
         "a coordinator does not try again when a leader could not write a marker",
-        "TXN-1, TXN-7", ("KAFKA-9749",), patch(Markers, "_responded", _takes_errors_for_markers),
+        "TXN-1, TXN-7", ("KAFKA-9749",),
+        patch(MarkerSender, "_handle_response", _ignores_marker_errors),
     ),
-    _mutant(
+    _transaction_mutant(
         "refuses-a-repeated-marker",
         "a leader refuses a marker that it has already written, so the coordinator tries for ever",
-        "TXN-7", ("KAFKA-19999",), patch(Producers, "check_marker", _refuses_a_repeated_marker),
+        "TXN-7", ("KAFKA-19999",),
+        patch(ProducerStates, "check_marker", _refuses_a_repeated_marker),
     ),
-    _mutant(
+    _transaction_mutant(
         "gives-the-highest-epoch",
         "a client gets the epoch that the coordinator needs to end its last transaction",
-        "TXN-8", ("KAFKA-20090",), patch(transaction, "initialize", _gives_the_highest_epoch),
+        "TXN-8", ("KAFKA-20090",), patch(transaction, "init_producer", _hands_out_reserved_epoch),
     ),
-    _mutant(
+    _transaction_mutant(
         "failed-fence-raises-the-epoch",
         "the epoch rises although the fence could not be stored",
         "TXN-8", ("KAFKA-9666",),
-        patch(TransactionShard, "_write", _raises_the_epoch_of_a_failed_fence),
+        patch(TransactionShard, "_store_state", _raises_the_epoch_of_a_failed_fence),
     ),
-    _mutant(
+    _transaction_mutant(
         "fences-with-two-epochs",
         "the epoch rises by two when a producer is fenced",
-        "TXN-8", ("KAFKA-19367",), patch(transaction, "_fence", _fences_with_two_epochs),
+        "TXN-8", ("KAFKA-19367",), patch(transaction, "_abort_and_fence", _fences_with_two_epochs),
     ),
-    _mutant(
+    _transaction_mutant(
         "compacts-segments-one-by-one",
         "compaction does not know that a transaction was aborted in a later segment",
-        "TXN-4, TXN-10", ("KAFKA-8351",), patch(Plan, "job", _knows_the_aborts_of_one_segment),
+        "TXN-4, TXN-10", ("KAFKA-8351",),
+        patch(CompactionPlan, "make_job", _misses_cross_segment_aborts),
     ),
-    _mutant(
+    _transaction_mutant(
         "new-coordinator-forgets-pending-offsets",
         "a new group coordinator does not know the offsets of open transactions",
         "TXN-11", (), patch(GroupShard, "replay", _loads_no_pending_offsets),
     ),
-    _mutant(
+    _transaction_mutant(
         "returns-unstable-offsets",
         "OffsetFetch returns an offset that a committed transaction is about to replace",
-        "TXN-12", (), patch(Offsets, "is_unstable", always(False)),
+        "TXN-12", (), patch(GroupOffsetStore, "is_unstable", always_return(False)),
     ),
-    _mutant(
+    _transaction_mutant(
         "restart-forgets-marked-producers",
         "a restarted broker does not know producers whose last record is a marker",
         "TXN-14", ("KAFKA-9144",),
-        patch(Producers, "decode", _forgets_producers_without_batches),
+        patch(ProducerStates, "decode", _forgets_producers_without_batches),
     ),
 )  # fmt: skip

@@ -15,13 +15,13 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
-from kcluster.basics.model import address_text
-from kcluster.client.admin import admin_for
+from kcluster.basics.model import format_address
+from kcluster.client.admin import connect_admin
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport import connect
 from kcluster.tools.bench import topic
 from kcluster.tools.bench.connection import Address
-from kcluster.tools.bench.produce import Connections, Load, Round
+from kcluster.tools.bench.produce import ProduceBenchmark, ProduceSettings, RoundResult
 
 SCHEMA: Final = 1
 
@@ -35,21 +35,21 @@ _serial = itertools.count(1)
 
 
 @dataclass(frozen=True, slots=True)
-class Target:
+class BenchTarget:
     name: str
     addresses: list[Address]
     security: ClientSecurity | None = None
 
     @property
-    def for_clients(self) -> connect.Target:
+    def client_target(self) -> connect.Target:
         """The address and security settings of this cluster, as the library's clients take them."""
-        where = [address_text(*address) for address in self.addresses]
+        where = [format_address(*address) for address in self.addresses]
         return connect.Target(where, security=self.security)
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
-    load: Load
+class BenchPlan:
+    load: ProduceSettings
     replication_factor: int = -1
     min_insync_replicas: int | None = None
     warm_up_s: float = 1.0
@@ -58,37 +58,39 @@ class Plan:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class ClusterResult:
     """The benchmark results of one cluster."""
 
-    target: Target
-    rounds: list[Round]
+    target: BenchTarget
+    rounds: list[RoundResult]
     batch_bytes: int
     records_in_batch: int
 
-    def median(self, figure: Callable[[Round], float]) -> float:
+    def median(self, figure: Callable[[RoundResult], float]) -> float:
         return statistics.median(map(figure, self.rounds))
 
-    def spread(self, figure: Callable[[Round], float]) -> float:
-        return spread([figure(result) for result in self.rounds])
+    def spread(self, figure: Callable[[RoundResult], float]) -> float:
+        return relative_spread([figure(result) for result in self.rounds])
 
 
-def spread(values: list[float]) -> float:
+def relative_spread(values: list[float]) -> float:
     median = statistics.median(values)
     return (max(values) - min(values)) / median if median else 0.0
 
 
-def mb_per_s(each: Round) -> float:
+def mb_per_s(each: RoundResult) -> float:
     return each.mb_per_s
 
 
-def run(targets: list[Target], plan: Plan, progress: Callable[[str, Round], None]) -> list[Outcome]:
+def run_benchmark(
+    targets: list[BenchTarget], plan: BenchPlan, progress: Callable[[str, RoundResult], None]
+) -> list[ClusterResult]:
     """Measure the targets, and return one result for each. `progress` is called after each round.
     Raises UsageError or ApiError if a cluster does not respond or refuses the load."""
     with ExitStack() as stack:
-        loads = [stack.enter_context(writing(target, plan)) for target in targets]
+        loads = [stack.enter_context(open_producer(target, plan)) for target in targets]
         outcomes = [
-            Outcome(target, [], round(load.batch_bytes), load.records_in_batch)
+            ClusterResult(target, [], round(load.batch_bytes), load.records_in_batch)
             for target, load in zip(targets, loads, strict=True)
         ]
         for load in loads:
@@ -103,22 +105,22 @@ def run(targets: list[Target], plan: Plan, progress: Callable[[str, Round], None
 
 
 @contextmanager
-def writing(target: Target, plan: Plan) -> Iterator[Connections]:
+def open_producer(target: BenchTarget, plan: BenchPlan) -> Iterator[ProduceBenchmark]:
     """Create a topic and connect to its leaders. At the end, close the connections and delete the
     topic."""
     name, partitions = f"kcluster-bench-{os.getpid()}-{next(_serial)}", plan.load.partitions
     with ExitStack() as stack:
-        with admin_for(target.for_clients) as admin:
-            topic.create(admin, name, partitions, plan.replication_factor, _configs(plan))
+        with connect_admin(target.client_target) as admin:
+            topic.create(admin, name, partitions, plan.replication_factor, _topic_configs(plan))
             if not plan.keep_topic:
-                stack.callback(topic.delete, target.for_clients, name)
-            leaders = topic.leaders(admin, name, partitions)
-        load = Connections(plan.load, name, leaders, target.security)
+                stack.callback(topic.delete, target.client_target, name)
+            leaders = topic.wait_for_leaders(admin, name, partitions)
+        load = ProduceBenchmark(plan.load, name, leaders, target.security)
         stack.callback(load.close)
         yield load
 
 
-def _configs(plan: Plan) -> dict[str, str]:
+def _topic_configs(plan: BenchPlan) -> dict[str, str]:
     configs = {
         "file.delete.delay.ms": FILE_DELETE_DELAY_MS,
         "max.message.bytes": str(max(1_048_588, plan.load.batch_bytes * 2)),
@@ -128,13 +130,13 @@ def _configs(plan: Plan) -> dict[str, str]:
     return configs
 
 
-def ratio(outcomes: list[Outcome]) -> float:
+def throughput_ratio(outcomes: list[ClusterResult]) -> float:
     """Return the throughput of the first cluster, divided by that of the second."""
     first, second = outcomes
     return first.median(mb_per_s) / second.median(mb_per_s)
 
 
-def as_json(plan: Plan, outcomes: list[Outcome]) -> dict[str, Any]:
+def as_json(plan: BenchPlan, outcomes: list[ClusterResult]) -> dict[str, Any]:
     return {
         "schema": SCHEMA,
         "load": asdict(plan.load),
@@ -151,17 +153,17 @@ def as_json(plan: Plan, outcomes: list[Outcome]) -> dict[str, Any]:
                 "latency_p50_us": round(outcome.median(lambda result: result.latency_p50_us), 1),
                 "latency_p99_us": round(outcome.median(lambda result: result.latency_p99_us), 1),
                 "rounds": [
-                    {"mb_per_s": round(result.mb_per_s, 2), **_rounded(asdict(result))}
+                    {"mb_per_s": round(result.mb_per_s, 2), **_round_floats(asdict(result))}
                     for result in outcome.rounds
                 ],
             }
             for outcome in outcomes
         ],
-        **({"ratio": round(ratio(outcomes), 3)} if len(outcomes) == 2 else {}),
+        **({"ratio": round(throughput_ratio(outcomes), 3)} if len(outcomes) == 2 else {}),
     }
 
 
-def _rounded(figures: dict[str, Any]) -> dict[str, Any]:
+def _round_floats(figures: dict[str, Any]) -> dict[str, Any]:
     return {
         name: round(value, 4) if isinstance(value, float) else value
         for name, value in figures.items()

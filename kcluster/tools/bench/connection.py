@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from typing import Final
 
-from kcluster.basics.model import address_text
+from kcluster.basics.model import format_address
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import (
     NotRunning,
@@ -21,7 +21,9 @@ Address = tuple[str, int]
 """(host, port)"""
 
 
-def connected(address: Address, security: ClientSecurity | None, timeout_s: float) -> socket.socket:
+def open_connection(
+    address: Address, security: ClientSecurity | None, timeout_s: float
+) -> socket.socket:
     """Return a socket with this timeout that is ready for requests. Raises NotRunning if it cannot
     connect."""
     try:
@@ -33,7 +35,7 @@ def connected(address: Address, security: ClientSecurity | None, timeout_s: floa
             opened = open_socket(address, security, CONNECT_S)
     except OSError as error:
         raise NotRunning(
-            f"cannot connect to {address_text(*address)}",
+            f"cannot connect to {format_address(*address)}",
             error.strerror or str(error),
             "kcluster status, or kcluster up",
         ) from None

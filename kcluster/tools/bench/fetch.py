@@ -13,8 +13,8 @@ from typing import Final
 
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
-from kcluster.tools.bench.connection import CLIENT_ID, RESPONSE_S, Address, connected
-from kcluster.tools.bench.produce import Round, percentiles_us
+from kcluster.tools.bench.connection import CLIENT_ID, RESPONSE_S, Address, open_connection
+from kcluster.tools.bench.produce import RoundResult, percentiles_us
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic
 from kcluster.wire.records.batches import HEADER_BYTES
@@ -27,10 +27,10 @@ _BATCH: Final = struct.Struct(">qi11xi")
 """Three fields of a record batch: base offset, length after this field, and last offset delta."""
 
 
-class Reader:
+class FetchBenchmark:
     def __init__(self, topic: str, leader: Address, security: ClientSecurity | None = None) -> None:
         self._topic = topic
-        self._socket = connected(leader, security, RESPONSE_S)
+        self._socket = open_connection(leader, security, RESPONSE_S)
         self._buffer = bytearray(2 * FETCH_BYTES)
         # The response's fields before the records: correlation id, throttle time, error, session,
         # one topic with its name, one partition with index, error, high watermark, last stable
@@ -42,7 +42,7 @@ class Reader:
     def close(self) -> None:
         self._socket.close()
 
-    def run(self, seconds: float) -> Round:
+    def run(self, seconds: float) -> RoundResult:
         latencies: list[float] = []
         began = now = time.perf_counter()
         offset = read = records = 0
@@ -62,7 +62,7 @@ class Reader:
             offset = following if following > offset else 0
             before, now = now, time.perf_counter()
             latencies.append(now - before)
-        return Round(now - began, len(latencies), read, records, *percentiles_us(latencies))
+        return RoundResult(now - began, len(latencies), read, records, *percentiles_us(latencies))
 
     def _fetch(self, offset: int) -> memoryview:
         """Fetch the records from `offset` on, and return the response without its length prefix."""

@@ -25,7 +25,7 @@ from typing import Final
 
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.errors import ApiError, ErrorCode, UsageError
-from kcluster.tools.bench.connection import CLIENT_ID, Address, connected
+from kcluster.tools.bench.connection import CLIENT_ID, Address, open_connection
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
 from kcluster.wire.records.batches import Record, build_batch
@@ -43,7 +43,7 @@ RESPONSES_BYTES: Final = 64 << 10
 
 
 @dataclass(frozen=True, slots=True)
-class Load:
+class ProduceSettings:
     batch_bytes: int = 65_536
     """Maximum size of a batch, with its header. It gets as many records as fit."""
     record_bytes: int = 1024
@@ -60,7 +60,7 @@ class Load:
 
 
 @dataclass(frozen=True, slots=True)
-class Round:
+class RoundResult:
     """The result of one round of a benchmark. Latencies are in microseconds, from `sendmsg` to the
     response."""
 
@@ -80,22 +80,22 @@ class Round:
         return self.records / self.seconds
 
 
-def build(load: Load, seed: int = 0) -> tuple[list[bytearray], int]:
+def build_batches(load: ProduceSettings, seed: int = 0) -> tuple[list[bytearray], int]:
     """Build the batches to send, and return them with the number of records in each. The values are
     random bytes, so that a file system cannot compress them."""
     generator = random.Random(seed)
     now_ms = int(time.time() * 1000)
 
-    def batch(count: int) -> bytearray:
+    def random_batch(count: int) -> bytearray:
         values = (generator.randbytes(load.record_bytes) for _ in range(count))
         return build_batch([Record(value, timestamp=now_ms) for value in values])
 
-    one, many = len(batch(1)), len(batch(17))
+    one, many = len(random_batch(1)), len(random_batch(17))
     record_bytes = (many - one) / 16
     count = max(1, int((load.batch_bytes - (one - record_bytes)) / record_bytes))
-    while count > 1 and len(batch(count)) > load.batch_bytes:
+    while count > 1 and len(random_batch(count)) > load.batch_bytes:
         count -= 1
-    return [batch(count) for _ in range(DISTINCT_BATCHES)], count
+    return [random_batch(count) for _ in range(DISTINCT_BATCHES)], count
 
 
 @dataclass(slots=True)
@@ -166,17 +166,17 @@ class _ProduceConnection:
         return count
 
 
-class Connections:
+class ProduceBenchmark:
     """Sends record batches over its connections to the leaders of a topic, and times them."""
 
     def __init__(
         self,
-        load: Load,
+        load: ProduceSettings,
         topic: str,
         leaders: dict[int, Address],
         security: ClientSecurity | None = None,
     ) -> None:
-        batches, self.records_in_batch = build(load)
+        batches, self.records_in_batch = build_batches(load)
         self.load = load
         self.topic = topic
         self.leaders = leaders
@@ -185,11 +185,12 @@ class Connections:
         self._poll = select.poll()
         for partition in range(load.partitions):
             frames = [
-                (produce_head(topic, partition, load.acks, batch), batch) for batch in batches
+                (encode_produce_head(topic, partition, load.acks, batch), batch)
+                for batch in batches
             ]
             for _ in range(load.connections):
                 connection = _ProduceConnection(
-                    connected(leaders[partition], security, STUCK_S),
+                    open_connection(leaders[partition], security, STUCK_S),
                     partition,
                     frames,
                     4 + response_size(topic),
@@ -203,7 +204,7 @@ class Connections:
         for connection in self._connections.values():
             connection.socket.close()
 
-    def run(self, seconds: float = 0.0) -> Round:
+    def run(self, seconds: float = 0.0) -> RoundResult:
         """Run a round: send for `seconds`, by default those of the load, or up to its number of
         bytes, and wait for all responses."""
         seconds = seconds or self.load.round_s
@@ -239,7 +240,7 @@ class Connections:
                     open_requests += more
         seconds = time.perf_counter() - began
         size, records = int(batches * self.batch_bytes), batches * self.records_in_batch
-        return Round(seconds, batches, size, records, *percentiles_us(latencies))
+        return RoundResult(seconds, batches, size, records, *percentiles_us(latencies))
 
     def _send_without_acks(self, deadline: float, batches: int) -> int:
         """Send as fast as the sockets accept data, because there are no responses with acks=0.
@@ -262,7 +263,7 @@ def percentiles_us(latencies: list[float]) -> tuple[float, float]:
 # --- the bytes of Produce version 7, one topic with one partition ---------------------------
 
 
-def produce_head(topic: str, partition: int, acks: int, batch: bytearray) -> bytes:
+def encode_produce_head(topic: str, partition: int, acks: int, batch: bytearray) -> bytes:
     """Return the bytes of a Produce request before the batch, with the length prefix. The
     correlation id is always 0, because responses arrive in the order of the requests."""
     part = PartitionProduceData(index=partition, records=batch)

@@ -13,7 +13,7 @@ from kcluster.tools.bench.connection import CONNECT_S, Address
 from kcluster.world import process_table
 
 
-def find(brokers: Iterable[Address]) -> dict[Address, int]:
+def find_broker_pids(brokers: Iterable[Address]) -> dict[Address, int]:
     """Return the pid of each broker. Those that run on another machine, or belong to another user,
     are left out."""
     import psutil  # noqa: PLC0415 - 36 ms
@@ -27,11 +27,13 @@ def find(brokers: Iterable[Address]) -> dict[Address, int]:
     except psutil.Error:
         return {}
     return {
-        address: pids[address[1]] for address in brokers if address[1] in pids and _is_here(address)
+        address: pids[address[1]]
+        for address in brokers
+        if address[1] in pids and _is_local_address(address)
     }
 
 
-def _is_here(address: Address) -> bool:
+def _is_local_address(address: Address) -> bool:
     """Whether this machine has the address: both ends of a connection to it are then the same."""
     try:
         with socket.create_connection(address, CONNECT_S) as connection:
@@ -40,6 +42,6 @@ def _is_here(address: Address) -> bool:
         return False
 
 
-def read_ms(pids: dict[Address, int]) -> dict[Address, int]:
+def read_cpu_ms(pids: dict[Address, int]) -> dict[Address, int]:
     """The processor time that each broker has used so far."""
     return {address: process_table.cpu_ms(pid) for address, pid in pids.items()}

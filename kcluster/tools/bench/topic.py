@@ -6,7 +6,7 @@ import logging
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client.admin import Admin, admin_for
+from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.runners.driver import LOGGER
 from kcluster.client.transport.connect import Target
 from kcluster.client_core import operations as ops
@@ -31,7 +31,7 @@ def create(
 def delete(target: Target, topic: str) -> None:
     """Delete the topic. A failure is only logged, so that the results are not lost."""
     try:
-        with admin_for(target) as admin:
+        with connect_admin(target) as admin:
             admin.delete_topics(topic)
     except ApiError as error:
         logging.getLogger(LOGGER).warning("topic %s was not deleted: %s", topic, error.with_code)
@@ -48,7 +48,7 @@ def brokers(admin: Admin) -> list[Address]:
         raise TimedOut(error.message or "", why, "kcluster status") from None
 
 
-def leaders(admin: Admin, topic: str, partitions: int) -> dict[int, Address]:
+def wait_for_leaders(admin: Admin, topic: str, partitions: int) -> dict[int, Address]:
     """Wait until each partition has all its replicas in sync, and a leader that serves it. Returns
     the address of each leader. Raises ApiError when that takes too long."""
     addresses = admin.do(_await_in_sync(topic, partitions), LEADERS_MS)
@@ -59,9 +59,9 @@ def leaders(admin: Admin, topic: str, partitions: int) -> dict[int, Address]:
 
 
 def _await_in_sync(topic: str, partitions: int) -> Operation[dict[int, Address]]:
-    with ops.Reason() as reason:
+    with ops.RetryReason() as reason:
         while True:
-            metadata = yield from ops.described([topic])
+            metadata = yield from ops.fetch_metadata([topic])
             addresses = {broker.node_id: (broker.host, broker.port) for broker in metadata.brokers}
             ready = {
                 partition.partition_index: addresses[partition.leader_id]

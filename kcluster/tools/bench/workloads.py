@@ -17,13 +17,13 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from kcluster.client.admin import admin_for
+from kcluster.client.admin import connect_admin
 from kcluster.errors import ApiError
 from kcluster.tools.bench import server_cpu, topic
-from kcluster.tools.bench.compare import Plan, Target, spread, writing
+from kcluster.tools.bench.compare import BenchPlan, BenchTarget, open_producer, relative_spread
 from kcluster.tools.bench.connection import Address
-from kcluster.tools.bench.fetch import Reader
-from kcluster.tools.bench.produce import Load, Round
+from kcluster.tools.bench.fetch import FetchBenchmark
+from kcluster.tools.bench.produce import ProduceSettings, RoundResult
 
 STEADY_ROUNDS: Final = 5
 STEADY_SPREAD: Final = 0.1
@@ -37,24 +37,24 @@ all writers for seconds (vm.dirty_ratio)."""
 ATTEMPTS: Final = 3
 """How many times a workload is tried if a cluster refuses a request during it."""
 
-Figure = tuple[str, str, Callable[["Rounds"], list[float]]]
+Figure = tuple[str, str, Callable[["Measurements"], list[float]]]
 """A metric of a workload: its name, its unit, and a function that returns its value in each
 round."""
 
 
 @dataclass(frozen=True, slots=True)
-class Workload:
+class BenchWorkload:
     name: str
-    load: Load
+    load: ProduceSettings
     figures: tuple[Figure, ...]
     is_reading: bool = False
 
 
 @dataclass(slots=True)
-class Rounds:
+class Measurements:
     """The results of all rounds of one workload on one cluster."""
 
-    rounds: list[Round] = field(default_factory=list)
+    rounds: list[RoundResult] = field(default_factory=list)
     leader_us: list[float] = field(default_factory=list)
     """Processor time of the leader for each request. Empty when its process was not found, or when
     there are several leaders."""
@@ -75,55 +75,66 @@ LEADER_CPU: Final[Figure] = "CPU of the leader", "us/request", lambda done: done
 BROKERS_CPU: Final[Figure] = "CPU of all brokers", "us/request", lambda done: done.broker_us
 
 
-def workloads(round_s: float) -> list[Workload]:
-    def load(batch_bytes: int, **changes: Any) -> Load:
-        return Load(batch_bytes=batch_bytes, round_s=round_s, round_bytes=ROUND_BYTES, **changes)
+def standard_workloads(round_s: float) -> list[BenchWorkload]:
+    def make_settings(batch_bytes: int, **changes: Any) -> ProduceSettings:
+        return ProduceSettings(
+            batch_bytes=batch_bytes, round_s=round_s, round_bytes=ROUND_BYTES, **changes
+        )
 
     writing = THROUGHPUT, LEADER_CPU, BROKERS_CPU
     return [
-        Workload("write 16 KiB batches", load(16 << 10), writing),
-        Workload("write 64 KiB batches", load(64 << 10), writing),
-        Workload("write 1 MB batches", load(1_000_000), writing),
-        Workload(
+        BenchWorkload("write 16 KiB batches", make_settings(16 << 10), writing),
+        BenchWorkload("write 64 KiB batches", make_settings(64 << 10), writing),
+        BenchWorkload("write 1 MB batches", make_settings(1_000_000), writing),
+        BenchWorkload(
             "write 16 KiB batches to 12 partitions",
-            load(16 << 10, partitions=12),
+            make_settings(16 << 10, partitions=12),
             (THROUGHPUT, BROKERS_CPU),
         ),
-        Workload(
+        BenchWorkload(
             "write 1 KiB, one request at a time",
-            load(1, in_flight=1),
+            make_settings(1, in_flight=1),
             (LATENCY, LATENCY_P99, LEADER_CPU),
         ),
-        Workload("read 64 KiB batches", load(64 << 10), (THROUGHPUT, LEADER_CPU), is_reading=True),
+        BenchWorkload(
+            "read 64 KiB batches",
+            make_settings(64 << 10),
+            (THROUGHPUT, LEADER_CPU),
+            is_reading=True,
+        ),
     ]
 
 
 class MeasuredCluster:
-    def __init__(self, target: Target) -> None:
+    def __init__(self, target: BenchTarget) -> None:
         self.target = target
-        with admin_for(target.for_clients) as admin:
-            self.pids = server_cpu.find(topic.brokers(admin))
+        with connect_admin(target.client_target) as admin:
+            self.pids = server_cpu.find_broker_pids(topic.brokers(admin))
 
     @contextmanager
-    def ready(self, workload: Workload) -> Iterator[Callable[[Rounds], Round]]:
+    def prepare_workload(
+        self, workload: BenchWorkload
+    ) -> Iterator[Callable[[Measurements], RoundResult]]:
         """Prepare a workload, and yield a function that runs one round and adds it to
         `Measurements`."""
         load = workload.load
         with ExitStack() as stack:
-            writer = stack.enter_context(writing(self.target, Plan(load)))
-            run: Callable[[], Round] = writer.run
+            writer = stack.enter_context(open_producer(self.target, BenchPlan(load)))
+            run: Callable[[], RoundResult] = writer.run
             if workload.is_reading:
                 writer.run(load.round_s / 2)
-                reader = Reader(writer.topic, writer.leaders[0], self.target.security)
+                reader = FetchBenchmark(writer.topic, writer.leaders[0], self.target.security)
                 stack.callback(reader.close)
                 run = lambda: reader.run(load.round_s)  # noqa: E731 - a function of one expression
             leader = writer.leaders[0] if load.partitions == 1 else None
-            yield lambda done: self._measure(run, leader, done)
+            yield lambda done: self._measure_round(run, leader, done)
 
-    def _measure(self, run: Callable[[], Round], leader: Address | None, done: Rounds) -> Round:
-        before = server_cpu.read_ms(self.pids)
+    def _measure_round(
+        self, run: Callable[[], RoundResult], leader: Address | None, done: Measurements
+    ) -> RoundResult:
+        before = server_cpu.read_cpu_ms(self.pids)
         result = run()
-        after = server_cpu.read_ms(self.pids)
+        after = server_cpu.read_cpu_ms(self.pids)
         used_us = {
             address: (after[address] - before[address]) * 1000 / result.batches for address in after
         }
@@ -136,7 +147,7 @@ class MeasuredCluster:
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class MetricComparison:
     """One metric of one workload on both clusters, as medians over the rounds."""
 
     workload: str
@@ -154,13 +165,13 @@ class Result:
         return first / second if first and second else None
 
 
-def compare(
-    targets: tuple[Target, Target],
-    chosen: list[Workload],
+def compare_clusters(
+    targets: tuple[BenchTarget, BenchTarget],
+    chosen: list[BenchWorkload],
     rounds: int,
     warm_up_s: float,
     note: Callable[[str], None],
-) -> Iterator[Result]:
+) -> Iterator[MetricComparison]:
     """Compare two clusters, and yield each figure when it is known. `warm_up_s` limits the warm-up.
     `note` gets lines about the progress. UsageError or ApiError if a cluster does not respond."""
     clusters = [MeasuredCluster(target) for target in targets]
@@ -174,26 +185,26 @@ def compare(
         note(workload.name)
         for attempt in range(1, ATTEMPTS + 1):
             try:
-                done = _run(workload, clusters, rounds)
+                done = _run_workload(workload, clusters, rounds)
                 break
             except ApiError as error:
                 # An overloaded cluster may have moved a leader.
                 if attempt == ATTEMPTS:
                     raise
                 note(f"{workload.name}, again: {error}")
-        yield from _results(workload, done)
+        yield from _compare_metrics(workload, done)
 
 
 def _warm_up(
     clusters: list[MeasuredCluster],
-    workload: Workload,
+    workload: BenchWorkload,
     limit_s: float,
     note: Callable[[str], None],
 ) -> None:
     deadline = time.monotonic() + limit_s
-    done = [Rounds() for _ in clusters]
+    done = [Measurements() for _ in clusters]
     with ExitStack() as stack:
-        runs = [stack.enter_context(cluster.ready(workload)) for cluster in clusters]
+        runs = [stack.enter_context(cluster.prepare_workload(workload)) for cluster in clusters]
         while time.monotonic() < deadline:
             for run, measured in zip(runs, done, strict=True):
                 run(measured)
@@ -202,30 +213,34 @@ def _warm_up(
     note("the throughput still changes from round to round; the figures may be too low")
 
 
-def _is_steady(done: Rounds) -> bool:
+def _is_steady(done: Measurements) -> bool:
     last = THROUGHPUT[2](done)[-STEADY_ROUNDS:]
-    return len(last) == STEADY_ROUNDS and spread(last) < STEADY_SPREAD
+    return len(last) == STEADY_ROUNDS and relative_spread(last) < STEADY_SPREAD
 
 
-def _run(workload: Workload, clusters: list[MeasuredCluster], rounds: int) -> list[Rounds]:
-    done = [Rounds() for _ in clusters]
+def _run_workload(
+    workload: BenchWorkload, clusters: list[MeasuredCluster], rounds: int
+) -> list[Measurements]:
+    done = [Measurements() for _ in clusters]
     with ExitStack() as stack:
-        runs = [stack.enter_context(cluster.ready(workload)) for cluster in clusters]
+        runs = [stack.enter_context(cluster.prepare_workload(workload)) for cluster in clusters]
         for run in runs:
-            run(Rounds())  # The first round of a new topic is not counted.
+            run(Measurements())  # The first round of a new topic is not counted.
         for _ in range(rounds):
             for run, measured in zip(runs, done, strict=True):
                 run(measured)
     return done
 
 
-def _results(workload: Workload, done: list[Rounds]) -> Iterator[Result]:
+def _compare_metrics(
+    workload: BenchWorkload, done: list[Measurements]
+) -> Iterator[MetricComparison]:
     for name, unit, read in workload.figures:
         values = [read(measured) for measured in done]
-        yield Result(
+        yield MetricComparison(
             workload.name,
             name,
             unit,
             tuple(statistics.median(series) if series else None for series in values),
-            tuple(spread(series) if series else 0.0 for series in values),
+            tuple(relative_spread(series) if series else 0.0 for series in values),
         )

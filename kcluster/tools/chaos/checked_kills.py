@@ -8,21 +8,21 @@ from typing import Final
 from kcluster.basics import clock
 from kcluster.cluster.operations.kill import KillPlan, KillResult
 from kcluster.supervisor_client.process_commands import process_names
-from kcluster.tools.chaos.load.load import Load, LoadPlan
-from kcluster.tools.chaos.reports.report import Report
+from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
+from kcluster.tools.chaos.reports.report import LoadReport
 
 FIRST_RECORD_S: Final = 10.0
 """The longest wait for the first acknowledged record of the load."""
 POLL_S: Final = 0.02
 
 
-def under_load(
+def kill_under_load(
     cluster: str, plan: KillPlan, kill: Callable[[], KillResult], on_note: Callable[[str], None],
     is_over: Callable[[], bool], command: str,
-) -> tuple[KillResult, Report]:  # fmt: skip
+) -> tuple[KillResult, LoadReport]:  # fmt: skip
     """Call `kill`, which carries out the plan, while a load runs. Returns its result and the
     verdict of the load. `command` is the command line that repeats the run."""
-    load = Load(LoadPlan(duration_s=None), cluster, command)
+    load = CheckedLoad(LoadPlan(duration_s=None), cluster, command)
     load.prepare()
     load.start()
     clock.wait_until(lambda: load.tick().acknowledged or is_over(), FIRST_RECORD_S, POLL_S)
@@ -35,4 +35,4 @@ def under_load(
         load.notes.append(f"{process_names(down)} stayed down; try --restart-after 1s")
     load.finish(down)
     on_note("reading every replica to look for lost records")
-    return result, load.judge()
+    return result, load.check_replicas()

@@ -13,7 +13,7 @@ The whole copy
     acls          copies ACLs, and finds the users that the target lacks
 
 Records
-    records       `RecordCopy` copies, translates and compares the records of all topics
+    records       `RecordCopier` copies, translates and compares the records of all topics
     partition     copies one partition; `start_offsets` chooses its first offset, `reading` reads
                   and
                   selects records, and `packing` makes the batches for the target

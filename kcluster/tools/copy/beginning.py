@@ -7,24 +7,24 @@ from collections import deque
 from dataclasses import replace
 from typing import Final
 
-from kcluster.client_core.admin import Operation, Stopped
+from kcluster.client_core.admin import Operation, OperationStopped
 from kcluster.client_core.partition_apis import LIST_COMMITTED
-from kcluster.client_core.side_by_side import together
+from kcluster.client_core.side_by_side import run_concurrently
 from kcluster.tools.copy.partition import PartitionCopy
-from kcluster.tools.copy.reading import Reader, Rule
+from kcluster.tools.copy.reading import RangeReader, RecordFilter
 
 CANDIDATES_MAX: Final = 200_000
 """For `Selection.last`, the timestamps and offsets of so many records of a topic are in memory."""
 
 
-def begin(new: list[PartitionCopy], first: PartitionCopy) -> Operation[None]:
+def choose_start_offsets(new: list[PartitionCopy], first: PartitionCopy) -> Operation[None]:
     """Choose where the partitions in `new` start, and save a first checkpoint for those that have
     none. `first` is partition 0 of their topic.
 
     Its checkpoint is saved last. So if it has one, the choice is complete, and partitions without
     one were added to the topic later.
     """
-    yield from together([copy.guarded(copy.open()) for copy in new])
+    yield from run_concurrently([copy.catch_stop(copy.load_state()) for copy in new])
     usable = [copy for copy in new if copy.stopped is None]
     selection = first.task.selection
     since_ms = selection.since_ms if first.pairs is None else first.pairs.since_ms
@@ -32,43 +32,44 @@ def begin(new: list[PartitionCopy], first: PartitionCopy) -> Operation[None]:
         copy.pairs is not None and copy.pairs.target > copy.pairs.targets[0] for copy in usable
     )
     fresh = [copy for copy in usable if copy.pairs is None or not is_chosen]
-    starts = yield from together([_first_since(copy, since_ms) for copy in fresh])
+    starts = yield from run_concurrently([_first_offset_since(copy, since_ms) for copy in fresh])
     if selection.last is not None and not is_chosen:
         for copy in new:
             if copy.stopped is not None:
                 text = f"the last records cannot be chosen without {copy.tp}: {copy.stopped.text}"
-                raise Stopped(text, copy.stopped.hint)
-        rule = replace(Rule.of(first.task, since_ms), change=None)
-        starts = yield from _last(fresh, starts, rule, selection.last)
+                raise OperationStopped(text, copy.stopped.hint)
+        rule = replace(RecordFilter.for_task(first.task, since_ms), change=None)
+        starts = yield from _offsets_of_last_records(fresh, starts, rule, selection.last)
     saves = [
-        copy.guarded(copy.begin(start, since_ms)) for copy, start in zip(fresh, starts, strict=True)
+        copy.catch_stop(copy.save_first_checkpoint(start, since_ms))
+        for copy, start in zip(fresh, starts, strict=True)
     ]
-    yield from together(saves[1:])
-    yield from together(saves[:1])
+    yield from run_concurrently(saves[1:])
+    yield from run_concurrently(saves[:1])
 
 
-def _first_since(copy: PartitionCopy, since_ms: int | None) -> Operation[int]:
+def _first_offset_since(copy: PartitionCopy, since_ms: int | None) -> Operation[int]:
     if since_ms is None:
         return min(copy.start, copy.end)
-    offset: int = (yield copy.source.ask(LIST_COMMITTED, copy.tp, max(since_ms, 0))).offset
+    offset: int = (yield copy.source.submit(LIST_COMMITTED, copy.tp, max(since_ms, 0))).offset
     return copy.end if offset < 0 else min(offset, copy.end)
 
 
-class _Backwards:
+class _BackwardScanner:
     """Reads the selected records of a partition backwards, from its end to `start`."""
 
-    def __init__(self, copy: PartitionCopy, start: int, rule: Rule, size: int) -> None:
+    def __init__(self, copy: PartitionCopy, start: int, rule: RecordFilter, size: int) -> None:
         self.found: deque[tuple[int, int]] = deque(maxlen=size)
         """Each entry has the timestamp and the offset of a record, in the order of the log."""
         self._copy, self._start, self._rule = copy, start, rule
         self._end, self._size, self._span = copy.end, size, size
 
-    def fill(self) -> Operation[None]:
+    def read_earlier(self) -> Operation[None]:
         """Read earlier records, until there is one or the start is reached."""
         while not self.found and self._end > self._start:
             begin = max(self._end - self._span, self._start)
-            reader = Reader(self._copy.source, self._copy.tp, begin, self._end, self._rule)
-            while part := (yield from reader.records()):
+            reader = RangeReader(self._copy.source, self._copy.tp, begin, self._end, self._rule)
+            while part := (yield from reader.next_records()):
                 self.found.extend((record.timestamp, record.offset) for record in part)
             if len(self.found) == self._size:
                 self._end, self._span = self.found[0][1], max(self._span // 2, self._size)
@@ -76,17 +77,20 @@ class _Backwards:
                 self._end, self._span = begin, self._span * 2
 
 
-def _last(
-    copies: list[PartitionCopy], starts: list[int], rule: Rule, count: int
+def _offsets_of_last_records(
+    copies: list[PartitionCopy], starts: list[int], rule: RecordFilter, count: int
 ) -> Operation[list[int]]:
     """Return the offsets from which the partitions together have `count` wanted records. It goes
     back from their ends, each time in the partition whose record is the newest."""
     if count >= sum(copy.end - start for copy, start in zip(copies, starts, strict=True)):
         return starts
     size = max(min(2 * count, CANDIDATES_MAX) // len(copies), 16)
-    logs = [_Backwards(copy, start, rule, size) for copy, start in zip(copies, starts, strict=True)]
+    logs = [
+        _BackwardScanner(copy, start, rule, size)
+        for copy, start in zip(copies, starts, strict=True)
+    ]
     turns = copies[0].turns
-    yield from together([turns.run(log.fill()) for log in logs])
+    yield from run_concurrently([turns.run(log.read_earlier()) for log in logs])
     chosen = [copy.end for copy in copies]
     newest = [(-log.found[-1][0], index) for index, log in enumerate(logs) if log.found]
     heapq.heapify(newest)
@@ -95,7 +99,7 @@ def _last(
         log, count = logs[index], count - 1
         _, chosen[index] = log.found.pop()
         if count and not log.found:
-            yield from turns.run(log.fill())
+            yield from turns.run(log.read_earlier())
         if log.found:
             heapq.heappush(newest, (-log.found[-1][0], index))
     return chosen

@@ -32,7 +32,7 @@ def fingerprint(data: bytes) -> str:
     return hashlib.blake2b(data, digest_size=8).hexdigest()
 
 
-class Origin(msgspec.Struct, frozen=True, array_like=True):
+class CopyFingerprint(msgspec.Struct, frozen=True, array_like=True):
     """Hashes of the source topic, the target topic and the options. A copy resumes only if they are
     unchanged."""
 
@@ -41,8 +41,8 @@ class Origin(msgspec.Struct, frozen=True, array_like=True):
     label: str
 
 
-class Pairs(msgspec.Struct, omit_defaults=True):
-    origin: Origin
+class OffsetCheckpoints(msgspec.Struct, omit_defaults=True):
+    origin: CopyFingerprint
     sources: list[int]
     targets: list[int]
     """Both lists ascend. The copy began at the first pair, and goes on at the last one."""
@@ -52,15 +52,15 @@ class Pairs(msgspec.Struct, omit_defaults=True):
     """How many offsets the source has deleted before they were copied."""
 
     @staticmethod
-    def parse(text: str | None) -> Pairs | None:
+    def parse(text: str | None) -> OffsetCheckpoints | None:
         """Parse the result of `to_json`. Return None for a string that no copy has written."""
         try:
-            pairs = msgspec.json.decode(text or "", type=Pairs)
+            pairs = msgspec.json.decode(text or "", type=OffsetCheckpoints)
         except msgspec.DecodeError:
             return None
         return pairs if 0 < len(pairs.sources) == len(pairs.targets) else None
 
-    def text(self) -> str:
+    def to_json(self) -> str:
         return msgspec.json.encode(self).decode()
 
     @property
@@ -100,16 +100,16 @@ class Pairs(msgspec.Struct, omit_defaults=True):
             index = min(range(1, PAIRS_MAX), key=lambda at: sources[at + 1] - sources[at - 1])
             del sources[index], targets[index]
 
-    def around(self, source: int) -> tuple[int, int, int, int]:
+    def enclosing_pairs(self, source: int) -> tuple[int, int, int, int]:
         """Return the checkpoints before (or at) and after this source offset, as (source, target,
         next source, next target)."""
         at = bisect_right(self.sources, source)
         return self.sources[at - 1], self.targets[at - 1], self.sources[at], self.targets[at]
 
-    def target_at_most(self, source: int) -> int:
+    def target_upper_bound(self, source: int) -> int:
         """Return a target offset below which all records lie that were copied from below this
         source offset."""
         if source >= self.source:
             return self.target
-        before, target, _, target_after = self.around(source)
+        before, target, _, target_after = self.enclosing_pairs(source)
         return min(target + source - before, target_after)

@@ -12,12 +12,12 @@ from collections import deque
 from collections.abc import Iterator
 from typing import Final
 
-from kcluster.basics.model import counted
-from kcluster.client_core.admin import Operation, Stopped
+from kcluster.basics.model import pluralize
+from kcluster.client_core.admin import Operation, OperationStopped
 from kcluster.client_core.list_offsets import LATEST
 from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
 from kcluster.tools.copy.partition import PartitionCopy
-from kcluster.tools.copy.reading import Batch, Reader, digest
+from kcluster.tools.copy.reading import CommittedBatch, RangeReader, record_hash
 from kcluster.tools.copy.resuming import DELETE_IT
 from kcluster.wire.records.batches import HEADER_BYTES, Record
 
@@ -25,11 +25,11 @@ KEYS_MAX: Final = 500_000
 """The comparison of a partition remembers at most so many keys that may have been deleted."""
 
 
-class _Cursor:
-    def __init__(self, reader: Reader) -> None:
+class _RecordCursor:
+    def __init__(self, reader: RangeReader) -> None:
         self.reader = reader
         self.records: deque[Record] = deque()
-        self.batch: Batch | None = None
+        self.batch: CommittedBatch | None = None
         """The next batch while none of it is decoded."""
         self.excused = 0
         """How many records of the other side were skipped, because this side has removed them."""
@@ -37,28 +37,28 @@ class _Cursor:
         self._digests: set[int] | None = None
 
     @property
-    def may_lack(self) -> bool:
+    def may_lack_record(self) -> bool:
         return self.excused < self.reader.absent
 
-    def fill(self, *, decodes: bool) -> Operation[None]:
+    def read_next(self, *, decodes: bool) -> Operation[None]:
         """Load the next records, or without `decodes` at least the next batch. At the end of the
         partition there is neither."""
         while not self.records:
             if (part := next(self._parts, None)) is not None:
                 self.records, self._digests = deque(part), None
                 continue
-            self.batch = self.batch or (yield from self.reader.batch())
+            self.batch = self.batch or (yield from self.reader.next_batch())
             if self.batch is None or not decodes:
                 return
             self._parts, self.batch = self.batch.parts, None
 
-    def has_soon(self, record: Record) -> bool:
+    def has_buffered(self, record: Record) -> bool:
         if self._digests is None:
-            self._digests = set(map(digest, self.records))
-        return digest(record) in self._digests
+            self._digests = set(map(record_hash, self.records))
+        return record_hash(record) in self._digests
 
 
-def _are_equal(one: Batch | None, other: Batch | None) -> bool:
+def _are_same_batch(one: CommittedBatch | None, other: CommittedBatch | None) -> bool:
     return (
         one is not None
         and other is not None
@@ -70,7 +70,7 @@ def _are_equal(one: Batch | None, other: Batch | None) -> bool:
     )
 
 
-def _difference(one: Record, other: Record) -> str:
+def _differing_field(one: Record, other: Record) -> str:
     if one.value != other.value:
         return "value"
     if one.key != other.key:
@@ -80,7 +80,7 @@ def _difference(one: Record, other: Record) -> str:
     return "" if one.headers == other.headers else "headers"
 
 
-class Comparison:
+class PartitionComparison:
     def __init__(self, copy: PartitionCopy) -> None:
         pairs = copy.pairs
         assert pairs is not None
@@ -95,44 +95,44 @@ class Comparison:
         keys. A later tombstone in the target removes its key."""
 
     def run(self) -> Operation[None]:
-        """Compare the source's records with the target's, and raise `Stopped` at the first
+        """Compare the source's records with the target's, and raise `OperationStopped` at the first
         difference."""
         copy = self._copy
-        source = _Cursor(copy.read_source(self._first, self._first + self.total))
-        target = _Cursor(copy.read_target(self._pairs.targets[0], self._target_end))
+        source = _RecordCursor(copy.read_source(self._first, self._first + self.total))
+        target = _RecordCursor(copy.read_target(self._pairs.targets[0], self._target_end))
         deleted = 0
         while True:
             self.done = source.reader.position - self._first
-            yield from source.fill(decodes=False)
-            yield from target.fill(decodes=False)
-            if _are_equal(source.batch, target.batch):
+            yield from source.read_next(decodes=False)
+            yield from target.read_next(decodes=False)
+            if _are_same_batch(source.batch, target.batch):
                 source.batch = target.batch = None
                 continue
-            yield from source.fill(decodes=True)
-            yield from target.fill(decodes=True)
+            yield from source.read_next(decodes=True)
+            yield from target.read_next(decodes=True)
             ours, theirs = source.records, target.records
             if not ours and not theirs:
                 break
-            if not ours or not theirs or _difference(ours[0], theirs[0]):
+            if not ours or not theirs or _differing_field(ours[0], theirs[0]):
                 is_trimmed = target.reader.absent == target.reader.trimmed
                 first = theirs[0] if theirs else None
-                if _skip_one(source, target):
+                if _skip_removed_record(source, target):
                     deleted += is_trimmed
                 elif first is not None:
                     yield from self._note_removed(first, source.reader.log_start)
-            while ours and theirs and not _difference(ours[0], theirs[0]):
+            while ours and theirs and not _differing_field(ours[0], theirs[0]):
                 ours.popleft()
                 theirs.popleft()
         if deleted:
-            raise Stopped(
+            raise OperationStopped(
                 f"the target has deleted its first {target.reader.trimmed:,} copied records, of"
                 f" which the source still has {deleted:,}",
                 "look at retention.ms and retention.bytes of the topic in the target",
             )
         yield from self._ensure_not_deleted(most=0)
-        end = (yield copy.target.ask(LIST, copy.tp, LATEST)).offset
+        end = (yield copy.target.submit(LIST, copy.tp, LATEST)).offset
         if end > self._target_end and copy.is_certain:
-            raise Stopped(
+            raise OperationStopped(
                 f"the target has records from offset {self._target_end} on that this process has"
                 " not written",
                 "another program or a second copy writes to the topic",
@@ -141,7 +141,7 @@ class Comparison:
     def _note_removed(self, record: Record, log_start: int) -> Operation[None]:
         """Remember the key of a target record that the source's compaction has removed. Records
         removed by retention are ignored."""
-        if record.key is None or record.offset < self._pairs.target_at_most(log_start):
+        if record.key is None or record.offset < self._pairs.target_upper_bound(log_start):
             return
         if record.value is None:
             self._compacted.pop(hash(record.key), None)
@@ -156,30 +156,31 @@ class Comparison:
         copy, keys = self._copy, self._compacted
         if not keys:
             return
-        end = (yield copy.source.ask(LIST_COMMITTED, copy.tp, LATEST)).offset
+        end = (yield copy.source.submit(LIST_COMMITTED, copy.tp, LATEST)).offset
         reader = copy.read_source(self._first, end)
-        while keys and (part := (yield from reader.records())):
+        while keys and (part := (yield from reader.next_records())):
             for record in part:
                 keys.pop(hash(record.key), None)
         if len(keys) > most:
-            raise Stopped(
-                f"the target has {counted(len(keys), 'key')} that the source has deleted, the first"
+            raise OperationStopped(
+                f"the target has {pluralize(len(keys), 'key')} that the"
+                " source has deleted, the first"
                 f" at offset {min(keys.values())}; compaction has removed the tombstones before"
                 " they were copied",
                 DELETE_IT,
             )
 
 
-def _skip_one(source: _Cursor, target: _Cursor) -> bool:
+def _skip_removed_record(source: _RecordCursor, target: _RecordCursor) -> bool:
     """Skip the next record of one side, which the other side has removed. Returns whether it is
     one of the source. Raises Stopped if neither side can have removed one."""
     ours = source.records[0] if source.records else None
     theirs = target.records[0] if target.records else None
-    skips_ours = ours is not None and target.may_lack
-    skips_theirs = theirs is not None and source.may_lack
+    skips_ours = ours is not None and target.may_lack_record
+    skips_theirs = theirs is not None and source.may_lack_record
     if ours is not None and theirs is not None and skips_ours and skips_theirs:
-        skips_ours = source.has_soon(theirs) or (
-            not target.has_soon(ours) and ours.timestamp < theirs.timestamp
+        skips_ours = source.has_buffered(theirs) or (
+            not target.has_buffered(ours) and ours.timestamp < theirs.timestamp
         )
     if skips_ours or skips_theirs:
         (source if skips_ours else target).records.popleft()
@@ -193,6 +194,6 @@ def _skip_one(source: _Cursor, target: _Cursor) -> bool:
     else:
         text = (
             f"offset {ours.offset} of the source and offset {theirs.offset} of the target differ in"
-            f" their {_difference(ours, theirs)}"
+            f" their {_differing_field(ours, theirs)}"
         )
-    raise Stopped(text, DELETE_IT)
+    raise OperationStopped(text, DELETE_IT)

@@ -13,9 +13,13 @@ import msgspec
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin
-from kcluster.client_core.group_operations import fetch, fetch_listed, starts_by_listed
+from kcluster.client_core.group_operations import (
+    fetch_group_offsets,
+    fetch_listed_offsets,
+    share_starts_by_group,
+)
 from kcluster.client_core.group_types import KNOWN_TYPES
-from kcluster.client_core.operations import refuse
+from kcluster.client_core.operations import raise_for_error
 from kcluster.client_core.results import SHARE
 from kcluster.errors import DENIALS, ApiError, ErrorCode, error_name
 from kcluster.tools.copy.checkpoints import GROUP
@@ -23,7 +27,7 @@ from kcluster.tools.copy.checkpoints import GROUP
 HAS_MEMBERS: Final = "it has members in the target, so its offsets there stay as they are"
 
 
-class Offsets(msgspec.Struct):
+class SourceGroupOffsets(msgspec.Struct):
     """The offsets and metadata that a group has committed in the source cluster."""
 
     offsets: dict[TopicPartition, int] = {}
@@ -34,7 +38,7 @@ class Offsets(msgspec.Struct):
     """Whether the source has failed to return offsets that this user may read."""
 
 
-class GroupResult(msgspec.Struct):
+class GroupCopyResult(msgspec.Struct):
     name: str
     offsets: int = 0
     """The number of partitions in which the group is at the same record as in the source."""
@@ -44,7 +48,7 @@ class GroupResult(msgspec.Struct):
     without its metadata."""
 
 
-def read(source: Admin, topics: Container[str]) -> dict[str, Offsets]:
+def read_group_offsets(source: Admin, topics: Container[str]) -> dict[str, SourceGroupOffsets]:
     """Return each group's committed offsets in these topics. A group whose offsets cannot be read
     has a note.
 
@@ -52,14 +56,14 @@ def read(source: Admin, topics: Container[str]) -> dict[str, Offsets]:
     listed = [
         listing for listing in source.groups() if listing.group != GROUP and listing.type != SHARE
     ]
-    fetched = source.do(fetch_listed(listed))
+    fetched = source.do(fetch_listed_offsets(listed))
     chosen, denials = {}, []
     for listing in listed:
-        group, parts = Offsets(), fetched.get(listing.group)
+        group, parts = SourceGroupOffsets(), fetched.get(listing.group)
         try:
             if parts is None or any(part.error_code for part in parts.values()):
                 # A request of its own finds a coordinator that has moved, and waits while it loads.
-                parts = source.do(fetch(listing.group))
+                parts = source.do(fetch_group_offsets(listing.group))
         except ApiError as error:
             parts = {}
             if error.code in DENIALS:
@@ -86,12 +90,12 @@ def read(source: Admin, topics: Container[str]) -> dict[str, Offsets]:
     return chosen
 
 
-def share_groups(source: Admin, topics: Container[str]) -> list[str]:
+def find_share_groups(source: Admin, topics: Container[str]) -> list[str]:
     """Return the share groups that read one of these topics, or whose topics are not known. They
     are not copied, because Kafka does not tell which records after the start offset are
     accepted."""
     listed = [group for group in source.groups() if group.type == SHARE]
-    starts = source.do(starts_by_listed(listed))
+    starts = source.do(share_starts_by_group(listed))
     return [
         group.group
         for group in listed
@@ -99,15 +103,15 @@ def share_groups(source: Admin, topics: Container[str]) -> list[str]:
     ]
 
 
-def write(
+def write_group_offsets(
     target: Admin,
     translate: Callable[[Mapping[TopicPartition, int]], dict[TopicPartition, int]],
-    groups: Mapping[str, Offsets],
-) -> list[GroupResult]:
+    groups: Mapping[str, SourceGroupOffsets],
+) -> list[GroupCopyResult]:
     """Commit the offsets of `groups` in the target, as far as `translate` knows them."""
     results = []
     for name, group in groups.items():
-        result = GroupResult(name, 0, group.note, group.is_missing)
+        result = GroupCopyResult(name, 0, group.note, group.is_missing)
         results.append(result)
         wanted = translate(group.offsets)
         if ahead := group.offsets.keys() - wanted.keys():
@@ -115,7 +119,7 @@ def write(
             result.note = f"it has read further than the copy in {min(ahead)}"
         try:
             if wanted:
-                _commit(target, result, wanted, group.metadata)
+                _commit_forward(target, result, wanted, group.metadata)
         except ApiError as error:
             if error.code is ErrorCode.REQUEST_TIMED_OUT:
                 raise
@@ -125,19 +129,19 @@ def write(
     return results
 
 
-def _commit(
+def _commit_forward(
     target: Admin,
-    result: GroupResult,
+    result: GroupCopyResult,
     wanted: Mapping[TopicPartition, int],
     metadata: Mapping[TopicPartition, str],
 ) -> None:
     """Commit the offsets that move a group forward, and those that lack only their metadata."""
     due, further = dict(wanted), []
-    for tp, present in target.do(fetch(result.name)).items():
+    for tp, present in target.do(fetch_group_offsets(result.name)).items():
         if tp not in wanted:
             continue
         # Without the present offset, a commit could move the group back.
-        refuse(present.error_code, None, str(tp))
+        raise_for_error(present.error_code, None, str(tp))
         if present.committed_offset > wanted[tp]:
             further.append(tp)
             del due[tp]

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from kcluster.tools.copy.reading import Batch
+from kcluster.tools.copy.reading import CommittedBatch
 from kcluster.wire.records.batches import (
     COMPRESSION_MASK,
     HEADER,
@@ -30,13 +30,13 @@ FRAMING_BYTES_MAX: Final = 32
 
 
 @dataclass(frozen=True, slots=True)
-class Packed:
+class PackedBatch:
     data: Buffer
     count: int
     after: int
     """The source's offset after its last record."""
 
-    def signed(self, producer_id: int, sequence: int) -> bytearray:
+    def with_producer(self, producer_id: int, sequence: int) -> bytearray:
         """Return the batch with this producer id and sequence number in its header, outside of any
         transaction."""
         old, batch = read_header(self.data), bytearray(self.data)
@@ -49,7 +49,7 @@ class Packed:
         return batch
 
 
-class Packer:
+class BatchPacker:
     def __init__(self, bytes_max: int) -> None:
         """Build batches of at most `bytes_max`. Only a batch with a single record can be larger."""
         self._bytes_max = bytes_max
@@ -57,14 +57,14 @@ class Packer:
         self._compression = Compression.NONE
         self._after = 0
 
-    def add(self, batch: Batch, *, is_last: bool) -> Iterator[Packed]:
+    def add(self, batch: CommittedBatch, *, is_last: bool) -> Iterator[PackedBatch]:
         """Add a batch of the source, and yield the batches for the target that are now complete."""
         header = batch.header
         is_alone = is_last and not self._builder.count
         fits = header.size <= self._bytes_max
         if batch.is_whole and fits and (is_alone or header.size >= PASS_BYTES_MIN):
             yield from self.flush()
-            yield Packed(batch.data, header.record_count, header.last_offset + 1)
+            yield PackedBatch(batch.data, header.record_count, header.last_offset + 1)
             return
         for part in batch.parts:
             compression = Compression(header.compression)
@@ -79,8 +79,8 @@ class Packer:
                 self._after = record.offset + 1
                 self._compression = compression or self._compression
 
-    def flush(self) -> Iterator[Packed]:
+    def flush(self) -> Iterator[PackedBatch]:
         if count := self._builder.count:
             data = self._builder.build(compression=self._compression)
             self._builder, self._compression = BatchBuilder(), Compression.NONE
-            yield Packed(data, count, self._after)
+            yield PackedBatch(data, count, self._after)

@@ -1,10 +1,10 @@
 """Copies one partition, so that the target gets each record once.
 
 One batch at a time is on its way. Its sequence number stands for the offset that it has to get (see
-`Pairs.producer_id`), so the broker refuses it if another batch has got there first: a late one of a
-killed process, or one of a second copy. Whenever it is not certain what the target has, the copy
-reads it (`resuming`) before it writes again. It does not rely on repeating a batch, because
-Kafka forgets a producer whose records are older than `producer.id.expiration.ms`.
+`OffsetCheckpoints.producer_id`), so the broker refuses it if another batch has got there first: a
+late one of a killed process, or one of a second copy. Whenever it is not certain what the target
+has, the copy reads it (`resuming`) before it writes again. It does not rely on repeating a batch,
+because Kafka forgets a producer whose records are older than `producer.id.expiration.ms`.
 """
 
 from __future__ import annotations
@@ -13,18 +13,25 @@ from collections.abc import Iterable
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.admin import Operation, Stopped
+from kcluster.client_core.admin import Operation, OperationStopped
 from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED, PRODUCE
 from kcluster.client_core.shared_requests import GIVE_UP_MS, SharedRequests
 from kcluster.client_core.side_by_side import Semaphore
 from kcluster.errors import RETRIABLE, ErrorCode, error_name
 from kcluster.tools.copy import resuming
-from kcluster.tools.copy.checkpoints import GROUP, LOAD, SAVE, Origin, Pairs, fingerprint
-from kcluster.tools.copy.packing import BATCH_BYTES_MAX, Packed, Packer
-from kcluster.tools.copy.reading import Reader, Rule, has_committed
-from kcluster.tools.copy.resuming import DELETE_IT, written_by_others
-from kcluster.tools.copy.task import Finding, TopicTask
+from kcluster.tools.copy.checkpoints import (
+    GROUP,
+    LOAD,
+    SAVE,
+    CopyFingerprint,
+    OffsetCheckpoints,
+    fingerprint,
+)
+from kcluster.tools.copy.packing import BATCH_BYTES_MAX, BatchPacker, PackedBatch
+from kcluster.tools.copy.reading import RangeReader, RecordFilter, has_committed_records
+from kcluster.tools.copy.resuming import DELETE_IT, foreign_write_error
+from kcluster.tools.copy.task import PartitionProblem, TopicCopyTask
 
 AGAIN: Final = "the same command goes on where this one has stopped"
 
@@ -50,14 +57,14 @@ class PartitionCopy:
         turns: Semaphore,
         source: SharedRequests,
         target: SharedRequests,
-        task: TopicTask,
+        task: TopicCopyTask,
         index: int,
     ) -> None:
         self.source, self.target, self.task = source, target, task
         self.turns = turns
         """The semaphore that all partitions share. Each holds it while it has records in memory."""
         self.tp = TopicPartition(task.name, index)
-        self.pairs: Pairs | None = None
+        self.pairs: OffsetCheckpoints | None = None
         """The checkpoints, or None until they are loaded or the copy has begun."""
         self.translated: dict[int, int] = {}
         """The last offsets that were translated by reading, as further pairs."""
@@ -66,7 +73,7 @@ class PartitionCopy:
         self.is_held_back = False
         """Whether the source had committed records behind `end`, where a transaction is open."""
         self.records = self.bytes = 0
-        self.stopped: Finding | None = None
+        self.stopped: PartitionProblem | None = None
         self.is_ending = False
         """When this is true, the copy ends after the batch that is in flight."""
         self.is_certain = False
@@ -88,7 +95,9 @@ class PartitionCopy:
     @property
     def is_caught_up(self) -> bool:
         has_all = self.pairs is not None and self.is_certain and self.pairs.source >= self.end
-        return ((has_all or self._keeps_up) and not self._waits) or self.stopped is not None
+        return (
+            (has_all or self._keeps_up) and not self._waits_for_transaction
+        ) or self.stopped is not None
 
     @property
     def has_open_transaction(self) -> bool:
@@ -96,66 +105,73 @@ class PartitionCopy:
         return self.end < self._high_watermark
 
     @property
-    def _waits(self) -> bool:
+    def _waits_for_transaction(self) -> bool:
         if not self.has_open_transaction or self._checked_end != self.end:
             return self.has_open_transaction
         return self.is_held_back and self.source.now_ms < (self._waits_until_ms or 0)
 
-    def guarded(self, operation: Operation[object]) -> Operation[None]:
-        """Run an operation. If it raises `Stopped`, only this partition stops, and the others go
-        on."""
+    def catch_stop(self, operation: Operation[object]) -> Operation[None]:
+        """Run an operation. If it raises `OperationStopped`, only this partition stops, and the
+        others go on."""
         try:
             yield from operation
-        except Stopped as stopped:
-            self.stopped = self.stopped or Finding(self.tp, stopped.text, stopped.hint)
+        except OperationStopped as stopped:
+            self.stopped = self.stopped or PartitionProblem(self.tp, stopped.text, stopped.hint)
 
-    def read_source(self, start: int, end: int) -> Reader:
+    def read_source(self, start: int, end: int) -> RangeReader:
         assert self.pairs is not None
-        return Reader(self.source, self.tp, start, end, Rule.of(self.task, self.pairs.since_ms))
+        return RangeReader(
+            self.source, self.tp, start, end, RecordFilter.for_task(self.task, self.pairs.since_ms)
+        )
 
-    def read_target(self, start: int, end: int) -> Reader:
-        return Reader(self.target, self.tp, start, end)
+    def read_target(self, start: int, end: int) -> RangeReader:
+        return RangeReader(self.target, self.tp, start, end)
 
     # --- before the first record
 
-    def check(self) -> Operation[None]:
-        """Raise `Stopped` if the target has records that this copy did not write. This writes
-        nothing."""
+    def check_target(self) -> Operation[None]:
+        """Raise `OperationStopped` if the target has records that this copy did not write. This
+        writes nothing."""
         if (yield from self._is_target_empty()):
             return
-        yield from self._load(is_empty=False)
+        yield from self._load_checkpoints(is_empty=False)
         assert self.pairs is not None
         unsaved = self.read_target(self.pairs.target, self._target_end)
         yield from self.turns.run(resuming.unsaved_records(unsaved, self.pairs))
 
-    def open(self) -> Operation[None]:
+    def load_state(self) -> Operation[None]:
         """Read the start and end offsets of the source, and the checkpoints of an earlier run."""
-        self._high_watermark = (yield self.source.ask(LIST, self.tp, LATEST)).offset
-        self.start = (yield self.source.ask(LIST, self.tp, EARLIEST)).offset
-        self.end = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
-        yield from self._load(is_empty=(yield from self._is_target_empty()))
+        self._high_watermark = (yield self.source.submit(LIST, self.tp, LATEST)).offset
+        self.start = (yield self.source.submit(LIST, self.tp, EARLIEST)).offset
+        self.end = (yield self.source.submit(LIST_COMMITTED, self.tp, LATEST)).offset
+        yield from self._load_checkpoints(is_empty=(yield from self._is_target_empty()))
 
-    def begin(self, start: int, since_ms: int | None) -> Operation[None]:
+    def save_first_checkpoint(self, start: int, since_ms: int | None) -> Operation[None]:
         """Save the source and target offsets at which the copy begins. No record is written before
         that."""
-        self.pairs = Pairs(self._origin(), [start], [self._target_end], since_ms)
+        self.pairs = OffsetCheckpoints(self._fingerprint(), [start], [self._target_end], since_ms)
         self._saved = (-1, -1)
-        yield from self._save()
+        yield from self._save_checkpoints()
 
-    def _origin(self) -> Origin:
-        parts = (self.source.identity(self.tp.topic), self.target.identity(self.tp.topic))
-        return Origin(*map(fingerprint, (*parts, self.task.label.encode(errors="replace"))))
+    def _fingerprint(self) -> CopyFingerprint:
+        parts = (
+            self.source.topic_identity(self.tp.topic),
+            self.target.topic_identity(self.tp.topic),
+        )
+        return CopyFingerprint(
+            *map(fingerprint, (*parts, self.task.label.encode(errors="replace")))
+        )
 
     def _is_target_empty(self) -> Operation[bool]:
-        start = (yield self.target.ask(LIST, self.tp, EARLIEST)).offset
-        self._target_end = (yield self.target.ask(LIST, self.tp, LATEST)).offset
+        start = (yield self.target.submit(LIST, self.tp, EARLIEST)).offset
+        self._target_end = (yield self.target.submit(LIST, self.tp, LATEST)).offset
         return bool(start >= self._target_end)
 
-    def _load(self, *, is_empty: bool) -> Operation[None]:
-        """Load the saved checkpoints if they belong to this copy. Otherwise raise `Stopped`, unless
-        the target is empty."""
-        saved = Pairs.parse((yield self.target.ask(LOAD, self.tp)).metadata)
-        origin = self._origin()
+    def _load_checkpoints(self, *, is_empty: bool) -> Operation[None]:
+        """Load the saved checkpoints if they belong to this copy. Otherwise raise
+        `OperationStopped`, unless the target is empty."""
+        saved = OffsetCheckpoints.parse((yield self.target.submit(LOAD, self.tp)).metadata)
+        origin = self._fingerprint()
         if saved is not None and saved.origin == origin:
             if saved.target > self._target_end:
                 yield from self._is_target_empty()  # A second copy may have written since.
@@ -164,26 +180,26 @@ class PartitionCopy:
         elif is_empty:
             return
         elif saved is None or saved.origin.target != origin.target:
-            raise Stopped(
+            raise OperationStopped(
                 f"the target has records, and the group {GROUP} knows of no copy that wrote them",
                 f"if they are not needed, {DELETE_IT}",
             )
         elif saved.origin.source != origin.source:
-            raise Stopped(
+            raise OperationStopped(
                 "the target has records of another source, or of a topic that was deleted there"
                 " and created again",
                 f"if they are not needed, {DELETE_IT}",
             )
         else:
-            raise Stopped(
+            raise OperationStopped(
                 "the target has records of a copy with another selection or other masks",
                 f"give the same options as then, or {DELETE_IT}",
             )
 
-    def _ensure_not_lost(self, pairs: Pairs) -> Operation[None]:
+    def _ensure_not_lost(self, pairs: OffsetCheckpoints) -> Operation[None]:
         if self._target_end < pairs.target:
             yield from self.target.ensure_same_topic(self.tp.topic)
-            raise Stopped(
+            raise OperationStopped(
                 f"the target has lost copied records: it ends at offset {self._target_end}, and"
                 f" has acknowledged {pairs.target}",
                 DELETE_IT,
@@ -192,11 +208,11 @@ class PartitionCopy:
     # --- copying
 
     def run(self, *, follows: bool) -> Operation[None]:
-        yield from self.guarded(self._run(follows=follows))
+        yield from self.catch_stop(self._copy_loop(follows=follows))
         if self.pairs is not None:
-            yield from self.guarded(self._save())
+            yield from self.catch_stop(self._save_checkpoints())
 
-    def _run(self, *, follows: bool) -> Operation[None]:
+    def _copy_loop(self, *, follows: bool) -> Operation[None]:
         while not self.is_ending:
             assert self.pairs is not None
             if self._failing_since_ms is not None:
@@ -204,14 +220,14 @@ class PartitionCopy:
             if not self.is_certain:
                 yield from self._sync_with_target()
             elif self.pairs.source < self.end:
-                yield from self.turns.run(self._copy_some(self.pairs))
+                yield from self.turns.run(self._copy_next_chunk(self.pairs))
                 self._keeps_up = self._keeps_up and self.pairs.source >= self.end
             elif self.has_open_transaction and self._checked_end != self.end:
                 yield from self.turns.run(self._check_behind_transaction())
-            elif follows or self._waits:
+            elif follows or self._waits_for_transaction:
                 self._keeps_up = follows
                 yield self.source.pause()
-                latest = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
+                latest = (yield self.source.submit(LIST_COMMITTED, self.tp, LATEST)).offset
                 if latest > self.end:
                     # The records that were held back have to arrive before it has caught up.
                     self._keeps_up = self._keeps_up and not self.is_held_back
@@ -221,7 +237,7 @@ class PartitionCopy:
             yield from self._save_if_due()
 
     def _check_behind_transaction(self) -> Operation[None]:
-        behind = has_committed(self.source, self.tp, self.end, self._high_watermark)
+        behind = has_committed_records(self.source, self.tp, self.end, self._high_watermark)
         self.is_held_back, self._checked_end = (yield from behind), self.end
         if self._waits_until_ms is None:
             self._waits_until_ms = self.source.now_ms + TRANSACTION_WAIT_MS
@@ -229,43 +245,45 @@ class PartitionCopy:
     def _sync_with_target(self) -> Operation[None]:
         assert self.pairs is not None
         known = self.pairs
-        self._target_end = (yield self.target.ask(LIST, self.tp, LATEST)).offset
+        self._target_end = (yield self.target.submit(LIST, self.tp, LATEST)).offset
         yield from self._ensure_not_lost(known)
         if self._in_doubt is not None and self._in_doubt[0] == self._target_end:
-            self._count(*self._in_doubt[1:])
+            self._count_written(*self._in_doubt[1:])
         elif self._target_end - known.target > SAVE_RECORDS:
-            yield from self._load(is_empty=False)  # A second copy may have saved later pairs.
+            yield from self._load_checkpoints(
+                is_empty=False
+            )  # A second copy may have saved later pairs.
         pairs, self._in_doubt = self.pairs, None
         if self._target_end > pairs.target:
-            end = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
+            end = (yield self.source.submit(LIST_COMMITTED, self.tp, LATEST)).offset
             source = self.read_source(pairs.source, end)
             target = self.read_target(pairs.target, self._target_end)
             yield from self.turns.run(resuming.resume(source, target, pairs))
             self._failing_since_ms = None
         if pairs.source > self.end:
-            end = (yield self.source.ask(LIST_COMMITTED, self.tp, LATEST)).offset
+            end = (yield self.source.submit(LIST_COMMITTED, self.tp, LATEST)).offset
             if end < pairs.source:
                 yield from self.source.ensure_same_topic(self.tp.topic)
                 lost = f"it ends at offset {end}, and was copied up to {pairs.source}"
-                raise Stopped(f"the source has lost records: {lost}", DELETE_IT)
+                raise OperationStopped(f"the source has lost records: {lost}", DELETE_IT)
         self.is_certain = True
 
-    def _copy_some(self, pairs: Pairs) -> Operation[None]:
-        packer = Packer(min(self._bytes_max, self.target.produce_bytes_max))
+    def _copy_next_chunk(self, pairs: OffsetCheckpoints) -> Operation[None]:
+        packer = BatchPacker(min(self._bytes_max, self.target.produce_bytes_max))
         try:
-            yield from self._copy_into(packer, pairs)
-        except Stopped:
+            yield from self._read_and_write(packer, pairs)
+        except OperationStopped:
             # These records are before the cause. The packer is empty while a batch is written.
-            yield from self._write(pairs, packer.flush())
+            yield from self._write_batches(pairs, packer.flush())
             raise
 
-    def _copy_into(self, packer: Packer, pairs: Pairs) -> Operation[None]:
+    def _read_and_write(self, packer: BatchPacker, pairs: OffsetCheckpoints) -> Operation[None]:
         reader = self.read_source(pairs.source, self.end)
         reader.fetches_left = FETCHES_PER_TURN
         while not self.is_ending:
-            batch = yield from reader.batch()
+            batch = yield from reader.next_batch()
             if batch is None or reader.trimmed:
-                if not (yield from self._write(pairs, packer.flush())):
+                if not (yield from self._write_batches(pairs, packer.flush())):
                     return
                 pairs.overtaken, reader.trimmed = pairs.overtaken + reader.trimmed, 0
                 after = reader.position if batch is None else batch.header.base_offset
@@ -273,31 +291,37 @@ class PartitionCopy:
             if batch is None:
                 return
             is_last = reader.position >= reader.end
-            if not (yield from self._write(pairs, packer.add(batch, is_last=is_last))):
+            if not (yield from self._write_batches(pairs, packer.add(batch, is_last=is_last))):
                 return
 
-    def _write(self, pairs: Pairs, batches: Iterable[Packed]) -> Operation[bool]:
+    def _write_batches(
+        self, pairs: OffsetCheckpoints, batches: Iterable[PackedBatch]
+    ) -> Operation[bool]:
         """Produce the batches to the target. Return False if the copy has to read again from the
         last checkpoint."""
         for packed in batches:
-            batch = packed.signed(pairs.producer_id, pairs.sequence)
-            response = yield self.target.ask(PRODUCE, self.tp, batch)
+            batch = packed.with_producer(pairs.producer_id, pairs.sequence)
+            response = yield self.target.submit(PRODUCE, self.tp, batch)
             if response.error_code:
-                self._refused(pairs, packed, response.error_code, response.error_message)
+                self._handle_produce_error(
+                    pairs, packed, response.error_code, response.error_message
+                )
                 return False
             if response.base_offset != pairs.target:
-                raise written_by_others(pairs.target)
+                raise foreign_write_error(pairs.target)
             self._failing_since_ms = None
-            self._count(packed.count, len(batch))
+            self._count_written(packed.count, len(batch))
             pairs.advance(packed.after, pairs.target + packed.count)
             yield from self._save_if_due()
         return True
 
-    def _count(self, records: int, size: int) -> None:
+    def _count_written(self, records: int, size: int) -> None:
         self.records += records
         self.bytes += size
 
-    def _refused(self, pairs: Pairs, packed: Packed, code: int, message: str | None) -> None:
+    def _handle_produce_error(
+        self, pairs: OffsetCheckpoints, packed: PackedBatch, code: int, message: str | None
+    ) -> None:
         size, now_ms = len(packed.data), self.source.now_ms
         if code in TOO_LARGE and packed.count > 1:
             # The limit is learned from refusals, because it applies after the broker has
@@ -305,7 +329,7 @@ class PartitionCopy:
             self._bytes_max = min(self._bytes_max, size) // 2
             return
         if code in TOO_LARGE:
-            raise Stopped(
+            raise OperationStopped(
                 f"the record at offset {packed.after - 1} needs {size:,} bytes, which is more than"
                 " the target allows",
                 f"raise max.message.bytes of the topic in the target; then {AGAIN}",
@@ -316,7 +340,7 @@ class PartitionCopy:
         if is_late and code == ErrorCode.NETWORK_EXCEPTION:
             message = f"it closes the connection, perhaps because {size:,} bytes are too many"
         if is_late or code not in RETRIABLE | OVERTAKEN:
-            raise Stopped(
+            raise OperationStopped(
                 f"the target refuses the records from offset {pairs.source} on with"
                 f" {error_name(code)}{f': {message}' if message else ''}",
                 AGAIN,
@@ -331,11 +355,11 @@ class PartitionCopy:
         if age_ms >= RENEW_MS:
             self._saved = (-1, -1)
         if age_ms >= SAVE_MS or self.pairs.target - self._saved[1] >= SAVE_RECORDS:
-            yield from self._save()
+            yield from self._save_checkpoints()
 
-    def _save(self) -> Operation[None]:
+    def _save_checkpoints(self) -> Operation[None]:
         pairs = self.pairs
         assert pairs is not None
         if self._saved != (last := (pairs.source, pairs.target)):
-            yield self.target.ask(SAVE, self.tp, (pairs.target, pairs.text()))
+            yield self.target.submit(SAVE, self.tp, (pairs.target, pairs.to_json()))
             self._saved, self._saved_ms = last, self.source.now_ms

@@ -9,13 +9,13 @@ from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core import fetch_requests
-from kcluster.client_core.admin import Future, Operation, Stopped
+from kcluster.client_core.admin import Future, Operation, OperationStopped
 from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT
 from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.partition_apis import FETCH, FETCH_UNCOMMITTED, LIST
 from kcluster.client_core.shared_requests import SharedRequests
 from kcluster.errors import RemoteProtocolError, UsageError
-from kcluster.tools.copy.task import TopicTask
+from kcluster.tools.copy.task import TopicCopyTask
 from kcluster.wire.records.batches import (
     DELETE_HORIZON,
     LOG_APPEND_TIME,
@@ -29,13 +29,13 @@ OUT_OF_RANGE_MAX: Final = 20
 """How often a Fetch is repeated whose offset is out of range only in the view of that Fetch."""
 
 
-def digest(record: Record, *, has_time: bool = True) -> int:
+def record_hash(record: Record, *, has_time: bool = True) -> int:
     """A hash of the content of a record. It can be compared only within one process."""
     return hash((has_time and record.timestamp, record.key, record.value, *record.headers))
 
 
 @dataclass(frozen=True, slots=True)
-class Rule:
+class RecordFilter:
     """Selects the records to copy, and changes them. By default, all records are copied
     unchanged."""
 
@@ -45,18 +45,18 @@ class Rule:
     change: Callable[[Record], Record] | None = None
 
     @staticmethod
-    def of(task: TopicTask, since_ms: int | None) -> Rule:
-        return Rule(since_ms, task.selection.keys, task.selection.sample, task.change)
+    def for_task(task: TopicCopyTask, since_ms: int | None) -> RecordFilter:
+        return RecordFilter(since_ms, task.selection.keys, task.selection.sample, task.change)
 
     def apply(self, records: list[Record]) -> Iterator[list[Record]]:
         """Yield the selected and changed records as one list. If a record cannot be changed, yield
-        those before it, and then raise `Stopped`."""
+        those before it, and then raise `OperationStopped`."""
         if self.since_ms is not None:
             records = [record for record in records if record.timestamp >= self.since_ms]
         if self.keys:
             records = [record for record in records if record.key in self.keys]
         if self.sample is not None:
-            records = [record for record in records if _lot(record) < self.sample]
+            records = [record for record in records if _sampling_score(record) < self.sample]
         if self.change is None:
             yield records
             return
@@ -67,22 +67,22 @@ class Rule:
             except UsageError as error:
                 yield changed
                 why = f"{error.what}: {error.why}" if error.why else error.what
-                raise Stopped(why, error.hint) from None
+                raise OperationStopped(why, error.hint) from None
             changed.append(Record(new.value, new.key, new.headers, new.timestamp, record.offset))
         yield changed
 
 
-ALL: Final = Rule()
+ALL: Final = RecordFilter()
 
 
-def _lot(record: Record) -> float:
+def _sampling_score(record: Record) -> float:
     """A number from 0 to below 1 that depends only on the key, or without one on the offset."""
     key = b"%d" % record.offset if record.key is None else record.key
     return (int.from_bytes(hashlib.blake2b(key, digest_size=8).digest(), "big") >> 11) / (1 << 53)
 
 
 @dataclass(frozen=True, slots=True)
-class Batch:
+class CommittedBatch:
     header: BatchHeader
     data: memoryview
     is_whole: bool
@@ -92,9 +92,14 @@ class Batch:
     """Decodes the wanted records."""
 
 
-class Reader:
+class RangeReader:
     def __init__(
-        self, cluster: SharedRequests, tp: TopicPartition, start: int, end: int, rule: Rule = ALL
+        self,
+        cluster: SharedRequests,
+        tp: TopicPartition,
+        start: int,
+        end: int,
+        rule: RecordFilter = ALL,
     ) -> None:
         self.position = start
         """The offset after the batches that were returned or skipped."""
@@ -110,21 +115,21 @@ class Reader:
         """The sum of `trimmed` and the number of offsets that compaction has removed."""
         self._cluster, self._tp, self._rule = cluster, tp, rule
         self._takes_all = rule == ALL
-        self._batches: Iterator[Batch] = iter(())
+        self._batches: Iterator[CommittedBatch] = iter(())
         self._parts: Iterator[list[Record]] = iter(())
         self._ahead: Future[Any] | None = None
 
-    def batch(self) -> Operation[Batch | None]:
+    def next_batch(self) -> Operation[CommittedBatch | None]:
         """Return the next batch with committed records, or None at the end."""
         while (batch := next(self._batches, None)) is None and self.position < self.end:
             yield from self._fetch()
         return batch
 
-    def records(self) -> Operation[list[Record]]:
+    def next_records(self) -> Operation[list[Record]]:
         """Return the next selected records, or an empty list at the end."""
         while not (part := next(self._parts, None)):
             if part is None:
-                if (batch := (yield from self.batch())) is None:
+                if (batch := (yield from self.next_batch())) is None:
                     return []
                 self._parts = batch.parts
         return part
@@ -132,38 +137,40 @@ class Reader:
     def _fetch(self) -> Operation[None]:
         cluster, tp = self._cluster, self._tp
         for _ in range(OUT_OF_RANGE_MAX):
-            future, self._ahead = self._ahead or cluster.ask(FETCH, tp, self.position), None
+            future, self._ahead = self._ahead or cluster.submit(FETCH, tp, self.position), None
             part = yield future
             if not part.error_code:
                 break
-            start = min((yield cluster.ask(LIST, tp, EARLIEST)).offset, self.end)
+            start = min((yield cluster.submit(LIST, tp, EARLIEST)).offset, self.end)
             if start > self.position:
                 self.trimmed += start - self.position
                 self.absent += start - self.position
                 self.position = self.log_start = start
                 return
         else:
-            end = (yield cluster.ask(LIST, tp, LATEST)).offset
-            raise Stopped(
+            end = (yield cluster.submit(LIST, tp, LATEST)).offset
+            raise OperationStopped(
                 f"{cluster.name} has lost records: it ends at {end}, before {self.position}"
             )
-        batches = _batches(cluster, self.position, part)
+        batches = _parse_batches(cluster, self.position, part)
         fetched = batches[-1].header.last_offset + 1
         self.fetches_left -= 1
         if not self.fetches_left:
             self.end = min(self.end, fetched)
         if fetched < self.end:
-            self._ahead = cluster.ask(FETCH, tp, fetched)
-        self._batches = self._committed(batches)
+            self._ahead = cluster.submit(FETCH, tp, fetched)
+        self._batches = self._committed_batches(batches)
 
-    def _committed(self, batches: list[fetch_requests.Batch]) -> Iterator[Batch]:
+    def _committed_batches(
+        self, batches: list[fetch_requests.ResponseBatch]
+    ) -> Iterator[CommittedBatch]:
         for batch in batches:
             header = batch.header
             start, after = self.position, header.last_offset + 1
             if start >= self.end:
                 return
             if not batch.is_intact:
-                raise self._damaged(header, "its CRC is wrong")
+                raise self._damage_error(header, "its CRC is wrong")
             if after <= start:
                 continue
             removed = header.last_offset_delta + 1 - header.record_count
@@ -174,7 +181,9 @@ class Reader:
             is_inside = start <= header.base_offset and after <= self.end
             is_plain = not removed and not header.attributes & (LOG_APPEND_TIME | DELETE_HORIZON)
             parts = self._decode(header, batch.data, None if is_inside else range(start, self.end))
-            yield Batch(header, batch.data, is_inside and is_plain and self._takes_all, parts)
+            yield CommittedBatch(
+                header, batch.data, is_inside and is_plain and self._takes_all, parts
+            )
 
     def _decode(
         self, header: BatchHeader, batch: memoryview, wanted: range | None
@@ -184,24 +193,25 @@ class Reader:
                 inside = part if wanted is None else [one for one in part if one.offset in wanted]
                 yield from self._rule.apply(inside)
         except RemoteProtocolError as error:
-            raise self._damaged(header, str(error)) from None
+            raise self._damage_error(header, str(error)) from None
 
-    def _damaged(self, header: BatchHeader, why: str) -> Stopped:
-        return Stopped(
+    def _damage_error(self, header: BatchHeader, why: str) -> OperationStopped:
+        return OperationStopped(
             f"the batch at offset {header.base_offset} of {self._cluster.name} is damaged: {why}"
         )
 
 
-def has_committed(
+def has_committed_records(
     cluster: SharedRequests, tp: TopicPartition, start: int, end: int
 ) -> Operation[bool]:
     """Whether there are committed records from `start`, the last stable offset, to before `end`.
     An open transaction holds them back from read_committed readers."""
     producers = set()
     while (
-        start < end and not (part := (yield cluster.ask(FETCH_UNCOMMITTED, tp, start))).error_code
+        start < end
+        and not (part := (yield cluster.submit(FETCH_UNCOMMITTED, tp, start))).error_code
     ):
-        for batch in _batches(cluster, start, part):
+        for batch in _parse_batches(cluster, start, part):
             header = batch.header
             start = header.last_offset + 1
             if header.base_offset >= end:
@@ -218,10 +228,12 @@ def has_committed(
     return start < end
 
 
-def _batches(cluster: SharedRequests, position: int, part: Any) -> list[fetch_requests.Batch]:
+def _parse_batches(
+    cluster: SharedRequests, position: int, part: Any
+) -> list[fetch_requests.ResponseBatch]:
     """Return the batches in a partition's part of a Fetch response. There is at least one."""
-    batches, code = fetch_requests.batches_in(part)
+    batches, code = fetch_requests.extract_batches(part)
     if not batches:
         why = f"have {OLD_FORMAT_TEXT}" if code is OLD_FORMAT else "are damaged"
-        raise Stopped(f"the records of {cluster.name} from offset {position} on {why}")
+        raise OperationStopped(f"the records of {cluster.name} from offset {position} on {why}")
     return batches

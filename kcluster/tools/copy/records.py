@@ -16,16 +16,16 @@ from typing import Any, Final, Self
 from kcluster.basics.model import TopicPartition
 from kcluster.client.runners.driver import LOGGER, STEP_MS_MAX, Driver
 from kcluster.client.transport.connect import Target
-from kcluster.client_core.admin import Operation, Running, Start, Stopped
+from kcluster.client_core.admin import Operation, OperationStopped, Running, Start
 from kcluster.client_core.shared_requests import PATIENCE, SharedRequests
-from kcluster.client_core.side_by_side import Semaphore, together
+from kcluster.client_core.side_by_side import Semaphore, run_concurrently
 from kcluster.errors import UsageError
-from kcluster.tools.copy.beginning import begin
-from kcluster.tools.copy.comparison import Comparison
-from kcluster.tools.copy.masks.sampling import sample
+from kcluster.tools.copy.beginning import choose_start_offsets
+from kcluster.tools.copy.comparison import PartitionComparison
+from kcluster.tools.copy.masks.sampling import sample_records
 from kcluster.tools.copy.partition import AGAIN, PartitionCopy
-from kcluster.tools.copy.task import Finding, Progress, TopicTask
-from kcluster.tools.copy.translation import translate
+from kcluster.tools.copy.task import CopyProgress, PartitionProblem, TopicCopyTask
+from kcluster.tools.copy.translation import translate_offset
 from kcluster.wire.records.batches import Record
 
 TURNS: Final = 16
@@ -38,16 +38,16 @@ WARN_MS: Final = 5_000
 """After this time without a response, the reason is logged."""
 
 
-class RecordCopy:
+class RecordCopier:
     def __init__(
-        self, source: Target, target: Target, tasks: Sequence[TopicTask], *, follows: bool
+        self, source: Target, target: Target, tasks: Sequence[TopicCopyTask], *, follows: bool
     ) -> None:
         """With `follows`, it copies new records until `finish`, and waits for brokers without a
         limit."""
         self._tasks, self._follows = tasks, follows
         self._turns = Semaphore(TURNS)
         self._copies: dict[TopicPartition, PartitionCopy] = {}
-        self._lacking: dict[str, Finding] = {}
+        self._lacking: dict[str, PartitionProblem] = {}
         """Topics of which one side lacks partitions."""
         self._starting: Running[None] | None = None
         self._runs: list[Running[None]] = []
@@ -59,7 +59,7 @@ class RecordCopy:
         with contextlib.ExitStack() as stack:
             self._selector = stack.enter_context(selectors.DefaultSelector())
             for name, cluster in (("the source", source), ("the target", target)):
-                transport = stack.enter_context(contextlib.closing(cluster.reach()))
+                transport = stack.enter_context(contextlib.closing(cluster.connect()))
                 core = SharedRequests(name, transport.brokers(), gives_up=not follows, hint=AGAIN)
                 self._drivers.append((core, Driver(core, transport, logs_waits=False)))
                 self._selector.register(transport.fileno(), selectors.EVENT_READ)
@@ -82,17 +82,17 @@ class RecordCopy:
         return has_started and all(copy.is_caught_up for copy in self._copies.values())
 
     @property
-    def stopped(self) -> list[Finding]:
+    def stopped(self) -> list[PartitionProblem]:
         """The partitions that cannot go on."""
         stopped = [copy.stopped for copy in self._copies.values() if copy.stopped]
         return [*stopped, *self._lacking.values()]
 
     @property
-    def gaps(self) -> list[Finding]:
+    def missed_offsets(self) -> list[PartitionProblem]:
         """The partitions in which the source deleted records before they were copied, in this run
         or an earlier one."""
         return [
-            Finding(
+            PartitionProblem(
                 tp,
                 f"the source deleted {copy.pairs.overtaken:,} offsets before they were copied",
                 "raise retention.ms and retention.bytes of the topic in the source",
@@ -116,46 +116,48 @@ class RecordCopy:
 
     # --- what it does
 
-    def foreign(self) -> list[Finding]:
+    def find_foreign_records(self) -> list[PartitionProblem]:
         """Return the target's partitions that have records which this copy did not write. This
         writes nothing."""
-        self._wait(self._refresh_metadata())
+        self._run_until_done(self._refresh_metadata())
         copies = [
             self._new_copy(task, index)
             for task in self._tasks
-            for index in range(self._target.partitions(task.name))
+            for index in range(self._target.partition_count(task.name))
         ]
-        self._wait(together([copy.guarded(copy.check()) for copy in copies]))
+        self._run_until_done(
+            run_concurrently([copy.catch_stop(copy.check_target()) for copy in copies])
+        )
         return [copy.stopped for copy in copies if copy.stopped]
 
     def sample(self, on_record: Callable[[str, Record], object]) -> None:
         """Call `on_record` with the topic and the record, for the oldest and newest records of some
         partitions of each masked topic. This writes nothing."""
-        self._wait(self._refresh_metadata())
+        self._run_until_done(self._refresh_metadata())
         for task in filter(lambda task: task.change, self._tasks):
-            self._wait(sample(self._turns, self._source, task, on_record))
+            self._run_until_done(sample_records(self._turns, self._source, task, on_record))
 
-    def step(self, timeout_ms: int = STEP_MS_MAX) -> Progress:
+    def step(self, timeout_ms: int = STEP_MS_MAX) -> CopyProgress:
         """Copy for about this time, or until the copy has caught up."""
         if self._starting is None:
             self._starting = self._start(self._add_partitions())
         until_ms, was_caught_up = self._now_ms() + timeout_ms, self._follows and self.is_caught_up
-        self._turn(0)
+        self._poll_clusters(0)
         while (left_ms := until_ms - self._now_ms()) > 0 and (
             was_caught_up or not self.is_caught_up
         ):
-            self._turn(left_ms)
+            self._poll_clusters(left_ms)
         _raise_if_stopped(self._starting)
         copies = self._copies.values()
         begun = [(copy.pairs, copy.end) for copy in copies if copy.pairs is not None]
-        return Progress(
+        return CopyProgress(
             sum(copy.records for copy in copies),
             sum(copy.bytes for copy in copies),
             sum(pairs.source - pairs.sources[0] for pairs, _ in begun),
             sum(max(end, pairs.source) - pairs.sources[0] for pairs, end in begun),
         )
 
-    def refresh(self) -> None:
+    def add_new_partitions(self) -> None:
         """Have the next steps copy the partitions that were added on both sides."""
         if self._starting is not None and self._starting.is_done:
             self._starting = self._start(self._add_partitions())
@@ -167,7 +169,7 @@ class RecordCopy:
             copy.is_ending = True
         until_ms = self._now_ms() + FINISH_MS
         while not all(run.is_done for run in self._runs) and self._now_ms() < until_ms:
-            self._turn(STEP_MS_MAX)
+            self._poll_clusters(STEP_MS_MAX)
 
     def translate(self, offsets: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
         """For offsets of the source, return the target's offsets of the first copied records at or
@@ -175,23 +177,27 @@ class RecordCopy:
         partition that was copied to its end: it then gives the end of the target."""
         results: dict[TopicPartition, int] = {}
 
-        def one(copy: PartitionCopy, offset: int) -> Operation[None]:
+        def translate_one(copy: PartitionCopy, offset: int) -> Operation[None]:
             is_whole = copy.is_caught_up and not (copy.stopped or copy.is_held_back)
             if self._is_finished and copy.pairs and is_whole:
                 offset = min(offset, copy.pairs.source)
-            with contextlib.suppress(Stopped):
-                if (new := (yield from translate(copy, offset))) is not None:
+            with contextlib.suppress(OperationStopped):
+                if (new := (yield from translate_offset(copy, offset))) is not None:
                     results[copy.tp] = new
 
-        operations = [one(self._copies[tp], at) for tp, at in offsets.items() if tp in self._copies]
-        self._wait(together(map(self._turns.run, operations)))
+        operations = [
+            translate_one(self._copies[tp], at) for tp, at in offsets.items() if tp in self._copies
+        ]
+        self._run_until_done(run_concurrently(map(self._turns.run, operations)))
         return results
 
-    def compare(self, on_progress: Callable[[Progress], object] = lambda _: None) -> list[Finding]:
+    def compare(
+        self, on_progress: Callable[[CopyProgress], object] = lambda _: None
+    ) -> list[PartitionProblem]:
         """Compare both clusters after `finish`, and return the first difference of each partition
         that is not stopped."""
         comparisons = {
-            tp: Comparison(copy)
+            tp: PartitionComparison(copy)
             for tp, copy in self._copies.items()
             if copy.pairs is not None and not copy.stopped
         }
@@ -201,24 +207,24 @@ class RecordCopy:
         }
         for running in started.values():
             while not running.is_done:
-                self._turn(STEP_MS_MAX)
+                self._poll_clusters(STEP_MS_MAX)
                 on_progress(
-                    Progress(0, 0, sum(check.done for check in comparisons.values()), total)
+                    CopyProgress(0, 0, sum(check.done for check in comparisons.values()), total)
                 )
         return [
-            Finding(tp, running.error.text, running.error.hint)
+            PartitionProblem(tp, running.error.text, running.error.hint)
             for tp, running in started.items()
-            if isinstance(running.error, Stopped)
+            if isinstance(running.error, OperationStopped)
         ]
 
     # --- topics
 
-    def _new_copy(self, task: TopicTask, index: int) -> PartitionCopy:
+    def _new_copy(self, task: TopicCopyTask, index: int) -> PartitionCopy:
         return PartitionCopy(self._turns, self._source, self._target, task, index)
 
     def _refresh_metadata(self) -> Operation[None]:
         names = [task.name for task in self._tasks]
-        yield from together([self._source.refresh(names), self._target.refresh(names)])
+        yield from run_concurrently([self._source.refresh(names), self._target.refresh(names)])
 
     def _add_partitions(self) -> Operation[None]:
         source, target = self._source, self._target
@@ -226,39 +232,42 @@ class RecordCopy:
         yield from self._refresh_metadata()
         # Brokers learn of new topics and partitions a moment after they were created.
         while source.now_ms < until_ms and any(
-            target.partitions(task.name) < source.partitions(task.name)
+            target.partition_count(task.name) < source.partition_count(task.name)
             for task in self._tasks
             if task.name not in self._lacking
         ):
             yield source.pause()
             yield from self._refresh_metadata()
         whole = [self._add_topic(task) for task in self._tasks if task.selection.last is None]
-        yield from together(whole)
+        yield from run_concurrently(whole)
         for task in self._tasks:
             if task.selection.last is not None:  # One at a time, because each needs memory.
                 yield from self._add_topic(task)
 
-    def _add_topic(self, task: TopicTask) -> Operation[None]:
-        wanted, there = self._source.partitions(task.name), self._target.partitions(task.name)
+    def _add_topic(self, task: TopicCopyTask) -> Operation[None]:
+        wanted, there = (
+            self._source.partition_count(task.name),
+            self._target.partition_count(task.name),
+        )
         known = 0
         while TopicPartition(task.name, known) in self._copies:
             known += 1
         self._lacking.pop(task.name, None)
         if not (wanted or known):
             text = "the source does not have the topic, or hides it from this user"
-            self._lacking[task.name] = Finding(TopicPartition(task.name, 0), text)
+            self._lacking[task.name] = PartitionProblem(TopicPartition(task.name, 0), text)
         elif max(there, known) < wanted:
             text = f"the topic has {wanted} partitions in the source, and {there} in the target"
-            self._lacking[task.name] = Finding(TopicPartition(task.name, there), text)
+            self._lacking[task.name] = PartitionProblem(TopicPartition(task.name, there), text)
         new = [self._new_copy(task, index) for index in range(known, min(wanted, there))]
         if not new or self._is_finished:
             return
         self._copies.update((copy.tp, copy) for copy in new)
         try:
-            yield from begin(new, self._copies[TopicPartition(task.name, 0)])
-        except Stopped as stopped:
+            yield from choose_start_offsets(new, self._copies[TopicPartition(task.name, 0)])
+        except OperationStopped as stopped:
             for copy in new:
-                copy.stopped = copy.stopped or Finding(copy.tp, stopped.text, stopped.hint)
+                copy.stopped = copy.stopped or PartitionProblem(copy.tp, stopped.text, stopped.hint)
         for copy in new:
             if not copy.stopped:
                 self._runs.append((yield Start(copy.run(follows=self._follows))))
@@ -273,13 +282,13 @@ class RecordCopy:
         self._is_busy = True
         return self._source.start(operation, self._source.now_ms, None)
 
-    def _wait(self, operation: Operation[Any]) -> None:
+    def _run_until_done(self, operation: Operation[Any]) -> None:
         running = self._start(operation)
         while not running.is_done:
-            self._turn(STEP_MS_MAX)
+            self._poll_clusters(STEP_MS_MAX)
         _raise_if_stopped(running)
 
-    def _turn(self, timeout_ms: int) -> None:
+    def _poll_clusters(self, timeout_ms: int) -> None:
         """Wait until one of the clusters responds or something is due, and do what follows."""
         now_ms = self._now_ms()
         deadlines = [core.next_deadline() for core, _ in self._drivers]
@@ -290,17 +299,17 @@ class RecordCopy:
         self._is_busy = False
         for core, driver in self._drivers:
             self._is_busy |= driver.step(0)
-            self._warn(core)
+            self._warn_if_waiting(core)
 
-    def _warn(self, core: SharedRequests) -> None:
-        why = core.trouble(WARN_MS)
+    def _warn_if_waiting(self, core: SharedRequests) -> None:
+        why = core.delay_reason(WARN_MS)
         if why and not self._warnings.get(core):
             logging.getLogger(LOGGER).warning("still waiting for %s: %s", core.name, why)
         self._warnings[core] = why
 
 
 def _raise_if_stopped(running: Running[Any]) -> None:
-    if isinstance(running.error, Stopped):
+    if isinstance(running.error, OperationStopped):
         raise UsageError("the copy cannot go on", running.error.text, running.error.hint)
     if running.error is not None:
         raise running.error

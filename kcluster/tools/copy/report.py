@@ -8,23 +8,23 @@ from collections.abc import Callable
 import msgspec
 
 from kcluster.errors import CheckFailed, UsageError
-from kcluster.tools.copy.groups import GroupResult
-from kcluster.tools.copy.task import Progress
+from kcluster.tools.copy.groups import GroupCopyResult
+from kcluster.tools.copy.task import CopyProgress
 from kcluster.tools.copy.topics import TopicPlan
 
 
-class Problem(msgspec.Struct, frozen=True):
+class CopyProblem(msgspec.Struct, frozen=True):
     subject: str
     """A topic, a partition, a group, or a part of the copy such as "schemas"."""
     text: str
     hint: str = ""
 
-    def error(self, kind: type[UsageError], what: str) -> UsageError:
+    def to_error(self, kind: type[UsageError], what: str) -> UsageError:
         """Return an error that has this problem as its reason."""
         return kind(what, f"{self.subject}: {self.text}", self.hint)
 
 
-class Plan(msgspec.Struct):
+class CopyPlan(msgspec.Struct):
     topics: list[TopicPlan] = []
     groups: list[str] = []
     schemas: list[str] = []
@@ -33,40 +33,42 @@ class Plan(msgspec.Struct):
     acls: int | None = None
     """The number of ACLs; None if they are not copied."""
     users_to_create: list[str] = []
-    notes: list[Problem] = []
+    notes: list[CopyProblem] = []
     """What is left out, apart from the notes of the topics."""
-    refusals: list[Problem] = []
+    refusals: list[CopyProblem] = []
     """If the plan has a refusal, the copy writes nothing."""
 
 
-class Result(msgspec.Struct):
+class CopyResult(msgspec.Struct):
     is_complete: bool = False
     """False if the copy was interrupted."""
     records: int = 0
     bytes: int = 0
     """`records` and `bytes` count what this run has written."""
-    groups: list[GroupResult] = []
-    notes: list[Problem] = []
-    differences: list[Problem] = []
+    groups: list[GroupCopyResult] = []
+    notes: list[CopyProblem] = []
+    differences: list[CopyProblem] = []
 
 
-class Report(msgspec.Struct, frozen=True):
-    plan: Plan
-    result: Result | None
+class CopyReport(msgspec.Struct, frozen=True):
+    plan: CopyPlan
+    result: CopyResult | None
     """None after a dry run, or if the plan has a refusal."""
 
     def check(self) -> None:
         """Raise UsageError if the copy was refused or ended early, and CheckFailed if the clusters
         differ. The error names the first reason."""
         if self.plan.refusals:
-            raise self.plan.refusals[0].error(UsageError, "nothing was copied")
+            raise self.plan.refusals[0].to_error(UsageError, "nothing was copied")
         if self.result is not None and not self.result.is_complete:
             raise UsageError("the copy was ended before it had caught up", "the same call goes on")
         if self.result is not None and self.result.differences:
-            raise self.result.differences[0].error(CheckFailed, "the source and the target differ")
+            raise self.result.differences[0].to_error(
+                CheckFailed, "the source and the target differ"
+            )
 
 
-class Watcher:
+class CopyWatcher:
     """A watcher gets the progress of a copy, and can end it. Subclasses override its methods."""
 
     _ends: Callable[[], bool] | None = None
@@ -75,20 +77,20 @@ class Watcher:
         """`ends` gives the result of `wants_end`."""
         self._ends = ends
 
-    def planned(self, plan: Plan) -> None:
+    def on_plan(self, plan: CopyPlan) -> None:
         """Receive the plan. The copy calls this once, before it has written anything."""
 
-    def writing(self) -> contextlib.AbstractContextManager[object]:
+    def while_writing(self) -> contextlib.AbstractContextManager[object]:
         """Return a context manager that the copy enters while it changes the target."""
         return contextlib.nullcontext()
 
-    def copied(self, progress: Progress) -> None:
+    def on_copy_progress(self, progress: CopyProgress) -> None:
         """The copy calls this several times a second while it writes records."""
 
-    def compared(self, progress: Progress) -> None:
+    def on_compare_progress(self, progress: CopyProgress) -> None:
         """The copy calls this while it compares both sides."""
 
-    def note(self, problem: Problem) -> None:
+    def on_problem(self, problem: CopyProblem) -> None:
         """Receive a problem that the user should know of before the copy ends."""
 
     def wants_end(self) -> bool:

@@ -8,16 +8,16 @@ from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
 
 from kcluster.basics import quantities
-from kcluster.client.positions import position
+from kcluster.client.positions import parse_position
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import Target
 from kcluster.errors import ArgumentError, InvalidInput
 from kcluster.registry.client import RegistryClient, local_registry
-from kcluster.tools.copy.task import Selection
+from kcluster.tools.copy.task import RecordSelection
 
 
 @dataclass(frozen=True, slots=True)
-class Side:
+class CopyEndpoint:
     """The source or the target of a copy."""
 
     name: str
@@ -31,26 +31,26 @@ class Side:
     @staticmethod
     def of(
         name: str, security: ClientSecurity | str | None = None, registry: str | None = None
-    ) -> Side:
+    ) -> CopyEndpoint:
         """Return the cluster at "host:port,...", or the local one with this name. `registry` is a
         URL; the registry of a local cluster is found without it."""
         client = RegistryClient(registry) if registry else None
         if ":" in name:
-            return Side(
+            return CopyEndpoint(
                 name.split(",", maxsplit=1)[0], Target(name, None, security), client, f"-b {name}"
             )
-        return Side(
+        return CopyEndpoint(
             name, Target(None, name, security), client or local_registry(name), f"-c {name}"
         )
 
-    def hint(self, command: str) -> str:
+    def command_hint(self, command: str) -> str:
         """Return a command such as "topic ls" with the options that select this cluster, or "" if
         they are not known."""
         return f"kcluster {command} {self.options}" if self.options else ""
 
 
 @dataclass(frozen=True)
-class Request:
+class CopyRequest:
     """The options of `kcluster copy`. The constructor raises UsageError for a wrong value."""
 
     topics: Sequence[str] = ()
@@ -58,11 +58,11 @@ class Request:
     _: KW_ONLY
     last: int | None = None
     since: str | None = None
-    """The time as it was given, such as 1h. Unlike `Selection.since_ms`, it is the same when a copy
-    goes on after an interruption."""
+    """The time as it was given, such as 1h. Unlike `RecordSelection.since_ms`, it is the same when
+    a copy goes on after an interruption."""
     keys: Sequence[bytes] = ()
     sample: float | None = None
-    """`Selection` describes `last`, `keys` and `sample`."""
+    """`RecordSelection` describes `last`, `keys` and `sample`."""
     mask: str | Path | None = None
     strict: bool = False
     """Whether each doubt about the masks refuses the copy, and not only a likely mistake."""
@@ -74,7 +74,7 @@ class Request:
     """The topics of the target get these settings in place of the values of the source."""
     acls: bool = False
     follow: bool = False
-    selection: Selection = field(init=False)
+    selection: RecordSelection = field(init=False)
 
     def __post_init__(self) -> None:
         if self.strict and self.mask is None:
@@ -85,13 +85,13 @@ class Request:
                 raise ArgumentError(f"{name} must be at least 1, not {count}")
         if self.sample is not None and not 0 < self.sample <= 1:
             raise ArgumentError(f"sample must be above 0 and at most 1, not {self.sample}")
-        since_ms = None if self.since is None else _time_ms(self.since)
-        selection = Selection(self.last, since_ms, frozenset(self.keys), self.sample)
+        since_ms = None if self.since is None else _parse_since_ms(self.since)
+        selection = RecordSelection(self.last, since_ms, frozenset(self.keys), self.sample)
         object.__setattr__(self, "selection", selection)
 
     @property
     def is_partial(self) -> bool:
-        return self.selection != Selection()
+        return self.selection != RecordSelection()
 
     @property
     def label(self) -> str:
@@ -103,7 +103,7 @@ class Request:
         return " ".join(words + ([f"--sample {chosen.sample * 100:g}%"] if chosen.sample else []))
 
 
-def _time_ms(text: str) -> int:
+def _parse_since_ms(text: str) -> int:
     if text.startswith("@"):
-        return position(text, "--since @2026-01-31T12:00").value
-    return max(0, int(time.time() * 1000) - quantities.milliseconds(text))
+        return parse_position(text, "--since @2026-01-31T12:00").value
+    return max(0, int(time.time() * 1000) - quantities.parse_duration_ms(text))

@@ -9,47 +9,47 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kcluster.client_core.admin import Operation, Stopped
-from kcluster.tools.copy.checkpoints import Pairs
-from kcluster.tools.copy.reading import Reader, digest
+from kcluster.client_core.admin import Operation, OperationStopped
+from kcluster.tools.copy.checkpoints import OffsetCheckpoints
+from kcluster.tools.copy.reading import RangeReader, record_hash
 
 DELETE_IT = "delete the topic in the target, and copy it again"
 
 
-def written_by_others(offset: int) -> Stopped:
-    return Stopped(
+def foreign_write_error(offset: int) -> OperationStopped:
+    return OperationStopped(
         f"another program has written to the target, at offset {offset}",
         f"if these records are not needed, {DELETE_IT}",
     )
 
 
-def unsaved_records(target: Reader, pairs: Pairs) -> Operation[Counter[int]]:
+def unsaved_records(target: RangeReader, pairs: OffsetCheckpoints) -> Operation[Counter[int]]:
     """Return the hashes of the records that the target has beyond the last checkpoint."""
     digests: Counter[int] = Counter()
     first, count = target.position, 0
-    while batch := (yield from target.batch()):
+    while batch := (yield from target.next_batch()):
         if batch.header.producer_id != pairs.producer_id:
-            raise written_by_others(batch.header.base_offset)
+            raise foreign_write_error(batch.header.base_offset)
         has_time = not batch.header.is_log_append_time
         for part in batch.parts:
-            digests.update(digest(record, has_time=has_time) for record in part)
+            digests.update(record_hash(record, has_time=has_time) for record in part)
             count += len(part)
     if count + target.absent < target.end - first:  # The rest are markers and aborted records.
-        raise written_by_others(first + count)
+        raise foreign_write_error(first + count)
     return digests
 
 
-def resume(source: Reader, target: Reader, pairs: Pairs) -> Operation[None]:
+def resume(source: RangeReader, target: RangeReader, pairs: OffsetCheckpoints) -> Operation[None]:
     """Find the source offset that matches the end of the target, and add this checkpoint. Both
     readers begin at the last checkpoint."""
     unsaved = yield from unsaved_records(target, pairs)
     count, kept = target.end - pairs.target, unsaved.total()
     if kept:
-        position = yield from _after_equal(source, unsaved, count - kept)
+        position = yield from _skip_equal_records(source, unsaved, count - kept)
     else:
-        position = yield from _after_count(source, count)
+        position = yield from _skip_by_count(source, count)
     if unsaved.total() > source.absent or position - pairs.source < count:
-        raise Stopped(
+        raise OperationStopped(
             f"the target's records from offset {pairs.target} on are not those of the source",
             DELETE_IT,
         )
@@ -58,14 +58,14 @@ def resume(source: Reader, target: Reader, pairs: Pairs) -> Operation[None]:
     pairs.advance(position, target.end)
 
 
-def _after_equal(source: Reader, unsaved: Counter[int], removed: int) -> Operation[int]:
+def _skip_equal_records(source: RangeReader, unsaved: Counter[int], removed: int) -> Operation[int]:
     """Skip the records that are in `unsaved`, and take them out of it. Up to `removed` others may
     be between them, which the target has deleted."""
     left, first_other = unsaved.total(), None
-    while part := (yield from source.records()):
+    while part := (yield from source.next_records()):
         for record in part:
-            if not unsaved[hashed := digest(record)]:
-                hashed = digest(record, has_time=False)
+            if not unsaved[hashed := record_hash(record)]:
+                hashed = record_hash(record, has_time=False)
             if unsaved[hashed]:
                 unsaved[hashed] -= 1
                 left, first_other = left - 1, None
@@ -78,11 +78,11 @@ def _after_equal(source: Reader, unsaved: Counter[int], removed: int) -> Operati
     return source.end if first_other is None else first_other
 
 
-def _after_count(source: Reader, count: int) -> Operation[int]:
+def _skip_by_count(source: RangeReader, count: int) -> Operation[int]:
     """Return the source's offset after `count` records. The target has deleted all of them, so they
     can only be counted. Offsets that the source lacks count too, so that no record is skipped that
     was not copied."""
-    while part := (yield from source.records()):
+    while part := (yield from source.next_records()):
         for record in part:
             if count <= source.absent:
                 return record.offset

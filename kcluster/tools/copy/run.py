@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Final, Self
 
 from kcluster.basics import clock
-from kcluster.basics.model import TopicPartition, counted, first_names, printable
-from kcluster.client.admin import admin_for
+from kcluster.basics.model import TopicPartition, join_first_names, pluralize, printable
+from kcluster.client.admin import connect_admin
 from kcluster.client_core.results import Topic
 from kcluster.errors import (
     DENIALS,
@@ -29,15 +29,15 @@ from kcluster.errors import (
     UsageError,
 )
 from kcluster.tools.copy import acls, groups, transactions
-from kcluster.tools.copy.masks.masking import Doubt, Masks
-from kcluster.tools.copy.records import RecordCopy
-from kcluster.tools.copy.report import Plan, Problem, Report, Result, Watcher
-from kcluster.tools.copy.request import Request, Side
+from kcluster.tools.copy.masks.masking import MaskWarning, TopicMasker
+from kcluster.tools.copy.records import RecordCopier
+from kcluster.tools.copy.report import CopyPlan, CopyProblem, CopyReport, CopyResult, CopyWatcher
+from kcluster.tools.copy.request import CopyEndpoint, CopyRequest
 from kcluster.tools.copy.resuming import DELETE_IT
 from kcluster.tools.copy.schema_follower import SchemaFollower
 from kcluster.tools.copy.schemas import SchemaCopy
-from kcluster.tools.copy.task import Finding, Progress, TopicTask
-from kcluster.tools.copy.topics import TopicPlan, Topics, final_options, is_internal
+from kcluster.tools.copy.task import CopyProgress, PartitionProblem, TopicCopyTask
+from kcluster.tools.copy.topics import TargetTopics, TopicPlan, final_alter_options, is_internal
 from kcluster.wire.acl import Acl
 
 STEP_MS: Final = 200
@@ -50,25 +50,25 @@ SYNC_S: Final = 5.0
 
 
 def copy_topics(
-    source: Side,
-    target: Side,
-    request: Request,
+    source: CopyEndpoint,
+    target: CopyEndpoint,
+    request: CopyRequest,
     *,
     dry_run: bool = False,
-    watcher: Watcher | None = None,
-) -> Report:
+    watcher: CopyWatcher | None = None,
+) -> CopyReport:
     """Plan a copy, and carry it out unless `dry_run` is set or the plan has a refusal. Raises
     UsageError when a cluster cannot be reached or refuses a request."""
-    watcher, result = watcher or Watcher(), None
-    with Copy(source, target, request) as copy:
-        watcher.planned(copy.plan)
+    watcher, result = watcher or CopyWatcher(), None
+    with ClusterCopy(source, target, request) as copy:
+        watcher.on_plan(copy.plan)
         if not (dry_run or copy.plan.refusals):
-            with watcher.writing():
-                result = copy.carry_out(watcher)
-    return Report(copy.plan, result)
+            with watcher.while_writing():
+                result = copy.execute_plan(watcher)
+    return CopyReport(copy.plan, result)
 
 
-def named_topics(source: Side, names: Sequence[str], here: list[Topic]) -> list[Topic]:
+def named_topics(source: CopyEndpoint, names: Sequence[str], here: list[Topic]) -> list[Topic]:
     """Return the topics in `here` that have these names. Raises UsageError for a missing or
     internal one."""
     known = {topic.name: topic for topic in here}
@@ -78,7 +78,7 @@ def named_topics(source: Side, names: Sequence[str], here: list[Topic]) -> list[
             raise NotFound(
                 printable(f"{source.name} has no topic {name} that this user may read"),
                 f"similar names: {near}" if near else "",
-                source.hint("topic ls"),
+                source.command_hint("topic ls"),
             )
         if known[name].is_internal or name == "_schemas":
             why = "each cluster writes its own; groups and schemas are copied without it"
@@ -86,27 +86,29 @@ def named_topics(source: Side, names: Sequence[str], here: list[Topic]) -> list[
     return [known[name] for name in dict.fromkeys(names)]
 
 
-class Copy:
+class ClusterCopy:
     """One run of a copy between two clusters. The constructor only reads, and makes the `plan`.
-    Both it and `carry_out` raise UsageError when a cluster cannot be reached or refuses a
+    Both it and `execute_plan` raise UsageError when a cluster cannot be reached or refuses a
     request."""
 
-    def __init__(self, source: Side, target: Side, request: Request) -> None:
+    def __init__(self, source: CopyEndpoint, target: CopyEndpoint, request: CopyRequest) -> None:
         self._from, self._to, self._request = source, target, request
-        self.plan = Plan()
-        self._result = Result()
-        self._watcher = Watcher()
-        self._notified: set[Problem] = set()
-        self._refused_topics: dict[str, list[Problem]] = {}
+        self.plan = CopyPlan()
+        self._result = CopyResult()
+        self._watcher = CopyWatcher()
+        self._notified: set[CopyProblem] = set()
+        self._refused_topics: dict[str, list[CopyProblem]] = {}
         """Why topics that have appeared in the source since the plan are not copied."""
         self._held_back: set[tuple[TopicPartition, int]] = set()
         """The open transactions of which a copy that follows has told."""
         self._acls: list[Acl] = []
-        self._masks = None if request.mask is None else Masks(Path(request.mask), source.registry)
-        with contextlib.ExitStack() as stack, _explained("the copy cannot be planned"):
-            self._source = stack.enter_context(admin_for(source.brokers))
-            self._target = stack.enter_context(admin_for(target.brokers))
-            self._topics = Topics(self._source, self._target, request)
+        self._masks = (
+            None if request.mask is None else TopicMasker(Path(request.mask), source.registry)
+        )
+        with contextlib.ExitStack() as stack, _as_usage_error("the copy cannot be planned"):
+            self._source = stack.enter_context(connect_admin(source.brokers))
+            self._target = stack.enter_context(connect_admin(target.brokers))
+            self._topics = TargetTopics(self._source, self._target, request)
             self._make_plan()
             self._stack = stack.pop_all()
 
@@ -122,20 +124,24 @@ class Copy:
         plan, here = self.plan, self._source.topics(internal=True)
         there = {topic.name: topic for topic in self._target.topics()}
         self._refuse_same_cluster(here, there)
-        plan.topics, plan.refusals = self._plan_topics(self._chosen(here), there, plan.notes)
+        plan.topics, plan.refusals = self._plan_topics(self._choose_topics(here), there, plan.notes)
         if not plan.topics:
-            plan.notes.append(Problem("topics", "the source has none that this user may describe"))
+            plan.notes.append(
+                CopyProblem("topics", "the source has none that this user may describe")
+            )
         self._schemas = self._plan_schemas()
         if self._schemas is not None:
-            plan.schemas = self._schemas.lines()
-            plan.refusals += [Problem("schemas", text) for text in self._schemas.conflicts]
+            plan.schemas = self._schemas.plan_lines()
+            plan.refusals += [CopyProblem("schemas", text) for text in self._schemas.conflicts]
         if self._masks is not None:
-            plan.masks = self._masks.lines()
+            plan.masks = self._masks.plan_lines()
             names = [topic.name for topic in here], [topic.name for topic in plan.topics]
-            self._sort_doubts(self._masks.table_doubts(*names), plan.refusals, plan.notes)
+            self._classify_warnings(
+                self._masks.check_unused_tables(*names), plan.refusals, plan.notes
+            )
         if self._request.is_partial:
             text = "not copied with a part of the records, so programs can read all of that part"
-            plan.notes.append(Problem("groups", text))
+            plan.notes.append(CopyProblem("groups", text))
         else:
             self._plan_groups()
             self._note_share_groups()
@@ -154,143 +160,163 @@ class Copy:
                 "kcluster ls",
             )
 
-    def _chosen(self, here: list[Topic]) -> list[Topic]:
+    def _choose_topics(self, here: list[Topic]) -> list[Topic]:
         if not self._request.topics:
             if left := [
                 topic.name for topic in here if is_internal(topic) and topic.name[0] != "_"
             ]:
                 text = f"left out as internal, unless they are named: {', '.join(left)}"
-                self.plan.notes.append(Problem("topics", text))
+                self.plan.notes.append(CopyProblem("topics", text))
             return [topic for topic in here if not is_internal(topic)]
         return named_topics(self._from, self._request.topics, here)
 
     def _plan_topics(
-        self, topics: list[Topic], there: dict[str, Topic], warnings: list[Problem]
-    ) -> tuple[list[TopicPlan], list[Problem]]:
+        self, topics: list[Topic], there: dict[str, Topic], warnings: list[CopyProblem]
+    ) -> tuple[list[TopicPlan], list[CopyProblem]]:
         """Return the plans of these topics, and why some of them cannot be copied. Warnings about
         their masks that do not refuse them are added to `warnings`."""
-        plans = [self._topics.plan(topic, there.get(topic.name)) for topic in topics]
+        plans = [self._topics.plan_topic(topic, there.get(topic.name)) for topic in topics]
         reasons = {plan.name: plan.refusal for plan in plans if plan.refusal}
-        refusals = [Problem(name, text) for name, text in reasons.items()]
-        with self._records([plan for plan in plans if not plan.refusal]) as records:
-            foreign = records.foreign()
+        refusals = [CopyProblem(name, text) for name, text in reasons.items()]
+        with self._record_copier([plan for plan in plans if not plan.refusal]) as records:
+            foreign = records.find_foreign_records()
             if self._masks is not None:
                 records.sample(self._masks.try_record)
         for finding in foreign:
             if finding.tp.topic not in reasons:
                 reasons[finding.tp.topic] = finding.text
-                refusals.append(self._problem(finding))
+                refusals.append(self._to_problem(finding))
         if self._masks is not None:
             names = [plan.name for plan in plans if not plan.refusal]
-            self._sort_doubts(self._masks.doubts(names), refusals, warnings)
-            warnings += [Problem(name, text) for name in names if (text := self._masks.twins(name))]
+            self._classify_warnings(self._masks.check_rules(names), refusals, warnings)
+            warnings += [
+                CopyProblem(name, text)
+                for name in names
+                if (text := self._masks.lookalike_warning(name))
+            ]
         return plans, refusals
 
-    def _sort_doubts(
-        self, doubts: Iterable[Doubt], refusals: list[Problem], warnings: list[Problem]
+    def _classify_warnings(
+        self,
+        doubts: Iterable[MaskWarning],
+        refusals: list[CopyProblem],
+        warnings: list[CopyProblem],
     ) -> None:
         for doubt in doubts:
             refuses = doubt.is_mistake or self._request.strict
-            (refusals if refuses else warnings).append(Problem(doubt.topic, doubt.text, doubt.hint))
+            (refusals if refuses else warnings).append(
+                CopyProblem(doubt.topic, doubt.text, doubt.hint)
+            )
 
     def _plan_schemas(self) -> SchemaCopy | None:
         one, other = self._from.registry, self._to.registry
         if not self._request.schemas:
-            self.plan.notes.append(Problem("schemas", "not copied, as --no-schemas says"))
+            self.plan.notes.append(CopyProblem("schemas", "not copied, as --no-schemas says"))
             return None
         if one is not None and other is not None and one.url != other.url:
             return SchemaCopy(one, other, self._request.topics or None)
         if one is not None and other is None:
             text = "not copied, since the target has no registry; --to-registry URL names one"
-            self.plan.notes.append(Problem("schemas", text))
+            self.plan.notes.append(CopyProblem("schemas", text))
         elif one is None and other is not None:
             text = "not copied, since the source has no registry; --from-registry URL names one"
-            self.plan.notes.append(Problem("schemas", text))
+            self.plan.notes.append(CopyProblem("schemas", text))
         return None
 
     def _plan_acls(self) -> None:
         side = "source"
         try:
-            self._acls = acls.read(self._source)
+            self._acls = acls.read_acls(self._source)
             side = "target"
-            acls.read(self._target)
+            acls.read_acls(self._target)
             self.plan.acls = len(self._acls)
         except ApiError as error:
             why = {
                 ErrorCode.SECURITY_DISABLED: f"the {side} has no authorizer",
                 ErrorCode.CLUSTER_AUTHORIZATION_FAILED: f"the {side} hides them from this user",
             }.get(error.code, f"the {side} does not show them: {error}")
-            self.plan.notes.append(Problem("ACLs", f"not copied, since {why}"))
+            self.plan.notes.append(CopyProblem("ACLs", f"not copied, since {why}"))
         self.plan.users_to_create = acls.missing_users(self._source, self._target, self._acls)
 
     def _plan_groups(self) -> None:
         plan = self.plan
         by_group = self._read_groups(plan.notes.append)
         plan.groups = [name for name, group in by_group.items() if group.offsets]
-        plan.notes += [Problem(f"group {name}", x.note) for name, x in by_group.items() if x.note]
+        plan.notes += [
+            CopyProblem(f"group {name}", x.note) for name, x in by_group.items() if x.note
+        ]
         names = [name for name, group in by_group.items() if any(group.metadata.values())]
         if names and self._masks is not None:
-            text = f"the metadata of offsets is copied unmasked: {first_names(names, NAMED_MAX)}"
-            plan.notes.append(Problem("masks", text))
+            text = (
+                f"the metadata of offsets is copied unmasked: {join_first_names(names, NAMED_MAX)}"
+            )
+            plan.notes.append(CopyProblem("masks", text))
 
-    def _read_groups(self, note: Callable[[Problem], None]) -> dict[str, groups.Offsets]:
+    def _read_groups(
+        self, note: Callable[[CopyProblem], None]
+    ) -> dict[str, groups.SourceGroupOffsets]:
         try:
-            return groups.read(self._source, {topic.name for topic in self.plan.topics})
+            return groups.read_group_offsets(
+                self._source, {topic.name for topic in self.plan.topics}
+            )
         except ApiError as error:
             if error.code not in DENIALS:
                 raise
-            note(Problem("groups", f"not copied, since this user may not read them: {error}"))
+            note(CopyProblem("groups", f"not copied, since this user may not read them: {error}"))
             return {}
 
     def _note_share_groups(self) -> None:
         if any(note.subject == "groups" for note in self.plan.notes):
             return  # This user may not read groups.
-        if names := groups.share_groups(self._source, {topic.name for topic in self.plan.topics}):
+        if names := groups.find_share_groups(
+            self._source, {topic.name for topic in self.plan.topics}
+        ):
             text = (
-                f"not copied: {first_names(names, NAMED_MAX)}. In the target they begin at the end,"
+                f"not copied: {join_first_names(names, NAMED_MAX)}. In the"
+                " target they begin at the end,"
                 " unless `kcluster group reset --share` gives them a start"
             )
-            self.plan.notes.append(Problem("share groups", text))
+            self.plan.notes.append(CopyProblem("share groups", text))
 
-    def _records(self, plans: Sequence[TopicPlan], *, follows: bool = False) -> RecordCopy:
+    def _record_copier(self, plans: Sequence[TopicPlan], *, follows: bool = False) -> RecordCopier:
         masks, request = self._masks, self._request
         tasks = [
-            TopicTask(
+            TopicCopyTask(
                 plan.name,
                 request.selection,
-                masks.for_topic(plan.name) if masks else None,
-                f"{request.label} {masks.label(plan.name) if masks else ''}".strip(),
+                masks.mask_function(plan.name) if masks else None,
+                f"{request.label} {masks.rules_fingerprint(plan.name) if masks else ''}".strip(),
             )
             for plan in plans
         ]
-        return RecordCopy(self._from.brokers, self._to.brokers, tasks, follows=follows)
+        return RecordCopier(self._from.brokers, self._to.brokers, tasks, follows=follows)
 
     # --- the copy
 
-    def carry_out(self, watcher: Watcher | None = None) -> Result:
+    def execute_plan(self, watcher: CopyWatcher | None = None) -> CopyResult:
         """Write what the plan says. Raises UsageError if it has refusals."""
         if self.plan.refusals:
-            raise self.plan.refusals[0].error(UsageError, "nothing was copied")
+            raise self.plan.refusals[0].to_error(UsageError, "nothing was copied")
         self._watcher = watcher or self._watcher
-        with _explained("the copy has stopped; the same command goes on with it"):
+        with _as_usage_error("the copy has stopped; the same command goes on with it"):
             if self._schemas is not None:
                 self._schemas.carry_out()
             for topic in self.plan.topics:
-                self._topics.open(topic)
-            if not self._request.follow or self._follow():
-                self._complete()
+                self._topics.prepare_topic(topic)
+            if not self._request.follow or self._follow_source():
+                self._finish_copy()
         if self._masks is not None:
-            notes = self._masks.notes([topic.name for topic in self.plan.topics])
-            self._result.notes += [Problem(name, text) for name, text in notes]
+            notes = self._masks.result_notes([topic.name for topic in self.plan.topics])
+            self._result.notes += [CopyProblem(name, text) for name, text in notes]
         return self._result
 
-    def _follow(self) -> bool:
+    def _follow_source(self) -> bool:
         """Copy until the watcher wants the end. Returns whether the copy had caught up by then."""
         has_caught_up, due = False, 0.0
         with SchemaFollower(self._schemas, SYNC_S) as schemas:
             while not self._watcher.wants_end():
-                with self._records(self.plan.topics, follows=True) as records:
-                    for _ in self._steps(records):
+                with self._record_copier(self.plan.topics, follows=True) as records:
+                    for _ in self._copy_in_steps(records):
                         if records.is_caught_up and not has_caught_up:
                             has_caught_up, due = True, 0.0
                             self._write_acls()
@@ -306,66 +332,72 @@ class Copy:
                     records.finish()
         return has_caught_up
 
-    def _report_caught_up(self, records: RecordCopy) -> None:
+    def _report_caught_up(self, records: RecordCopier) -> None:
         """Tell the user that all records are copied, or which open transactions hold some back.
         Users stop their programs when they read that all are copied."""
         held_back = records.held_back
         if new := {tp: at for tp, at in held_back.items() if (tp, at) not in self._held_back}:
             self._held_back.update(new.items())
-            for finding in transactions.findings(self._source, self._from, new, is_held_back=True):
-                self._notify(self._problem(finding))
+            for finding in transactions.describe_open_transactions(
+                self._source, self._from, new, is_held_back=True
+            ):
+                self._notify(self._to_problem(finding))
         if not held_back:
             copied = "those of the other partitions" if records.stopped else "all"
-            self._notify(Problem("records", f"{copied} are copied, and new ones follow"))
+            self._notify(CopyProblem("records", f"{copied} are copied, and new ones follow"))
 
-    def _sync_metadata(self, records: RecordCopy, schemas: SchemaFollower) -> bool:
+    def _sync_metadata(self, records: RecordCopier, schemas: SchemaFollower) -> bool:
         """Copy what is new apart from records. Returns whether the plan has got more topics."""
         count = len(self.plan.topics)
         if error := schemas.error:
-            self._notify(Problem("schemas", f"{error.what}: {error.why}"))
+            self._notify(CopyProblem("schemas", f"{error.what}: {error.why}"))
         for note in self._schema_notes():
             self._notify(note)
         try:
-            self._add_new()
-            records.refresh()
+            self._add_new_topics()
+            records.add_new_partitions()
             self._write_groups(records)
         except (ApiError, UsageError) as error:
-            self._watcher.note(Problem("follow", f"{error}; this is tried again"))
+            self._watcher.on_problem(CopyProblem("follow", f"{error}; this is tried again"))
         return len(self.plan.topics) > count
 
-    def _add_new(self) -> None:
+    def _add_new_topics(self) -> None:
         """Create in the target the partitions and topics that have been added to the source."""
         planned = {known.name: known for known in self.plan.topics}
         for topic in self._source.topics():
             plan = planned.get(topic.name)
             if plan is not None and plan.id == topic.id and len(topic.partitions) > plan.partitions:
-                self._topics.grow(plan, len(topic.partitions))
-                self._notify(Problem(plan.name, f"it has {counted(plan.partitions, 'partition')}"))
+                self._topics.grow_topic(plan, len(topic.partitions))
+                self._notify(
+                    CopyProblem(plan.name, f"it has {pluralize(plan.partitions, 'partition')}")
+                )
             elif plan is None and not (self._request.topics or is_internal(topic)):
                 self._add_topic(topic)
 
     def _add_topic(self, topic: Topic) -> None:
         there = {known.name: known for known in self._target.topics()}
-        warnings: list[Problem] = []
+        warnings: list[CopyProblem] = []
         [plan], refusals = self._plan_topics([topic], there, warnings)
         self._refused_topics[topic.name] = refusals
         for problem in refusals:
-            self._notify(Problem(problem.subject, f"this new topic is not copied: {problem.text}"))
+            self._notify(
+                CopyProblem(problem.subject, f"this new topic is not copied: {problem.text}")
+            )
         if not refusals:
             unmasked = ", unmasked" if self._masks and not self._masks.has_masks(plan.name) else ""
-            self._topics.open(plan)
+            self._topics.prepare_topic(plan)
             self.plan.topics.append(plan)
             texts = (f"this new topic is copied, too{unmasked}", *plan.notes)
-            for each in (*(Problem(plan.name, text) for text in texts), *warnings):
+            for each in (*(CopyProblem(plan.name, text) for text in texts), *warnings):
                 self._notify(each)
 
-    def _complete(self) -> None:
+    def _finish_copy(self) -> None:
         """Copy up to the present ends, and do everything that comes after the records."""
         result, follows = self._result, self._request.follow
         if follows:
-            self._add_new()
-        with self._records(self.plan.topics) as records:
-            for _ in self._steps(records):
+            self._add_new_topics()
+        with self._record_copier(self.plan.topics) as records:
+            for _ in self._copy_in_steps(records):
                 if records.is_caught_up or (self._watcher.wants_end() and not follows):
                     break
             is_caught_up = records.is_caught_up
@@ -374,102 +406,106 @@ class Copy:
                 return
             result.differences += self._write_schemas()
             result.notes += self._schema_notes()
-            differences = records.compare(self._watcher.compared)
+            differences = records.compare(self._watcher.on_compare_progress)
             result.differences += map(
-                self._problem, (*records.stopped, *records.gaps, *differences)
+                self._to_problem, (*records.stopped, *records.missed_offsets, *differences)
             )
             self._report_transactions(records)
             self._write_groups(records)
         result.differences += [
-            Problem(f"group {group.name}", group.note)
+            CopyProblem(f"group {group.name}", group.note)
             for group in result.groups
             if group.is_missing
         ]
-        self._close_topics()
+        self._finalize_topics()
         self._write_acls()
         result.differences += [
             problem for some in self._refused_topics.values() for problem in some
         ]
         result.is_complete = True
 
-    def _report_transactions(self, records: RecordCopy) -> None:
+    def _report_transactions(self, records: RecordCopier) -> None:
         held_back = records.held_back
         others = {tp: at for tp, at in records.open_transactions.items() if tp not in held_back}
-        findings = transactions.findings(self._source, self._from, held_back, is_held_back=True)
-        self._result.differences += map(self._problem, findings)
-        findings = transactions.findings(self._source, self._from, others, is_held_back=False)
-        self._result.notes += map(self._problem, findings)
+        findings = transactions.describe_open_transactions(
+            self._source, self._from, held_back, is_held_back=True
+        )
+        self._result.differences += map(self._to_problem, findings)
+        findings = transactions.describe_open_transactions(
+            self._source, self._from, others, is_held_back=False
+        )
+        self._result.notes += map(self._to_problem, findings)
 
-    def _steps(self, records: RecordCopy) -> Iterator[None]:
+    def _copy_in_steps(self, records: RecordCopier) -> Iterator[None]:
         result = self._result
         before = result.records, result.bytes
         while True:
             now = records.step(STEP_MS)
             result.records, result.bytes = before[0] + now.records, before[1] + now.bytes
-            self._watcher.copied(
-                Progress(result.records, result.bytes, now.offsets_done, now.offsets_total)
+            self._watcher.on_copy_progress(
+                CopyProgress(result.records, result.bytes, now.offsets_done, now.offsets_total)
             )
-            for finding in (*records.stopped, *records.gaps):
-                self._notify(self._problem(finding))
+            for finding in (*records.stopped, *records.missed_offsets):
+                self._notify(self._to_problem(finding))
             yield
 
-    def _write_schemas(self) -> list[Problem]:
+    def _write_schemas(self) -> list[CopyProblem]:
         """Copy the schemas that are newer than the plan. Returns why that has failed."""
         try:
             if self._schemas is not None:
                 self._schemas.carry_out()
         except UsageError as error:
-            return [Problem("schemas", f"{error.what}: {error.why}")]
+            return [CopyProblem("schemas", f"{error.what}: {error.why}")]
         return []
 
-    def _schema_notes(self) -> list[Problem]:
+    def _schema_notes(self) -> list[CopyProblem]:
         notes = [] if self._schemas is None else self._schemas.later_notes()
-        return [Problem("schemas", text) for text in notes]
+        return [CopyProblem("schemas", text) for text in notes]
 
-    def _write_groups(self, records: RecordCopy) -> None:
+    def _write_groups(self, records: RecordCopier) -> None:
         if not self._request.is_partial:
             now = self._read_groups(self._notify)
-            self._result.groups = groups.write(self._target, records.translate, now)
+            self._result.groups = groups.write_group_offsets(self._target, records.translate, now)
 
-    def _close_topics(self) -> None:
+    def _finalize_topics(self) -> None:
         """Give the copied topics their final settings. A topic with differences stays without
         retention: the target may have the only copy of its records."""
         subjects = {problem.subject for problem in self._result.differences}
         for plan in self.plan.topics:
             if subjects.isdisjoint(f"{plan.name}-{index}" for index in range(plan.partitions)):
-                notes, difference = self._topics.close(plan)
-                self._result.notes += [Problem(plan.name, note) for note in notes]
+                notes, difference = self._topics.finalize_topic(plan)
+                self._result.notes += [CopyProblem(plan.name, note) for note in notes]
                 if difference:
                     hint = "create the topic in the target with these settings, and copy it again"
-                    self._result.differences.append(Problem(plan.name, difference, hint))
-            elif words := final_options(plan):
+                    self._result.differences.append(CopyProblem(plan.name, difference, hint))
+            elif words := final_alter_options(plan):
                 text = "it differs, so the target keeps it without retention and compaction"
-                hint = self._to.hint(f"topic alter {plan.name} {shlex.join(words)}")
+                hint = self._to.command_hint(f"topic alter {plan.name} {shlex.join(words)}")
                 hint = hint and f"if its old records may be deleted: {hint}"
-                self._result.notes.append(Problem(plan.name, text, hint))
+                self._result.notes.append(CopyProblem(plan.name, text, hint))
 
     def _write_acls(self) -> None:
         if self.plan.acls is not None:
             unwritten, self._acls = self._acls, []
-            for text in acls.write(self._target, unwritten):
-                if (problem := Problem("ACLs", text)) not in self._notified:
+            for text in acls.write_acls(self._target, unwritten):
+                if (problem := CopyProblem("ACLs", text)) not in self._notified:
                     self._result.differences.append(problem)
                     self._notify(problem)
 
-    def _problem(self, finding: Finding) -> Problem:
-        hint, command = finding.hint, self._to.hint(f"topic delete {finding.tp.topic}")
+    def _to_problem(self, finding: PartitionProblem) -> CopyProblem:
+        hint, command = finding.hint, self._to.command_hint(f"topic delete {finding.tp.topic}")
         if command and hint.endswith(DELETE_IT):
             hint = f"{hint}: {command}"
-        return Problem(str(finding.tp), finding.text, hint)
+        return CopyProblem(str(finding.tp), finding.text, hint)
 
-    def _notify(self, problem: Problem) -> None:
+    def _notify(self, problem: CopyProblem) -> None:
         if problem not in self._notified:
             self._notified.add(problem)
-            self._watcher.note(problem)
+            self._watcher.on_problem(problem)
 
 
 @contextlib.contextmanager
-def _explained(what: str) -> Iterator[None]:
+def _as_usage_error(what: str) -> Iterator[None]:
     try:
         yield
     except ApiError as error:

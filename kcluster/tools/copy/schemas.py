@@ -20,10 +20,16 @@ from typing import Any, Final
 
 import msgspec
 
-from kcluster.basics.model import counted, first_names, printable
+from kcluster.basics.model import join_first_names, pluralize, printable
 from kcluster.errors import UsageError
 from kcluster.registry import retries
-from kcluster.registry.client import Entry, Refused, RegistryClient, RequestFailed, subject_path
+from kcluster.registry.client import (
+    RegistryClient,
+    RegistryRefused,
+    RequestFailed,
+    SchemaEntry,
+    subject_path,
+)
 from kcluster.registry.errors import Code
 from kcluster.registry.formats.schema import InvalidSchema
 from kcluster.registry.records import Place
@@ -34,16 +40,17 @@ _RECORD_NAME: Final = re.compile(r"(?!\d)[\w.]+(?<!\.proto)")
 NAMED_MAX: Final = 8
 """A note names at most so many subjects."""
 
-_Listing = dict[str, dict[int, Entry]]
+_Listing = dict[str, dict[int, SchemaEntry]]
 """The response to `GET /schemas`, by subject and version."""
 
 
-class _Ended(Exception):
+class _CatchUpCancelled(Exception):
     """The caller of `catch_up` wants it to return."""
 
 
-class _Version(msgspec.Struct, frozen=True):
-    """The fields of the registry's response for a schema version that `Entry` does not have."""
+class _VersionDetails(msgspec.Struct, frozen=True):
+    """The fields of the registry's response for a schema version that `SchemaEntry` does not
+    have."""
 
     id: int
     metadata: dict[str, Any] | None = None
@@ -51,7 +58,7 @@ class _Version(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class _Subject:
+class _SubjectState:
     versions: frozenset[int]
     """The numbers of all versions, including the soft-deleted ones."""
     live: frozenset[int]
@@ -61,8 +68,8 @@ class _Subject:
 
 class SchemaCopy:
     """Copies schemas between two registries. The constructor only reads. It, `carry_out` and
-    `catch_up` raise UsageError, such as `Refused` and `Unreachable`. A call waits for one of
-    another thread to end."""
+    `catch_up` raise UsageError, such as `RegistryRefused` and `Unreachable`. A call waits for one
+    of another thread to end."""
 
     def __init__(
         self, source: RegistryClient, target: RegistryClient, topics: Sequence[str] | None
@@ -71,24 +78,24 @@ class SchemaCopy:
         self._source, self._target, self._topics = source, target, topics
         self._lock = threading.Lock()
         self._is_ended: Callable[[], bool] = lambda: False
-        self._entries: dict[Place, Entry] = {}
+        self._entries: dict[Place, SchemaEntry] = {}
         self._notes: dict[str, None] = {}
-        self._done: dict[str, _Subject] = {}
+        self._done: dict[str, _SubjectState] = {}
         """The subjects as the source had them when they were last copied."""
         self._names: list[str] = []
         """All subjects of the source's default context."""
         self._unread: list[str] = []
         """The notes of the last comparison that tell of schemas which the source did not give."""
-        self._compare(is_full=True)
+        self._compare_registries(is_full=True)
         self._note_other_subjects()
         self._planned = frozenset(self._notes)
 
-    def lines(self) -> list[str]:
+    def plan_lines(self) -> list[str]:
         """Return the lines about schemas for the plan of the copy."""
         if not self._wanted:
             return [*map(printable, self._notes)]
         count = sum(len(subject.versions) for subject in self._wanted.values())
-        line = f"{counted(count, 'version')} of {counted(len(self._wanted), 'subject')}"
+        line = f"{pluralize(count, 'version')} of {pluralize(len(self._wanted), 'subject')}"
         if there := count - len(self._missing):
             line += f", of which the target already has {there:,}"
         return [f"Schemas: {line}.", *map(printable, self._notes)]
@@ -102,42 +109,46 @@ class SchemaCopy:
         Raises UsageError for conflicts, before it writes anything."""
         with self._lock:
             self._is_ended = lambda: False
-            self._compare(is_full=True)
-            self._write()
+            self._compare_registries(is_full=True)
+            self._write_to_target()
 
     def catch_up(self, is_ended: Callable[[], bool] = lambda: False) -> None:
         """Copy the subjects that have got versions in the source. Changed levels and deletions may
         wait for `carry_out`. Once `is_ended` is true, this returns after the subject at hand, and
         without waiting for a retry; the next call does the rest."""
-        with self._lock, retries.ended_by(is_ended), contextlib.suppress(_Ended):
+        with (
+            self._lock,
+            retries.stop_retries_when(is_ended),
+            contextlib.suppress(_CatchUpCancelled),
+        ):
             self._is_ended = is_ended
             try:
-                self._compare(is_full=False)
-                self._write()
+                self._compare_registries(is_full=False)
+                self._write_to_target()
             except RequestFailed as failure:
                 if not (failure.is_temporary and is_ended()):
                     raise
 
-    def _check_end(self) -> None:
+    def _raise_if_cancelled(self) -> None:
         if self._is_ended():
-            raise _Ended
+            raise _CatchUpCancelled
 
     # --- reading the source
 
-    def _chosen(self) -> list[str]:
+    def _choose_subjects(self) -> list[str]:
         try:
-            names, _ = self._source.pages(list[str], "/subjects?deleted=true")
-        except Refused as refusal:
+            names, _ = self._source.fetch_all_pages(list[str], "/subjects?deleted=true")
+        except RegistryRefused as refusal:
             if refusal.status != 403:
                 raise
             self._note_unread(f"No schema is copied, since {refusal.what}: {refusal.why}")
             return []
         if any(name.startswith(":.") for name in names):
-            self._note("Subjects outside the default context are left out.")
+            self._add_note("Subjects outside the default context are left out.")
         self._names = names = [name for name in names if not name.startswith(":.")]
         if self._topics is None:
             if not names:
-                self._note("The registry of the source has no subject that this user may read.")
+                self._add_note("The registry of the source has no subject that this user may read.")
             return list(names)
         chosen, without = [], []
         for topic in self._topics:
@@ -150,13 +161,13 @@ class SchemaCopy:
             if set(own) <= {f"{topic}-key"}:
                 without.append(topic)
         if without and (records := list(filter(_RECORD_NAME.fullmatch, names))):
-            self._note(
+            self._add_note(
                 f"The values of {', '.join(without)} have no subject with the name of the topic, so"
                 " all subjects that are named after record types are copied."
             )
             return chosen + records
         if without:
-            self._note(f"The source has no subject for the values of {', '.join(without)}.")
+            self._add_note(f"The source has no subject for the values of {', '.join(without)}.")
         return chosen
 
     def _note_other_subjects(self) -> None:
@@ -164,25 +175,26 @@ class SchemaCopy:
         `TOPIC-key` or `TOPIC-value` can serve any topic."""
         rest = [name for name in self._names if name not in self._wanted and self._topics]
         if others := sorted(name for name in rest if not name.endswith(("-key", "-value"))):
-            self._note(
+            self._add_note(
                 f"These subjects are left out, since their names do not show that the topics use"
-                f" them: {first_names(others, NAMED_MAX)}. A copy that names no topics has them."
+                f" them: {join_first_names(others, NAMED_MAX)}. A copy that"
+                " names no topics has them."
             )
 
-    def _changed(self, *, is_full: bool) -> dict[str, _Subject]:
+    def _changed_subjects(self, *, is_full: bool) -> dict[str, _SubjectState]:
         """Return the chosen subjects and those to which they refer. Unless `is_full`, it leaves out
         those whose versions are copied already."""
-        subjects: dict[str, _Subject] = {}
-        names, seen = self._chosen(), set()
-        listing, is_whole = self._listing(self._source) if names else ({}, False)
+        subjects: dict[str, _SubjectState] = {}
+        names, seen = self._choose_subjects(), set()
+        listing, is_whole = self._list_schemas(self._source) if names else ({}, False)
         while names:
             if (name := names.pop()) in seen:
                 continue
-            self._check_end()
+            self._raise_if_cancelled()
             seen.add(name)
             listed = listing.get(name, {})
             if is_full or not self._is_copied(name, listed if is_whole else {}):
-                subjects[name] = self._read(name, listed)
+                subjects[name] = self._read_source_subject(name, listed)
             for number in (subjects.get(name) or self._done[name]).versions:
                 names += [
                     reference.subject for reference in self._entries[name, number].references or ()
@@ -190,13 +202,13 @@ class SchemaCopy:
         if empty := {name for name, subject in subjects.items() if not subject.versions}:
             # A subject may just have been deleted for good. Or a proxy responds with 404 for a `/`
             # in it.
-            for name in sorted(empty.intersection(self._chosen())):
+            for name in sorted(empty.intersection(self._choose_subjects())):
                 self._note_unread(f"{name} is left out, since the source shows no version of it.")
         for name in self._done.keys() - seen if not self._unread else ():
-            self._note(f"The source no longer shows {name}. The target keeps it.")
+            self._add_note(f"The source no longer shows {name}. The target keeps it.")
         return {name: subject for name, subject in subjects.items() if subject.versions}
 
-    def _is_copied(self, name: str, listed: dict[int, Entry]) -> bool:
+    def _is_copied(self, name: str, listed: dict[int, SchemaEntry]) -> bool:
         """Whether the source has no other versions of a subject than those that were copied. This
         takes one request, unless `listed` has exactly those versions."""
         if name not in self._done:
@@ -204,28 +216,32 @@ class SchemaCopy:
         ids = {number: self._entries[name, number].id for number in self._done[name].versions}
         if any(ids.get(number) != entry.id for number, entry in listed.items()):
             return False
-        return listed.keys() == ids.keys() or self._numbers(self._source, name) == ids.keys()
+        return (
+            listed.keys() == ids.keys() or self._version_numbers(self._source, name) == ids.keys()
+        )
 
-    def _read(self, name: str, listed: dict[int, Entry]) -> _Subject:
+    def _read_source_subject(self, name: str, listed: dict[int, SchemaEntry]) -> _SubjectState:
         """Read a subject of the source, and put its versions into `_entries`."""
-        subject, done = self._subject(self._source, name, listed), self._done.pop(name, None)
+        subject, done = self._fetch_subject(self._source, name, listed), self._done.pop(name, None)
         for number in sorted(done.versions - subject.versions) if done else ():
-            self._note(f"The source no longer has version {number} of {name}. The target keeps it.")
+            self._add_note(
+                f"The source no longer has version {number} of {name}. The target keeps it."
+            )
         for number in subject.versions:
-            self._check_end()
+            self._raise_if_cancelled()
             # A subject that was deleted for good uses its numbers again, with other ids.
             known, now = self._entries.get((name, number)), listed.get(number)
             if known is None or now is None or known.id != now.id:
-                self._entries[name, number] = self._entry(name, number)
+                self._entries[name, number] = self._fetch_version(name, number)
         return subject
 
-    def _listing(self, registry: RegistryClient) -> tuple[_Listing, bool]:
+    def _list_schemas(self, registry: RegistryClient) -> tuple[_Listing, bool]:
         """Return all schema versions that a registry lists, and whether the list is known to be
         complete."""
         try:
-            entries, is_whole = registry.pages(list[Entry], "/schemas?deleted=true")
+            entries, is_whole = registry.fetch_all_pages(list[SchemaEntry], "/schemas?deleted=true")
         except RequestFailed as failure:
-            if isinstance(failure, Refused) and failure.status == 429:
+            if isinstance(failure, RegistryRefused) and failure.status == 429:
                 raise  # Requests for each subject would make that worse.
             return {}, False  # Some registries lack this route, or fail on a long list.
         listing: _Listing = {}
@@ -233,75 +249,88 @@ class SchemaCopy:
             listing.setdefault(entry.subject or "", {})[entry.version or 0] = entry
         return listing, is_whole
 
-    def _entry(self, subject: str, number: int) -> Entry:
+    def _fetch_version(self, subject: str, number: int) -> SchemaEntry:
         path = f"{subject_path(subject)}/versions/{number}?deleted=true"
         response = self._source.request("GET", path)
         try:
-            entry, rest = msgspec.convert(response, Entry), msgspec.convert(response, _Version)
+            entry, rest = (
+                msgspec.convert(response, SchemaEntry),
+                msgspec.convert(response, _VersionDetails),
+            )
         except msgspec.ValidationError as error:
             what = f"{self._source.url} does not respond like a schema registry"
             raise UsageError(what, printable(str(error))) from None
         if any((rest.metadata or {}).values()) or any((rest.rules or {}).values()):
-            self._note(f"The metadata and the rules of {subject} are left out.")
+            self._add_note(f"The metadata and the rules of {subject} are left out.")
         return msgspec.structs.replace(entry, subject=subject, version=number)
 
-    def _subject(self, registry: RegistryClient, name: str, listed: Iterable[int] = ()) -> _Subject:
+    def _fetch_subject(
+        self, registry: RegistryClient, name: str, listed: Iterable[int] = ()
+    ) -> _SubjectState:
         """Fetch a subject's versions and compatibility level. `listed` has version numbers that the
         subject is known to have."""
-        versions = self._numbers(registry, name)
+        versions = self._version_numbers(registry, name)
         is_cut = bool(versions) and not versions.issuperset(listed)
         if is_cut:  # Confluent's registry has the setting `subject.version.search.default.limit`.
-            versions = self._numbers(registry, name, is_paged=True)
-        live = versions and self._numbers(registry, name, deleted=False, is_paged=is_cut)
+            versions = self._version_numbers(registry, name, is_paged=True)
+        live = versions and self._version_numbers(registry, name, deleted=False, is_paged=is_cut)
         # A version can be added between the two requests.
-        return _Subject(versions | live, live, self._setting(registry, "config", name))
+        return _SubjectState(versions | live, live, self._read_setting(registry, "config", name))
 
-    def _numbers(
+    def _version_numbers(
         self, registry: RegistryClient, name: str, *, deleted: bool = True, is_paged: bool = False
     ) -> frozenset[int]:
         path = f"{subject_path(name)}/versions?deleted={str(deleted).lower()}"
-        numbers = registry.find(list[int], "GET", path) or []
-        return frozenset(registry.pages(list[int], path)[0] if numbers and is_paged else numbers)
+        numbers = registry.request_or_none(list[int], "GET", path) or []
+        return frozenset(
+            registry.fetch_all_pages(list[int], path)[0] if numbers and is_paged else numbers
+        )
 
-    def _setting(self, registry: RegistryClient, route: str, subject: str | None) -> str | None:
+    def _read_setting(
+        self, registry: RegistryClient, route: str, subject: str | None
+    ) -> str | None:
         """Return a subject's own compatibility level (route "config") or mode (route "mode"), or
         the registry's if `subject` is None. The result is empty if this user may not read it."""
         try:
-            found = registry.find(dict[str, Any], "GET", subject_path(subject, route)) or {}
-        except Refused as refusal:
+            found = (
+                registry.request_or_none(dict[str, Any], "GET", subject_path(subject, route)) or {}
+            )
+        except RegistryRefused as refusal:
             if refusal.status != 403:
                 raise
-            self._note(f"{registry.url} does not let this user read some settings in /{route}.")
+            self._add_note(f"{registry.url} does not let this user read some settings in /{route}.")
             return ""
         return found.get("mode" if route == "mode" else "compatibilityLevel")
 
-    def _note(self, text: str) -> None:
+    def _add_note(self, text: str) -> None:
         self._notes[text] = None
 
     def _note_unread(self, text: str) -> None:
-        self._note(text)
+        self._add_note(text)
         self._unread.append(text)
 
     # --- comparing
 
-    def _compare(self, *, is_full: bool) -> None:
+    def _compare_registries(self, *, is_full: bool) -> None:
         target = self._target
         self._unread = []
-        self._wanted = wanted = self._changed(is_full=is_full)
-        self._there = self._listing(target)[0] if wanted else {}
-        self._found: dict[str, _Subject] = {}
+        self._wanted = wanted = self._changed_subjects(is_full=is_full)
+        self._there = self._list_schemas(target)[0] if wanted else {}
+        self._found: dict[str, _SubjectState] = {}
         self._modes: dict[str, str | None] = {}
         for name in wanted:
-            self._check_end()
-            self._found[name] = self._subject(target, name, self._there.get(name, ()))
-            self._modes[name] = self._setting(target, "mode", name)
-        self._ordered = self._references_first()
+            self._raise_if_cancelled()
+            self._found[name] = self._fetch_subject(target, name, self._there.get(name, ()))
+            self._modes[name] = self._read_setting(target, "mode", name)
+        self._ordered = self._sort_by_references()
         self._missing = [place for place in self._ordered if self._is_missing(place)]
         self._levels = self._levels_to_set() if wanted else {}
         for name, mode in self._modes.items():
             if mode == "IMPORT":
-                self._note(f"The target has {name} in the mode IMPORT. The copy ends that mode.")
-        self.conflicts = [printable(text) for text in dict.fromkeys(self._conflicts())]
+                self._add_note(
+                    f"The target has {name} in the mode IMPORT. The copy ends that mode."
+                )
+        self.conflicts = [printable(text) for text in dict.fromkeys(self._find_conflicts())]
         """Why the target cannot take the schemas with their ids. Then nothing is written."""
 
     def _is_missing(self, place: Place) -> bool:
@@ -314,7 +343,7 @@ class SchemaCopy:
     def _levels_to_set(self) -> dict[str, str]:
         """Return the compatibility level to set for each subject. The target's global level stays
         as it is, because it also applies to other subjects."""
-        ours, theirs = (self._setting(x, "config", None) for x in (self._source, self._target))
+        ours, theirs = (self._read_setting(x, "config", None) for x in (self._source, self._target))
         levels = {}
         for name, subject in self._wanted.items():
             level, there = subject.level, self._found[name].level
@@ -324,7 +353,7 @@ class SchemaCopy:
                 levels[name] = level
         return levels
 
-    def _references_first(self) -> list[Place]:
+    def _sort_by_references(self) -> list[Place]:
         places = [
             (name, number) for name, subject in self._wanted.items() for number in subject.versions
         ]
@@ -338,24 +367,28 @@ class SchemaCopy:
             subject, _ = error.args[1][0]
             raise UsageError(printable(f"the references of {subject} form a circle")) from None
 
-    def _conflicts(self) -> list[str]:
+    def _find_conflicts(self) -> list[str]:
         target, texts = self._target, []
         if not self._ordered:
             return []
-        shared_mode = self._setting(target, "mode", None)
+        shared_mode = self._read_setting(target, "mode", None)
         for name in {name for name, _ in self._missing} | set(self._levels):
             if (mode := self._modes[name] or shared_mode or "").startswith("READONLY"):
                 texts.append(f"The target has {name} in the mode {mode}.")
         ids = {entry.id for entry in self._entries.values()}
         listed = [entry for versions in self._there.values() for entry in versions.values()]
-        other_ids = {_content(entry): entry.id for entry in listed if entry.id not in ids}
+        other_ids = {_schema_content(entry): entry.id for entry in listed if entry.id not in ids}
         for name, number in self._ordered:
-            self._check_end()
+            self._raise_if_cancelled()
             ours, where = self._entries[name, number], f"version {number} of {name}"
             there = self._there.get(name, {}).get(number)
             is_listed = there is not None and there.id == ours.id
-            theirs = there if is_listed else target.find(Entry, "GET", f"/schemas/ids/{ours.id}")
-            if theirs and not self._is_same(ours, theirs):
+            theirs = (
+                there
+                if is_listed
+                else target.request_or_none(SchemaEntry, "GET", f"/schemas/ids/{ours.id}")
+            )
+            if theirs and not self._is_same_schema(ours, theirs):
                 texts.append(
                     f"The id {ours.id} of {where} belongs to another schema in the target."
                 )
@@ -363,7 +396,7 @@ class SchemaCopy:
             if number in self._found[name].versions:
                 id = (there or target.version(name, number, deleted=True)).id
             else:  # Some registries refuse a second id for a schema (schema-registry#1748).
-                id = ours.id if theirs else other_ids.get(_content(ours), ours.id)
+                id = ours.id if theirs else other_ids.get(_schema_content(ours), ours.id)
             if id != ours.id:
                 texts.append(f"The source has the id {ours.id} for {where}, the target has {id}.")
             for ref in ours.references or ():
@@ -374,20 +407,23 @@ class SchemaCopy:
                     )
         return texts
 
-    def _is_same(self, ours: Entry, theirs: Entry) -> bool:
-        if _content(ours) == _content(theirs):
+    def _is_same_schema(self, ours: SchemaEntry, theirs: SchemaEntry) -> bool:
+        if _schema_content(ours) == _schema_content(theirs):
             return True
         if (ours.type, set(ours.references or ())) != (theirs.type, set(theirs.references or ())):
             return False
         try:  # Each registry formats the text in its own way.
-            one, other = self._source.parsed(ours)[0], self._target.parsed(theirs)[0]
+            one, other = (
+                self._source.parse_with_references(ours)[0],
+                self._target.parse_with_references(theirs)[0],
+            )
         except InvalidSchema:
             return False
         return one.text == other.text or one.normalized() == other.normalized()
 
     # --- writing
 
-    def _write(self) -> None:
+    def _write_to_target(self) -> None:
         if self.conflicts:
             why = "\n".join(self.conflicts[:20])
             raise UsageError("the schemas cannot be copied with their ids", why)
@@ -395,10 +431,10 @@ class SchemaCopy:
         # A version cannot be deleted while a live one refers to it.
         for subject, number in reversed(self._ordered):
             if number in self._found[subject].live and number not in self._wanted[subject].live:
-                self._check_end()
-                self._delete(subject, number)
+                self._raise_if_cancelled()
+                self._soft_delete_version(subject, number)
         for subject, level in self._levels.items():
-            self._check_end()
+            self._raise_if_cancelled()
             self._target.request("PUT", subject_path(subject, "config"), {"compatibility": level})
         self._done |= self._wanted
         if unplanned := [text for text in self._unread if text not in self._planned]:
@@ -410,32 +446,32 @@ class SchemaCopy:
         with contextlib.ExitStack() as modes:
             for subject, mode in self._modes.items():
                 if mode == "IMPORT" or subject in importing:
-                    self._check_end()
+                    self._raise_if_cancelled()
                     modes.callback(self._end_import, subject, mode)
                 if subject in importing:
                     self._begin_import(subject)
             for place in self._missing:
-                self._check_end()
-                self._import(self._entries[place])
+                self._raise_if_cancelled()
+                self._import_version(self._entries[place])
         # A registry may respond with the id of a schema that it has, and add no version.
         for subject in importing:
-            self._check_end()
-            self._found[subject] = self._subject(
+            self._raise_if_cancelled()
+            self._found[subject] = self._fetch_subject(
                 self._target, subject, self._wanted[subject].versions
             )
         for subject, number in filter(self._is_missing, self._missing):
             what = printable(f"version {number} of {subject} cannot be copied")
             raise UsageError(what, "the target has accepted it, but does not list this version")
 
-    def _delete(self, subject: str, number: int) -> None:
+    def _soft_delete_version(self, subject: str, number: int) -> None:
         path = f"{subject_path(subject)}/versions/{number}"
         try:
             # The first attempt of a request that was repeated may have deleted it.
-            _unless(self._target, "DELETE", path, None, Code.VERSION_SOFT_DELETED)
-        except Refused as refusal:
+            _request_ignoring(self._target, "DELETE", path, None, Code.VERSION_SOFT_DELETED)
+        except RegistryRefused as refusal:
             if refusal.code != Code.STILL_REFERENCED:
                 raise
-            self._note(
+            self._add_note(
                 f"Version {number} of {subject} is not deleted in the target, since a schema there"
                 " refers to it."
             )
@@ -443,37 +479,41 @@ class SchemaCopy:
     def _begin_import(self, subject: str) -> None:
         # Redpanda before 25.3 lacks the mode, and takes ids without it (redpanda#9691).
         path = f"{subject_path(subject, 'mode')}?force=true"
-        _unless(self._target, "PUT", path, {"mode": "IMPORT"}, Code.INVALID_MODE, 404, 405)
+        _request_ignoring(
+            self._target, "PUT", path, {"mode": "IMPORT"}, Code.INVALID_MODE, 404, 405
+        )
 
     def _end_import(self, subject: str, earlier: str | None) -> None:
         """Restore the subject's earlier mode. If that was IMPORT, a killed copy left it so, and the
         mode is removed."""
         path = subject_path(subject, "mode")
         if not earlier or earlier == "IMPORT":
-            _unless(self._target, "DELETE", path, None, 404, 405)
+            _request_ignoring(self._target, "DELETE", path, None, 404, 405)
         else:
             self._target.request("PUT", path, {"mode": earlier})
 
-    def _import(self, entry: Entry) -> None:
+    def _import_version(self, entry: SchemaEntry) -> None:
         assert entry.subject is not None
         what = printable(f"version {entry.version} of {entry.subject} cannot be copied")
         path = f"{subject_path(entry.subject)}/versions"
         try:
-            id = self._target.ask(_Version, "POST", path, entry).id
-        except Refused as refusal:
+            id = self._target.request_as(_VersionDetails, "POST", path, entry).id
+        except RegistryRefused as refusal:
             raise UsageError(what, f"{refusal.what}: {refusal.why}", refusal.hint) from None
         if id != entry.id:
             raise UsageError(what, f"the target has given it the id {id} instead of {entry.id}")
 
 
-def _content(entry: Entry) -> Entry:
-    return Entry(entry.schema, entry.type, entry.references or None)
+def _schema_content(entry: SchemaEntry) -> SchemaEntry:
+    return SchemaEntry(entry.schema, entry.type, entry.references or None)
 
 
-def _unless(registry: RegistryClient, method: str, path: str, body: object, *harmless: int) -> None:
+def _request_ignoring(
+    registry: RegistryClient, method: str, path: str, body: object, *harmless: int
+) -> None:
     """Send a request, and ignore a refusal with one of these codes or HTTP statuses."""
     try:
         registry.request(method, path, body)
-    except Refused as refusal:
+    except RegistryRefused as refusal:
         if refusal.code not in harmless and refusal.status not in harmless:
             raise

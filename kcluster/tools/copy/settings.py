@@ -62,7 +62,7 @@ OF_BROKERS: Final = frozenset(
 """These name brokers of the source, so they are never copied."""
 
 
-def final(source: Sequence[Config], defaults: Mapping[str, str], given: Values) -> Values:
+def final_settings(source: Sequence[Config], defaults: Mapping[str, str], given: Values) -> Values:
     """Return the settings that a topic has after the copy. `defaults` are those of the target, as
     far as they are known, and `given` those of the user."""
     return {
@@ -70,47 +70,50 @@ def final(source: Sequence[Config], defaults: Mapping[str, str], given: Values) 
         for config in source
         if config.value is not None and config.name not in OF_BROKERS
         if config.source == "topic"
-        or (config.name in EFFECTIVE and config.value != _value(defaults, config.name))
+        or (config.name in EFFECTIVE and config.value != _target_value(defaults, config.name))
     } | given
 
 
-def during(last: Values, present: Mapping[str, str], given: Values) -> Values:
-    """Return the settings that a topic has while it is copied. `last` is the result of `final`, and
-    `present` has the values that the topic has in the target, or would have by default."""
+def settings_during_copy(last: Values, present: Mapping[str, str], given: Values) -> Values:
+    """Return the settings that a topic has while it is copied. `last` is the result of
+    `final_settings`, and `present` has the values that the topic has in the target, or would have
+    by default."""
     values = {name: value for name, value in last.items() if name not in OPEN}
     # Old records may be larger than the source allows today.
-    if MAX_BYTES not in given and number(values, MAX_BYTES) < number(present, MAX_BYTES):
+    if MAX_BYTES not in given and int_setting(values, MAX_BYTES) < int_setting(present, MAX_BYTES):
         values.pop(MAX_BYTES, None)
-    return values | {name: value for name, value in OPEN.items() if _value(present, name) != value}
+    return values | {
+        name: value for name, value in OPEN.items() if _target_value(present, name) != value
+    }
 
 
-def _value(values: Mapping[str, str], name: str) -> str | None:
+def _target_value(values: Mapping[str, str], name: str) -> str | None:
     """The value of a setting in the target. A limit that its version of Kafka lacks is no limit."""
     is_lacking = name in TIMESTAMP_LIMITS and not values.keys().isdisjoint(TIMESTAMP_LIMITS)
     return values.get(name, UNLIMITED if is_lacking else None)
 
 
-def unprotected(wanted: Mapping[str, str], actual: Mapping[str, str]) -> list[str]:
+def risky_differences(wanted: Mapping[str, str], actual: Mapping[str, str]) -> list[str]:
     """Return the names of the cleanup settings in which `actual` differs from `wanted` so that the
     topic may lose records."""
     wanted = CLEANUP_DEFAULTS | {**actual, **wanted}
     actual = CLEANUP_DEFAULTS | {**actual}
-    limits = [*RETENTION] if deletes(wanted) else []
-    if "compact" in policies(wanted):
+    limits = [*RETENTION] if has_delete_policy(wanted) else []
+    if "compact" in cleanup_policies(wanted):
         limits += ["min.compaction.lag.ms", "delete.retention.ms"]
-    names = [POLICY] if policies(wanted) != policies(actual) else []
+    names = [POLICY] if cleanup_policies(wanted) != cleanup_policies(actual) else []
     for name in limits:
-        ours, theirs = number(wanted, name), number(actual, name)
+        ours, theirs = int_setting(wanted, name), int_setting(actual, name)
         if theirs >= 0 and not 0 <= ours <= theirs:
             names.append(name)
     return names
 
 
-def policies(values: Mapping[str, str]) -> set[str]:
+def cleanup_policies(values: Mapping[str, str]) -> set[str]:
     return {policy.strip() for policy in values.get(POLICY, "delete").split(",")}
 
 
-def number(values: Mapping[str, str], name: str) -> int:
+def int_setting(values: Mapping[str, str], name: str) -> int:
     """The value of a setting that is a count, a size or a time; -1 if there is none."""
     text = values.get(name, "")
     return int(text) if text.isdecimal() else -1
@@ -118,8 +121,8 @@ def number(values: Mapping[str, str], name: str) -> int:
 
 def retention_ms(values: Mapping[str, str]) -> int:
     """The age at which a topic with these settings deletes records; -1 if it never does."""
-    return number(values, "retention.ms") if deletes(values) else -1
+    return int_setting(values, "retention.ms") if has_delete_policy(values) else -1
 
 
-def deletes(values: Mapping[str, str]) -> bool:
-    return "delete" in policies(values)
+def has_delete_policy(values: Mapping[str, str]) -> bool:
+    return "delete" in cleanup_policies(values)

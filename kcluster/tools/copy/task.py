@@ -10,7 +10,7 @@ from kcluster.wire.records.batches import Record
 
 
 @dataclass(frozen=True, slots=True)
-class Selection:
+class RecordSelection:
     """Which records of a topic are copied. Without any value, all committed ones."""
 
     last: int | None = None
@@ -23,11 +23,11 @@ class Selection:
 
 
 @dataclass(frozen=True, slots=True)
-class TopicTask:
+class TopicCopyTask:
     """Says which records to copy of a topic that exists in both clusters, and how to mask them."""
 
     name: str
-    selection: Selection = Selection()
+    selection: RecordSelection = RecordSelection()
     change: Callable[[Record], Record] | None = None
     """Masks a record, the same way each time. Raises UsageError, which names the offset."""
     label: str = ""
@@ -36,7 +36,7 @@ class TopicTask:
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
+class CopyProgress:
     records: int
     bytes: int
     """`records` and `bytes` count what the target has acknowledged in this run."""
@@ -46,7 +46,7 @@ class Progress:
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class PartitionProblem:
     """A difference between both sides, or a reason why a partition was not copied to its end."""
 
     tp: TopicPartition

@@ -13,14 +13,14 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from kcluster.basics.model import TopicPartition, counted, time_text
+from kcluster.basics.model import TopicPartition, format_duration, pluralize
 from kcluster.client.admin import Admin
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import Operation, Pause
 from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
 from kcluster.tools.copy import settings
-from kcluster.tools.copy.request import Request
+from kcluster.tools.copy.request import CopyRequest
 from kcluster.tools.copy.settings import MIN_ISR, POLICY, RETENTION, Values
 
 PROBE: Final = "kcluster-copy-defaults"
@@ -68,7 +68,7 @@ def is_internal(topic: Topic) -> bool:
     return topic.is_internal or is_marked or name == "_schemas"
 
 
-def final_options(plan: TopicPlan) -> list[str]:
+def final_alter_options(plan: TopicPlan) -> list[str]:
     """Return the options of `kcluster topic alter` that give a topic its final cleanup and
     timestamp settings."""
     late = [f"{name}={value}" for name, value in plan.settings.items() if name in settings.OPEN]
@@ -76,12 +76,12 @@ def final_options(plan: TopicPlan) -> list[str]:
     return [word for pair in words for word in pair]
 
 
-class Topics:
-    def __init__(self, source: Admin, target: Admin, request: Request) -> None:
+class TargetTopics:
+    def __init__(self, source: Admin, target: Admin, request: CopyRequest) -> None:
         self._source, self._target, self._request = source, target, request
         self._brokers = len(target.ids())
 
-    def plan(self, topic: Topic, there: Topic | None) -> TopicPlan:
+    def plan_topic(self, topic: Topic, there: Topic | None) -> TopicPlan:
         """Plan the copy of a source topic. `there` is the topic with the same name in the target,
         if it exists."""
         count, before = len(topic.partitions), len(there.partitions) if there else 0
@@ -90,7 +90,8 @@ class Topics:
         )
         if before > count:
             plan.refusal = (
-                f"it has {counted(before, 'partition')} in the target and {count:,} in the source,"
+                f"it has {pluralize(before, 'partition')} in the target"
+                f" and {count:,} in the source,"
                 " so programs would write a key to another partition than its copied records"
             )
         elif 0 < before < count:
@@ -99,7 +100,7 @@ class Topics:
             defaults = self._defaults if there else self._plan_replicas(plan, topic)
         except ApiError as error:
             _raise_if_temporary(error)
-            plan.refusal = f"the target does not create it: {_reason(error)}"
+            plan.refusal = f"the target does not create it: {_error_text(error)}"
             return plan
         self._plan_records(plan, self._plan_settings(plan, defaults))
         return plan
@@ -109,7 +110,10 @@ class Topics:
         wanted = self._request.replicas or topic.replication_factor
         plan.replicas = min(wanted, self._brokers)
         if plan.replicas < wanted:
-            replicas, brokers = counted(plan.replicas, "replica"), counted(self._brokers, "broker")
+            replicas, brokers = (
+                pluralize(plan.replicas, "replica"),
+                pluralize(self._brokers, "broker"),
+            )
             plan.notes.append(f"{replicas} in place of {wanted}, since the target has {brokers}")
         elif plan.replicas == 1 < self._brokers and not self._request.replicas:
             more = min(3, self._brokers)
@@ -119,10 +123,10 @@ class Topics:
         except ApiError as error:
             if error.code not in (ErrorCode.POLICY_VIOLATION, ErrorCode.INVALID_REPLICATION_FACTOR):
                 raise
-            refused, plan.replicas = counted(plan.replicas, "replica"), -1
+            refused, plan.replicas = pluralize(plan.replicas, "replica"), -1
             result = self._validate_new(plan, {})
             plan.replicas = result.replication_factor
-            plan.notes.append(f"the target refuses {refused}, and chooses: {_reason(error)}")
+            plan.notes.append(f"the target refuses {refused}, and chooses: {_error_text(error)}")
             return result.configs or {}
 
     @functools.cached_property
@@ -136,19 +140,19 @@ class Topics:
 
     def _plan_settings(self, plan: TopicPlan, defaults: Values) -> Values:
         """Choose the settings. Returns the values that are in effect after the copy."""
-        given, source = dict(self._request.config), _configs(self._source, plan.name)
-        there = _configs(self._target, plan.name) if plan.partitions_before else None
+        given, source = dict(self._request.config), _read_configs(self._source, plan.name)
+        there = _read_configs(self._target, plan.name) if plan.partitions_before else None
         present = defaults | {config.name: config.value or "" for config in there or ()}
         own = {config.name for config in there or () if config.source == "topic"}
         # A value that the topic has in the target hides the default, unless it is ours.
         hidden = {name for name in own if present[name] != settings.OPEN.get(name)}
-        last = settings.final(source or (), defaults | dict.fromkeys(hidden, ""), given)
-        least = settings.number(present | last, MIN_ISR)
+        last = settings.final_settings(source or (), defaults | dict.fromkeys(hidden, ""), given)
+        least = settings.int_setting(present | last, MIN_ISR)
         if least > plan.replicas > 0:
             last[MIN_ISR] = str(plan.replicas)
-            replicas = counted(plan.replicas, "replica")
+            replicas = pluralize(plan.replicas, "replica")
             plan.notes.append(f"{MIN_ISR} is lowered from {least}, since the topic has {replicas}")
-        first = settings.during(last, present, given)
+        first = settings.settings_during_copy(last, present, given)
         if source is None and plan.partitions_before:
             first = {name: value for name, value in first.items() if name not in settings.OPEN}
             plan.notes.append("this user may not read its settings, so the target keeps its own")
@@ -158,8 +162,8 @@ class Topics:
                 " defaults otherwise; -X KEY=VALUE gives settings"
             )
         first = {name: value for name, value in first.items() if value != present.get(name)}
-        plan.settings_during = self._accepted(plan, first)
-        plan.settings = self._accepted(plan, last)
+        plan.settings_during = self._accepted_settings(plan, first)
+        plan.settings = self._accepted_settings(plan, last)
         refused = {name: value for name, value in last.items() if name not in plan.settings}
         if limited := [x for x in RETENTION if x in first and x not in plan.settings_during]:
             # The target cannot keep all records, so from the start it cleans up as the source does.
@@ -175,9 +179,11 @@ class Topics:
         reset = {name: defaults.get(name, UNKNOWN) for name in plan.settings_reset}
         after = during | reset | plan.settings
         known = {name: value for name, value in after.items() if value != UNKNOWN}
-        if names := [name for name in settings.unprotected(refused, known) if name in refused]:
+        if names := [
+            name for name in settings.risky_differences(refused, known) if name in refused
+        ]:
             plan.settings_unprotected = {name: refused[name] for name in names}
-            plan.notes.append(_unprotected(plan.settings_unprotected, "refuses"))
+            plan.notes.append(_data_loss_warning(plan.settings_unprotected, "refuses"))
             after |= {name: during[name] for name in (POLICY, *RETENTION) if name in during}
         plan.notes += [
             f"{name} changes from {present[name]} to {after[name]} in the target"
@@ -187,18 +193,18 @@ class Topics:
         plan.notes = list(dict.fromkeys(plan.notes))
         return after
 
-    def _accepted(self, plan: TopicPlan, values: Values) -> Values:
+    def _accepted_settings(self, plan: TopicPlan, values: Values) -> Values:
         """Return the settings that the target allows. The plan gets a note about the others."""
         validate = self._validate_change if plan.partitions_before else self._validate_new
         # Kafka counts the partitions of a validation towards its quota, too (KIP-599).
         small = msgspec.structs.replace(plan, partitions=1)
-        refused = _refused(values, lambda some: validate(small, some))
+        refused = _try_settings(values, lambda some: validate(small, some))
         for name, error in refused.items():
             text = f"the target refuses {name}={values[name]}"
             if name in self._request.config and self._request.config[name] == values[name]:
-                plan.refusal = f"{text}, which -X gives: {_reason(error)}"
+                plan.refusal = f"{text}, which -X gives: {_error_text(error)}"
             else:
-                plan.notes.append(f"{text}, so it is left out: {_reason(error)}")
+                plan.notes.append(f"{text}, so it is left out: {_error_text(error)}")
         return {name: value for name, value in sorted(values.items()) if name not in refused}
 
     def _plan_records(self, plan: TopicPlan, values: Values) -> None:
@@ -206,27 +212,34 @@ class Topics:
         partitions = [TopicPartition(plan.name, index) for index in range(plan.partitions)]
         ends = self._source.offsets(partitions)
 
-        def since(at: int) -> int:
+        def count_offsets_since(at: int) -> int:
             found = self._source.offsets(partitions, at).items()
             return sum(max(0, ends[tp].offset - x.offset) for tp, x in found if x.offset >= 0)
 
         chosen, age_ms = self._request.selection, settings.retention_ms(values)
-        plan.offsets = since(ops.EARLIEST)
+        plan.offsets = count_offsets_since(ops.EARLIEST)
         if age_ms < 0 or not plan.offsets:
             return
         try:
-            selected = plan.offsets if chosen.since_ms is None else since(max(0, chosen.since_ms))
+            selected = (
+                plan.offsets
+                if chosen.since_ms is None
+                else count_offsets_since(max(0, chosen.since_ms))
+            )
             selected = min(selected, chosen.last or selected)
-            old = selected - since(max(0, int(time.time() * 1000) - age_ms))
+            old = selected - count_offsets_since(max(0, int(time.time() * 1000) - age_ms))
         except ApiError as error:
             if error.code is not ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT:
                 raise
             plan.notes.append("its message format is that of Kafka before 0.11, and is not copied")
             return
-        retention, keep = f"the retention of {time_text(age_ms)}", "-X retention.ms=-1 keeps them"
+        retention, keep = (
+            f"the retention of {format_duration(age_ms)}",
+            "-X retention.ms=-1 keeps them",
+        )
         if old > 0:
             plan.notes.append(
-                f"up to {counted(old, 'record')} will be deleted right after the copy, as older"
+                f"up to {pluralize(old, 'record')} will be deleted right after the copy, as older"
                 f" than {retention}; {keep}"
             )
         elif self._request.is_partial:
@@ -241,7 +254,7 @@ class Topics:
 
     # --- writing
 
-    def open(self, plan: TopicPlan) -> None:
+    def prepare_topic(self, plan: TopicPlan) -> None:
         """Create or alter the target's topic so that it accepts and keeps all records."""
         if not plan.partitions_before:
             self._target.create_topic(
@@ -253,14 +266,14 @@ class Topics:
             self._target.add_partitions(plan.name, plan.partitions)
         self._target.do(_wait_for_leaders(plan))
 
-    def grow(self, plan: TopicPlan, count: int) -> None:
+    def grow_topic(self, plan: TopicPlan, count: int) -> None:
         """Add partitions to the target's topic until it has `count`, as in the source."""
         if len(self._target.topics([plan.name])[0].partitions) < count:
             self._target.add_partitions(plan.name, count)
         plan.partitions = count
         self._target.do(_wait_for_leaders(plan))
 
-    def close(self, plan: TopicPlan) -> tuple[list[str], str]:
+    def finalize_topic(self, plan: TopicPlan) -> tuple[list[str], str]:
         """Give a topic its final settings, and retention only when it has all that protects its
         records. Returns a sentence for each setting that is refused, and why the topic has not got
         its cleanup, if it has not."""
@@ -272,25 +285,27 @@ class Topics:
         values: dict[str, str | None] = {**dict.fromkeys(plan.settings_reset), **plan.settings}
         policy = {name: values.pop(name) for name in [POLICY] if name in values}
         retention = {name: values.pop(name) for name in RETENTION if name in values}
-        refused = _refused(values, alter)
-        lacking = plan.settings_unprotected or self._lacking(plan, [*values], refused)
+        refused = _try_settings(values, alter)
+        lacking = plan.settings_unprotected or self._ineffective_settings(plan, [*values], refused)
         if not lacking:
             if "," in plan.settings.get(POLICY, ""):
                 # Confluent Cloud changes from delete to both policies only by way of compact.
-                _refused({POLICY: "compact"}, alter)
-            refused |= _refused(policy, alter)
-            lacking = self._lacking(plan, [*policy], refused)
+                _try_settings({POLICY: "compact"}, alter)
+            refused |= _try_settings(policy, alter)
+            lacking = self._ineffective_settings(plan, [*policy], refused)
         if not lacking:
-            refused |= _refused(retention, alter)
-            lacking = self._lacking(plan, [*retention], refused)
+            refused |= _try_settings(retention, alter)
+            lacking = self._ineffective_settings(plan, [*retention], refused)
         values |= policy | retention
         notes = [
-            f"the target refuses {name}={values[name] or UNKNOWN}: {_reason(error)}"
+            f"the target refuses {name}={values[name] or UNKNOWN}: {_error_text(error)}"
             for name, error in refused.items()
         ]
-        return notes, _unprotected(lacking, "has not taken") if lacking else ""
+        return notes, _data_loss_warning(lacking, "has not taken") if lacking else ""
 
-    def _lacking(self, plan: TopicPlan, names: list[str], refused: Container[str]) -> Values:
+    def _ineffective_settings(
+        self, plan: TopicPlan, names: list[str], refused: Container[str]
+    ) -> Values:
         """Return those of these final settings that protect records and are not in effect. A
         service may also accept a setting and ignore it, so the settings are read again."""
         final = dict(plan.settings)
@@ -299,14 +314,14 @@ class Topics:
         wanted = {name: final[name] for name in names if name in final}
         lacking = {x: wanted[x] for x in wanted if x in settings.CLEANUP_DEFAULTS and x in refused}
 
-        def shown() -> Operation[None]:
+        def wait_until_visible() -> Operation[None]:
             nonlocal lacking
             while True:
                 actual = {
                     config.name: config.value or ""
                     for config in (yield from ops.configs(plan.name))
                 }
-                names = settings.unprotected(final, actual)
+                names = settings.risky_differences(final, actual)
                 lacking = {name: wanted[name] for name in names if name in wanted}
                 if all(name in refused for name in lacking):
                     return
@@ -314,14 +329,14 @@ class Topics:
 
         if not wanted.keys().isdisjoint(settings.CLEANUP_DEFAULTS):
             try:
-                self._target.do(shown(), SHOWN_MS)
+                self._target.do(wait_until_visible(), SHOWN_MS)
             except ApiError as error:
                 if not lacking:
                     _raise_if_temporary(error)
         return lacking
 
 
-def _unprotected(values: Values, verb: str) -> str:
+def _data_loss_warning(values: Values, verb: str) -> str:
     listed = " ".join(f"{name}={value}" for name, value in values.items())
     return (
         f"the target {verb} {listed}, and may lose records without that; the copy switches on no"
@@ -336,7 +351,7 @@ def _raise_if_temporary(error: ApiError) -> None:
         raise error
 
 
-def _refused(
+def _try_settings(
     values: Mapping[str, V], attempt: Callable[[dict[str, V]], object]
 ) -> dict[str, ApiError]:
     """Try settings together, and if that fails, one by one. Returns why each one is refused.
@@ -368,7 +383,7 @@ def _wait_for_leaders(plan: TopicPlan) -> Operation[None]:
         yield Pause(why=f"not all partitions of {plan.name} have a leader in the target")
 
 
-def _configs(admin: Admin, topic: str) -> list[Config] | None:
+def _read_configs(admin: Admin, topic: str) -> list[Config] | None:
     """The settings of a topic; None if this user may not read them."""
     try:
         return admin.configs(topic)
@@ -377,5 +392,5 @@ def _configs(admin: Admin, topic: str) -> list[Config] | None:
         return None
 
 
-def _reason(error: ApiError) -> str:
+def _error_text(error: ApiError) -> str:
     return str(error).rstrip(".")

@@ -6,21 +6,25 @@ import contextlib
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from kcluster.basics.command_hints import quoted
+from kcluster.basics.command_hints import shell_quote
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin
 from kcluster.client_core.transaction_operations import open_transactions
 from kcluster.errors import ApiError
-from kcluster.tools.copy.request import Side
-from kcluster.tools.copy.task import Finding
+from kcluster.tools.copy.request import CopyEndpoint
+from kcluster.tools.copy.task import PartitionProblem
 
 NAMES_MS: Final = 5_000
 """How long the source has to tell whose transactions these are."""
 
 
-def findings(
-    admin: Admin, side: Side, first_offsets: Mapping[TopicPartition, int], *, is_held_back: bool
-) -> Iterator[Finding]:
+def describe_open_transactions(
+    admin: Admin,
+    side: CopyEndpoint,
+    first_offsets: Mapping[TopicPartition, int],
+    *,
+    is_held_back: bool,
+) -> Iterator[PartitionProblem]:
     """Yield a problem that names the transaction at each of these offsets. `is_held_back` says that
     committed records are behind them."""
     known = {}
@@ -38,6 +42,6 @@ def findings(
         hint = "the same command copies the rest when the transaction has ended"
         if is_held_back:
             text += "; committed records behind it are not copied"
-            command = side.hint(f"transaction describe {quoted(argument)}")
+            command = side.command_hint(f"transaction describe {shell_quote(argument)}")
             hint += f"; {command} says how to end it" if command else ""
-        yield Finding(tp, text, hint)
+        yield PartitionProblem(tp, text, hint)

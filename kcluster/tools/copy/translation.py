@@ -11,11 +11,11 @@ from __future__ import annotations
 from kcluster.client_core.admin import Operation
 from kcluster.tools.copy.checkpoints import PAIRS_MAX
 from kcluster.tools.copy.partition import PartitionCopy
-from kcluster.tools.copy.reading import Reader, digest
+from kcluster.tools.copy.reading import RangeReader, record_hash
 from kcluster.wire.records.batches import Record
 
 
-def translate(copy: PartitionCopy, offset: int) -> Operation[int | None]:
+def translate_offset(copy: PartitionCopy, offset: int) -> Operation[int | None]:
     """Return the target's offset for an offset of the source, or None if the copy has not reached
     it."""
     pairs = copy.pairs
@@ -24,7 +24,7 @@ def translate(copy: PartitionCopy, offset: int) -> Operation[int | None]:
     offset = max(offset, pairs.sources[0])
     if offset == pairs.source:
         return pairs.target
-    source, target, source_end, target_end = pairs.around(offset)
+    source, target, source_end, target_end = pairs.enclosing_pairs(offset)
     if source_end - source == target_end - target:
         return target + offset - source
     # A copy that follows translates the offsets of its groups again and again.
@@ -33,15 +33,17 @@ def translate(copy: PartitionCopy, offset: int) -> Operation[int | None]:
     if offset == source or target == target_end:
         return target
     # Several records, because the target may have removed the first ones.
-    wanted = list(map(digest, (yield from copy.read_source(offset, source_end).records())))
+    wanted = list(
+        map(record_hash, (yield from copy.read_source(offset, source_end).next_records()))
+    )
     if not wanted:
         return target_end
     before = copy.read_source(source, offset)
-    while batch := (yield from before.batch()):
+    while batch := (yield from before.next_batch()):
         target += batch.header.record_count if batch.is_whole else sum(map(len, batch.parts))
     if before.absent:
-        found = yield from _first_of(set(wanted), copy.read_target(target, target_end))
-        if found is None or digest(found) != wanted[0]:
+        found = yield from _first_matching_record(set(wanted), copy.read_target(target, target_end))
+        if found is None or record_hash(found) != wanted[0]:
             return target if found is None else found.offset
         target = found.offset
     copy.translated[offset] = target
@@ -50,9 +52,9 @@ def translate(copy: PartitionCopy, offset: int) -> Operation[int | None]:
     return target
 
 
-def _first_of(digests: set[int], reader: Reader) -> Operation[Record | None]:
-    while part := (yield from reader.records()):
+def _first_matching_record(digests: set[int], reader: RangeReader) -> Operation[Record | None]:
+    while part := (yield from reader.next_records()):
         for record in part:
-            if digest(record) in digests:
+            if record_hash(record) in digests:
                 return record
     return None

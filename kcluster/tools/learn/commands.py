@@ -29,9 +29,9 @@ from pathlib import Path
 from typing import IO, Final
 
 from kcluster.basics import interpreter
-from kcluster.basics.command_hints import typed
-from kcluster.tools.chaos.load.published import loads_of
-from kcluster.tools.learn.conditions import Ended, Printed, begins
+from kcluster.basics.command_hints import rewrite_commands
+from kcluster.tools.chaos.load.published import list_loads
+from kcluster.tools.learn.conditions import CommandExited, CommandOutput, command_starts_with
 
 RUNNING_MAX: Final = 12
 """So many commands may run at the same time."""
@@ -54,18 +54,18 @@ END_S: Final = 3.0
 """How long interrupted commands have to end. Members of a group leave it in this time."""
 
 
-def _expanded(command: str, billing: Sequence[str]) -> str:
+def _expand_variables(command: str, billing: Sequence[str]) -> str:
     """Replace $ORDERS in a command with the path of the input file, and $BILLING with these
     words."""
     command = command.replace("$ORDERS", shlex.quote(str(ORDERS)))
     return command.replace("$BILLING", shlex.join(billing))
 
 
-class Commands:
+class CommandRunner:
     def __init__(self, cluster: str) -> None:
         self._cluster = cluster
-        self._environment = {**interpreter.environment(), "KCLUSTER_CLUSTER": cluster}
-        self._news: deque[Printed | Ended] = deque()
+        self._environment = {**interpreter.child_environment(), "KCLUSTER_CLUSTER": cluster}
+        self._news: deque[CommandOutput | CommandExited] = deque()
         self._lock = threading.Lock()
         self._running: dict[subprocess.Popen[str], str] = {}
         """The command of each running process, in the order of their starts."""
@@ -88,15 +88,15 @@ class Commands:
         """False while the commands of `prepare` run."""
         return self._preparing is None or not self._preparing.is_alive()
 
-    def prepare(self, commands: Sequence[str], after: Commands | None = None) -> None:
+    def prepare(self, commands: Sequence[str], after: CommandRunner | None = None) -> None:
         """Run these commands before all others. First, end those of the lesson before."""
 
-        def act() -> None:
+        def run_preparation() -> None:
             if after is not None:
                 after.close()
             self._run_in_order(commands)
 
-        self._preparing = self._start(act)
+        self._preparing = self._start_thread(run_preparation)
 
     def run(self, commands: Sequence[str]) -> bool:
         """Run the commands one after the other in the background, until one fails. Return False if
@@ -104,52 +104,52 @@ class Commands:
         self._threads = [thread for thread in self._threads if thread.is_alive()]
         if self._is_closed or not self.is_ready or len(self._threads) >= RUNNING_MAX:
             return False
-        self._start(lambda: self._run_in_order(commands))
+        self._start_thread(lambda: self._run_in_order(commands))
         return True
 
-    def _start(self, act: Callable[[], None]) -> threading.Thread:
+    def _start_thread(self, act: Callable[[], None]) -> threading.Thread:
         thread = threading.Thread(target=act, name="lesson", daemon=True)
         self._threads.append(thread)
         thread.start()
         return thread
 
-    def news(self) -> list[Printed | Ended]:
+    def take_events(self) -> list[CommandOutput | CommandExited]:
         """Return the lines that the commands have printed, and their exits, since the last call."""
         return [self._news.popleft() for _ in range(len(self._news))]
 
-    def _add(self, news: Printed | Ended) -> None:
+    def _queue_event(self, news: CommandOutput | CommandExited) -> None:
         """Queue a line or an exit for `take_events`. While the queue is full, the command has to
         wait."""
         while len(self._news) >= NEWS_MAX and not self._is_closed:
             time.sleep(WAIT_S)
         self._news.append(news)
 
-    def shown(self, command: str) -> str:
+    def to_shell_command(self, command: str) -> str:
         """The command as it can be typed in another terminal."""
         kill = KILL.fullmatch(command)
         if kill is None:
             numbers, bar, rest = command.rpartition(" | ")
-            if begins(rest, HOLD):
-                return shlex.join([sys.executable, "-m", *self._module(rest)])
-            rest = _expanded(rest, [sys.executable, "-m", BILLING])
-            return f"{numbers}{bar}{typed(f'kcluster {rest}')}"
-        process = self._newest(kill[2])
+            if command_starts_with(rest, HOLD):
+                return shlex.join([sys.executable, "-m", *self._module_and_arguments(rest)])
+            rest = _expand_variables(rest, [sys.executable, "-m", BILLING])
+            return f"{numbers}{bar}{rewrite_commands(f'kcluster {rest}')}"
+        process = self._newest_process(kill[2])
         return f"kill -{kill[1]} {process.pid if process is not None else 'PID'}"
 
-    def _module(self, command: str) -> list[str]:
+    def _module_and_arguments(self, command: str) -> list[str]:
         """The module that carries out this command, and its arguments."""
-        words = shlex.split(_expanded(command, interpreter.command(BILLING)))
+        words = shlex.split(_expand_variables(command, interpreter.python_command(BILLING)))
         if words[0] == HOLD:
             return ["kcluster.tools.learn.hold", *words[1:], self._cluster]
         return ["kcluster.cli.main", *words]
 
-    def _newest(self, words: str) -> subprocess.Popen[str] | None:
+    def _newest_process(self, words: str) -> subprocess.Popen[str] | None:
         """The command that was started last of those that begin with these words."""
         with self._lock:
             matches = [
                 process
                 for process, command in self._running.items()
-                if begins(command, words) and process.poll() is None
+                if command_starts_with(command, words) and process.poll() is None
             ]
         return matches[-1] if matches else None
 
@@ -176,24 +176,26 @@ class Commands:
     def _run_in_order(self, commands: Sequence[str]) -> None:
         for command in commands:
             if command.endswith(" &"):
-                self._start(functools.partial(self._run_in_order, [command.removesuffix(" &")]))
+                self._start_thread(
+                    functools.partial(self._run_in_order, [command.removesuffix(" &")])
+                )
                 continue
-            ended = self._run(command)
-            self._add(ended)
+            ended = self._run_command(command)
+            self._queue_event(ended)
             if ended.exit_code or self._is_closed:
                 return
 
-    def _run(self, command: str) -> Ended:
+    def _run_command(self, command: str) -> CommandExited:
         if kill := KILL.fullmatch(command):
-            process = self._newest(kill[2])
+            process = self._newest_process(kill[2])
             if process is None:
                 problem = (
                     f"{kill[2]!r} is not running; the step that starts it has to be done again"
                 )
-                self._add(Printed(command, problem, is_note=True))
-                return Ended(command, 1)
+                self._queue_event(CommandOutput(command, problem, is_note=True))
+                return CommandExited(command, 1)
             process.send_signal(SIGNALS[kill[1]])
-            return Ended(command, 0)
+            return CommandExited(command, 0)
         numbers, _, rest = command.rpartition(" | ")
         source: subprocess.Popen[bytes] | None = None
         with contextlib.ExitStack() as stack:
@@ -206,9 +208,9 @@ class Commands:
                 lines = source.stdout
             with self._lock:
                 if self._is_closed:
-                    return Ended(command, -1)
+                    return CommandExited(command, -1)
                 process = subprocess.Popen(
-                    interpreter.command(*self._module(rest)),
+                    interpreter.python_command(*self._module_and_arguments(rest)),
                     env=self._environment, stdin=lines, stdout=subprocess.PIPE,
                     stderr=subprocess.PIPE, text=True, errors="replace",
                     # Ctrl-C in the terminal must not reach it.
@@ -228,10 +230,12 @@ class Commands:
             code = process.wait()
         with self._lock:
             del self._running[process]
-        verdicts = (load.verdict for load in loads_of(self._cluster) if load.pid == process.pid)
-        return Ended(command, code, next((verdict.lost for verdict in verdicts if verdict), None))
+        verdicts = (load.verdict for load in list_loads(self._cluster) if load.pid == process.pid)
+        return CommandExited(
+            command, code, next((verdict.lost for verdict in verdicts if verdict), None)
+        )
 
     def _forward_lines(self, command: str, stream: IO[str], is_note: bool) -> None:
         while line := stream.readline(LINE_MAX):
             if line.strip():
-                self._add(Printed(command, line.rstrip("\n"), is_note))
+                self._queue_event(CommandOutput(command, line.rstrip("\n"), is_note))

@@ -51,7 +51,7 @@ EVENTS: Final[Mapping[str, tuple[str, ...]]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class ClusterView:
     """The last known state of the cluster."""
 
     snapshot: ClusterSnapshot | None = None
@@ -68,7 +68,7 @@ class State:
 
 
 @dataclass(frozen=True, slots=True)
-class Printed:
+class CommandOutput:
     """A line that a command of the lesson has printed."""
 
     command: str
@@ -78,7 +78,7 @@ class Printed:
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class CommandExited:
     """A command of the lesson has exited."""
 
     command: str
@@ -88,7 +88,7 @@ class Ended:
 
 
 @dataclass(frozen=True, slots=True)
-class Did:
+class LearnerAction:
     """The learner has pressed a key in the TUI."""
 
     action: str
@@ -99,11 +99,11 @@ class Did:
     """What it was about, such as a broker, or the page that it opened."""
 
 
-Happening = ClusterEvent | Printed | Ended | Did
+Happening = ClusterEvent | CommandOutput | CommandExited | LearnerAction
 Figures = dict[str, str | int | bool | list[int]]
 
 
-def begins(command: str, words: str) -> bool:
+def command_starts_with(command: str, words: str) -> bool:
     """Whether a command begins with these words. A leading pipe such as `seq 3 |` is ignored."""
     return f"{command.rpartition(' | ')[2]} ".startswith(f"{words} ")
 
@@ -111,7 +111,7 @@ def begins(command: str, words: str) -> bool:
 # --- the kinds of conditions ----------------------------------------------------------------
 
 
-class EventHappens(msgspec.Struct, frozen=True):
+class EventCondition(msgspec.Struct, frozen=True):
     event: str
     wanted: dict[str, str | int | bool]
 
@@ -127,19 +127,19 @@ class EventHappens(msgspec.Struct, frozen=True):
             "broker": happening.broker,
             "type": happening.type,
         }
-        if not all(_fits(values, name, value) for name, value in self.wanted.items()):
+        if not all(_field_matches(values, name, value) for name, value in self.wanted.items()):
             return None
         return {f"{self.event}.{name}": value for name, value in values.items()}
 
 
-def _fits(values: Figures, name: str, wanted: str | int | bool) -> bool:
+def _field_matches(values: Figures, name: str, wanted: str | int | bool) -> bool:
     if name.endswith(AT_LEAST):
         value = values.get(name.removesuffix(AT_LEAST))
         return isinstance(value, int) and isinstance(wanted, int) and value >= wanted
     return values.get(name) == wanted
 
 
-class CommandRuns(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class CommandCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     ran: str
     """The first words of the command."""
     says: str = ""
@@ -152,24 +152,26 @@ class CommandRuns(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def check(self) -> None:
         """Raises ValueError when `says` cannot be searched for."""
         try:
-            re.compile(_pattern(self.says))
+            re.compile(_output_pattern(self.says))
         except re.error:
             raise ValueError(
                 f"{self.says!r}: a name in braces begins with a letter, and stands there once"
             ) from None
 
     def find(self, happening: Happening) -> Figures | None:
-        if not isinstance(happening, Printed | Ended) or not begins(happening.command, self.ran):
+        if not isinstance(happening, CommandOutput | CommandExited) or not command_starts_with(
+            happening.command, self.ran
+        ):
             return None
-        if isinstance(happening, Printed):
-            found = self.says and re.search(_pattern(self.says), happening.line)
+        if isinstance(happening, CommandOutput):
+            found = self.says and re.search(_output_pattern(self.says), happening.line)
             return dict(found.groupdict()) if found else None
         if self.lost_as:
             return None if happening.lost is None else {self.lost_as: happening.lost}
         return None if self.says or happening.exit_code else {}
 
 
-def _pattern(says: str) -> str:
+def _output_pattern(says: str) -> str:
     """A regular expression for a text in which names in braces stand for words."""
     parts = re.split(r"\{(\w+)\}", says)
     return "".join(
@@ -177,7 +179,7 @@ def _pattern(says: str) -> str:
     )
 
 
-class KeyPressed(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class KeyCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     did: str
     page: str = ""
     about: str = ""
@@ -185,7 +187,7 @@ class KeyPressed(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def find(self, happening: Happening) -> Figures | None:
         is_it = (
-            isinstance(happening, Did)
+            isinstance(happening, LearnerAction)
             and happening.action == self.did
             and self.page in ("", happening.page)
             and self.about in ("", happening.about)
@@ -193,7 +195,7 @@ class KeyPressed(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return {} if is_it else None
 
 
-class TopicIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class TopicCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     topic: str
     partition: int = -1
     """Only this partition counts; by default all of the topic."""
@@ -210,7 +212,7 @@ class TopicIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     open_transaction: bool | None = None
     also_before: bool = False
 
-    def holds(self, now: State, before: State) -> bool:
+    def holds(self, now: ClusterView, before: ClusterView) -> bool:
         parts = now.partitions(self.topic, self.partition)
         if not parts:
             return False
@@ -218,7 +220,10 @@ class TopicIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             known = sum(log_end(part) for part in before.partitions(self.topic, self.partition))
             if sum(log_end(part) for part in parts) - known < self.new_records:
                 return False
-        if self.records_at_most is not None and sum(map(_records, parts)) > self.records_at_most:
+        if (
+            self.records_at_most is not None
+            and sum(map(_record_count, parts)) > self.records_at_most
+        ):
             return False
         if self.partitions and len(parts) != self.partitions:
             return False
@@ -236,7 +241,7 @@ class TopicIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         above = sum(log_end(part) - high_watermark(part) for part in parts)
         return not self.unconfirmed or above >= self.unconfirmed
 
-    def figures(self, now: State, before: State) -> Figures:
+    def figures(self, now: ClusterView, before: ClusterView) -> Figures:
         """Return how many records were written, and to which partitions, if the condition has
         `new_records`."""
         if not self.new_records:
@@ -257,7 +262,7 @@ def log_end(partition: PartitionStatus) -> int:
     return partition.leader_replica.log_end or 0
 
 
-def _records(partition: PartitionStatus) -> int:
+def _record_count(partition: PartitionStatus) -> int:
     return log_end(partition) - (partition.leader_replica.log_start or 0)
 
 
@@ -266,7 +271,7 @@ def high_watermark(partition: PartitionStatus) -> int:
     return partition.leader_replica.high_watermark or 0
 
 
-class GroupIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class GroupCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     group: str
     members: int | None = None
     idle: int | None = None
@@ -275,7 +280,7 @@ class GroupIs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     lag_at_most: int | None = None
     also_before: bool = False
 
-    def holds(self, now: State, before: State) -> bool:
+    def holds(self, now: ClusterView, before: ClusterView) -> bool:
         group = (now.groups or {}).get(self.group)
         if group is None:
             return False
@@ -303,12 +308,12 @@ def idle_members(group: Group) -> int:
     return sum(not member.partitions for member in group.members)
 
 
-class BrokersAre(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class BrokerCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     brokers_down: int
     """So many brokers do not run, or are paused."""
     also_before: bool = False
 
-    def holds(self, now: State, before: State) -> bool:
+    def holds(self, now: ClusterView, before: ClusterView) -> bool:
         if now.snapshot is None:
             return False
         return self.brokers_down == sum(
@@ -316,19 +321,19 @@ class BrokersAre(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         )
 
 
-HappeningCondition = EventHappens | CommandRuns | KeyPressed
-StateCondition = TopicIs | GroupIs | BrokersAre
+HappeningCondition = EventCondition | CommandCondition | KeyCondition
+StateCondition = TopicCondition | GroupCondition | BrokerCondition
 Condition = HappeningCondition | StateCondition
 
 KINDS: Final[Mapping[str, type[Condition]]] = {
-    "event": EventHappens, "ran": CommandRuns, "did": KeyPressed, "group": GroupIs,
-    "topic": TopicIs, "brokers_down": BrokersAre,
+    "event": EventCondition, "ran": CommandCondition, "did": KeyCondition, "group": GroupCondition,
+    "topic": TopicCondition, "brokers_down": BrokerCondition,
 }  # fmt: skip
 """The class of each kind of condition, by the field that a condition of this kind has. The first
 one that a condition has counts."""
 
 
-def parse(raw: RawCondition) -> Condition:
+def parse_condition(raw: RawCondition) -> Condition:
     """Parse a condition of a lesson's file. Raises ValueError or msgspec.ValidationError if it has
     a mistake."""
     kind = next((name for name in KINDS if name in raw), "")
@@ -336,7 +341,7 @@ def parse(raw: RawCondition) -> Condition:
         raise ValueError(f"a condition has one of the fields {', '.join(KINDS)}")
     if kind != "event":
         condition = msgspec.convert(raw, KINDS[kind])
-        if isinstance(condition, CommandRuns):
+        if isinstance(condition, CommandCondition):
             condition.check()
         return condition
     name = raw["event"]
@@ -347,18 +352,18 @@ def parse(raw: RawCondition) -> Condition:
     for key in wanted:
         if key.removesuffix(AT_LEAST) not in allowed:
             raise ValueError(f"{name} has no field {key!r}; it has {', '.join(allowed)}")
-    return EventHappens(name, wanted)
+    return EventCondition(name, wanted)
 
 
 # --- waiting --------------------------------------------------------------------------------
 
 
 @dataclass(slots=True)
-class Waiting:
+class ConditionTracker:
     """Waits for the conditions of one step, which have to come true one after the other."""
 
     conditions: Sequence[Condition]
-    before: State
+    before: ClusterView
     """The state when the lesson asked."""
     asked_ns: int
     """When the step began, by CLOCK_MONOTONIC. Older events do not count."""
@@ -370,18 +375,18 @@ class Waiting:
     """The time of the first event of this step."""
 
     def __post_init__(self) -> None:
-        self._note_false(self.before)
+        self._note_unmet_conditions(self.before)
 
     @property
     def is_over(self) -> bool:
         return self.reached == len(self.conditions)
 
-    def state(self, now: State) -> None:
+    def on_cluster_state(self, now: ClusterView) -> None:
         """Check the conditions against the cluster's current state."""
-        self._note_false(now)
+        self._note_unmet_conditions(now)
         self.advance(now)
 
-    def advance(self, now: State) -> None:
+    def advance(self, now: ClusterView) -> None:
         """Move past the next conditions on the cluster's state, as long as they hold."""
         while not self.is_over:
             condition = self.conditions[self.reached]
@@ -390,19 +395,19 @@ class Waiting:
             has_changed = condition.also_before or self.reached in self._was_false
             if not has_changed or not condition.holds(now, self.before):
                 return
-            if isinstance(condition, TopicIs):
+            if isinstance(condition, TopicCondition):
                 self.figures.update(condition.figures(now, self.before))
             self.reached += 1
 
-    def _note_false(self, now: State) -> None:
+    def _note_unmet_conditions(self, now: ClusterView) -> None:
         for place, condition in enumerate(self.conditions):
             if not isinstance(condition, StateCondition):
                 continue
-            known = now.groups if isinstance(condition, GroupIs) else now.snapshot
+            known = now.groups if isinstance(condition, GroupCondition) else now.snapshot
             if known is not None and not condition.holds(now, self.before):
                 self._was_false.add(place)
 
-    def happened(self, happening: Happening) -> None:
+    def on_event(self, happening: Happening) -> None:
         if isinstance(happening, ClusterEvent) and happening.monotonic_ns < self.asked_ns:
             return
         # When the cause is repeated before its effect was seen, the newest one counts.

@@ -15,10 +15,18 @@ from typing import Final
 
 from kcluster.client_core.results import Group
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.tools.learn.conditions import Did, Ended, Figures, Happening, Printed, State, Waiting
-from kcluster.tools.learn.figures import fill_in, fill_in_command
-from kcluster.tools.learn.lesson import CheckedLesson, Lesson, Step
-from kcluster.tools.learn.progress import Progress
+from kcluster.tools.learn.conditions import (
+    ClusterView,
+    CommandExited,
+    CommandOutput,
+    ConditionTracker,
+    Figures,
+    Happening,
+    LearnerAction,
+)
+from kcluster.tools.learn.figures import fill_in_command, fill_placeholders
+from kcluster.tools.learn.lesson import CheckedLesson, Lesson, LessonStep
+from kcluster.tools.learn.progress import CourseProgress
 from kcluster.wire.bus.events import ClusterEvent
 
 SLOW_NS: Final = 20_000_000_000
@@ -30,7 +38,7 @@ LINES_MAX: Final = 20_000
 
 
 @dataclass(frozen=True, slots=True)
-class Noticed:
+class StepCompleted:
     """The learner has completed a step of the lesson."""
 
     step: int
@@ -53,7 +61,7 @@ class OpenLesson:
     figures: Figures = field(default_factory=dict)
     output: dict[str, Counter[str]] = field(default_factory=dict)
     """By command: how often it has printed each line."""
-    waiting: Waiting | None = None
+    waiting: ConditionTracker | None = None
     started: list[str] = field(default_factory=list)
     """The commands of this step that were started. They are not started again until the step is
     done, or one of them has failed."""
@@ -75,7 +83,7 @@ class OpenLesson:
         return len(self.lesson.steps) + 1
 
     @property
-    def step(self) -> Step | None:
+    def step(self) -> LessonStep | None:
         """The step at this place; None at the guess and at the explanation."""
         return self.lesson.steps[self.place - 1] if 0 < self.place < self.end else None
 
@@ -83,7 +91,7 @@ class OpenLesson:
     def is_complete(self) -> bool:
         return len(self.noticed) == len(self.lesson.steps)
 
-    def skipped(self) -> str:
+    def skipped_steps_note(self) -> str:
         """Return a sentence that lists the skipped steps, or "" if the lesson is complete."""
         steps = [str(place) for place in range(1, self.end) if place not in self.noticed]
         if not steps:
@@ -91,7 +99,7 @@ class OpenLesson:
         noun = "steps" if len(steps) > 1 else "step"
         return f"The lesson does not count as done: you skipped {noun} {', '.join(steps)}."
 
-    def verdict(self) -> str:
+    def guess_feedback(self) -> str:
         """The question with its answer, and what the learner has guessed."""
         guess = self.lesson.guess
         answer = guess.choices[guess.right - 1]
@@ -101,12 +109,12 @@ class OpenLesson:
         return f"{guess.question}\n{guessed}The answer is: {answer}"
 
 
-class Course:
-    def __init__(self, lessons: Sequence[CheckedLesson], progress: Progress) -> None:
+class LessonCourse:
+    def __init__(self, lessons: Sequence[CheckedLesson], progress: CourseProgress) -> None:
         self.lessons = lessons
         self.progress = progress
         self.open: OpenLesson | None = None
-        self.state = State()
+        self.state = ClusterView()
 
     def next_lesson(self) -> str:
         """The lesson with which the learner may go on: the last one if it is not done, or else the
@@ -119,7 +127,7 @@ class Course:
 
     # --- what the learner does ------------------------------------------------------------
 
-    def begin(self, name: str) -> list[str]:
+    def begin_lesson(self, name: str) -> list[str]:
         """Open a lesson from its beginning. Returns the commands that make the cluster ready for
         it: all brokers run, no fault is active, and its topics are new."""
         read = next(lesson for lesson in self.lessons if lesson.name == name)
@@ -138,16 +146,16 @@ class Course:
                 commands.append(f"topic delete {' '.join(sorted(topics))}")
         return [*commands, *read.lesson.prepare]
 
-    def leave(self) -> None:
+    def leave_lesson(self) -> None:
         self.open = None
 
-    def guess(self, choice: int, now_ns: int) -> None:
+    def submit_guess(self, choice: int, now_ns: int) -> None:
         """Store the learner's guess and go on to the first step. `choice` counts from 1."""
         assert self.open is not None
         self.open.chosen = choice
-        self.forward(now_ns)
+        self.go_forward(now_ns)
 
-    def forward(self, now_ns: int) -> None:
+    def go_forward(self, now_ns: int) -> None:
         """Go to the next place. A step that is not done is skipped. After the explanation, the
         lesson is closed."""
         lesson = self.open
@@ -157,7 +165,7 @@ class Course:
             return
         self._go_to_place(lesson, lesson.place + 1, now_ns)
 
-    def start(self, run: Callable[[Sequence[str]], bool], now_ns: int) -> str:
+    def start_commands(self, run: Callable[[Sequence[str]], bool], now_ns: int) -> str:
         """Start the commands of this step with `run`, which returns False when it cannot. Returns
         why they were not started, or ""."""
         lesson, commands = self.open, self.commands()
@@ -171,7 +179,7 @@ class Course:
         lesson.step_of.update({command.removesuffix(" &"): lesson.place for command in commands})
         return ""
 
-    def back(self, now_ns: int) -> None:
+    def go_back(self, now_ns: int) -> None:
         """Go to the place before this one. A step that is done stays done."""
         if self.open is not None and self.open.place:
             self._go_to_place(self.open, self.open.place - 1, now_ns)
@@ -181,54 +189,56 @@ class Course:
         lesson.waiting, lesson.started = None, []
         if lesson.step is not None and place not in lesson.noticed:
             conditions = lesson.read.conditions[place - 1]
-            lesson.waiting = Waiting(conditions, self.state, now_ns)
+            lesson.waiting = ConditionTracker(conditions, self.state, now_ns)
 
     # --- what happens ---------------------------------------------------------------------
 
     def update(
         self, snapshot: ClusterSnapshot, events: Sequence[ClusterEvent], now_ns: int
-    ) -> Noticed | None:
+    ) -> StepCompleted | None:
         """Take the cluster's new state and events, and return the step that they complete, if
         any."""
         self.state = replace(self.state, snapshot=snapshot)
         return self._check_step(events, now_ns)
 
-    def update_groups(self, groups: Sequence[Group], now_ns: int) -> Noticed | None:
+    def update_groups(self, groups: Sequence[Group], now_ns: int) -> StepCompleted | None:
         self.state = replace(self.state, groups={group.group: group for group in groups})
         return self._check_step((), now_ns)
 
-    def happened(self, happening: Printed | Ended | Did, now_ns: int) -> Noticed | None:
+    def on_event(
+        self, happening: CommandOutput | CommandExited | LearnerAction, now_ns: int
+    ) -> StepCompleted | None:
         """Take a command's output or exit, or a key press, and return the step that it completes,
         if any."""
-        if self.open is not None and isinstance(happening, Printed) and not happening.is_note:
+        if self.open is not None and isinstance(happening, CommandOutput) and not happening.is_note:
             lines = self.open.output.setdefault(happening.command, Counter())
             if happening.line in lines or len(lines) < LINES_MAX:
                 lines[happening.line] += 1
-        if self.open is not None and isinstance(happening, Ended) and happening.exit_code:
+        if self.open is not None and isinstance(happening, CommandExited) and happening.exit_code:
             started = [command.removesuffix(" &") for command in self.open.started]
             if happening.command in started:
                 self.open.started = []
         return self._check_step((happening,), now_ns)
 
-    def _check_step(self, happenings: Sequence[Happening], now_ns: int) -> Noticed | None:
+    def _check_step(self, happenings: Sequence[Happening], now_ns: int) -> StepCompleted | None:
         lesson = self.open
         if lesson is None or lesson.waiting is None or lesson.step is None:
             return None
         waiting = lesson.waiting
         for happening in happenings:
-            waiting.happened(happening)
+            waiting.on_event(happening)
             waiting.advance(self.state)
-        waiting.state(self.state)
+        waiting.on_cluster_state(self.state)
         lesson.figures.update(waiting.figures)
         if not waiting.is_over:
             return None
         number = lesson.place
-        text = fill_in(lesson.step.then, self.state, lesson.figures, lesson.output)
+        text = fill_placeholders(lesson.step.then, self.state, lesson.figures, lesson.output)
         lesson.noticed[number] = text
         if lesson.is_complete:
-            self.progress.finish(lesson.name)
+            self.progress.mark_done(lesson.name)
         self._go_to_place(lesson, number + 1, now_ns)
-        return Noticed(number, text)
+        return StepCompleted(number, text)
 
     # --- what the TUI shows ---------------------------------------------------------------
 
@@ -237,7 +247,7 @@ class Course:
         """Whether the open lesson needs the state of consumer groups."""
         return self.open is not None and self.open.read.needs_groups
 
-    def task(self) -> str:
+    def current_task(self) -> str:
         """What the learner has to do now; "" when no step is open."""
         if self.open is None or self.open.step is None:
             return ""
@@ -271,4 +281,4 @@ class Course:
     def fill_in(self, text: str) -> str:
         """The text with the figures of this cluster."""
         assert self.open is not None
-        return fill_in(text, self.state, self.open.figures, self.open.output)
+        return fill_placeholders(text, self.state, self.open.figures, self.open.output)

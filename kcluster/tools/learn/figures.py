@@ -22,9 +22,9 @@ from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tools.learn.conditions import (
     EVENT_FIELDS,
     EVENTS,
+    ClusterView,
     Figures,
-    State,
-    begins,
+    command_starts_with,
     high_watermark,
     idle_members,
     lag_of,
@@ -40,7 +40,7 @@ Output = Mapping[str, Counter[str]]
 PLACE: Final = re.compile(r"\{(\w+)(?:\.(\w+))?(?: +([^{}]+?))? *\}")
 
 
-def _records(partition: PartitionStatus) -> int | None:
+def _record_count(partition: PartitionStatus) -> int | None:
     leader = partition.leader_replica
     if leader.log_end is None or leader.log_start is None:
         return None
@@ -61,7 +61,7 @@ OF_PARTITION: Final[Mapping[str, Callable[[PartitionStatus], Value]]] = {
     "last_offset": lambda part: log_end(part) - 1,
     "high_watermark": high_watermark,
     "last_stable_offset": lambda part: part.last_stable_offset,
-    "records": _records,
+    "records": _record_count,
     "segments": lambda part: None if part.is_offline else len(part.leader_replica.segments),
 }
 """The figures of a partition, such as {leader learn-first-0}."""
@@ -84,29 +84,33 @@ OF_COMMAND: Final[Mapping[str, Callable[[Counter[str]], Value]]] = {
 {repeated consume learn-twice}."""
 
 
-def fill_in(text: str, state: State, figures: Figures, output: Output) -> str:
+def fill_placeholders(text: str, state: ClusterView, figures: Figures, output: Output) -> str:
     """Replace the placeholders in a text with values from this cluster. A line with an unknown
     value is left out."""
-    lines = (_filled(line, state, figures, output, as_text) for line in text.strip().splitlines())
+    lines = (
+        _fill_line(line, state, figures, output, format_value) for line in text.strip().splitlines()
+    )
     return "\n".join(line for line in lines if line is not None)
 
 
-def fill_in_command(command: str, state: State, figures: Figures) -> str | None:
+def fill_in_command(command: str, state: ClusterView, figures: Figures) -> str | None:
     """Replace the placeholders in a command. Return None if one of the values is not known now."""
-    return _filled(command, state, figures, {}, _as_argument)
+    return _fill_line(command, state, figures, {}, _as_argument)
 
 
-def _filled(
-    line: str, state: State, figures: Figures, output: Output, show: Callable[[Value], str]
+def _fill_line(
+    line: str, state: ClusterView, figures: Figures, output: Output, show: Callable[[Value], str]
 ) -> str | None:
-    values = [_value(found, state, figures, output) for found in PLACE.finditer(line)]
+    values = [_resolve_placeholder(found, state, figures, output) for found in PLACE.finditer(line)]
     if any(value in (None, []) for value in values):
         return None
     shown = iter([show(value) for value in values])
     return PLACE.sub(lambda _: next(shown), line)
 
 
-def _value(found: re.Match[str], state: State, figures: Figures, output: Output) -> Value:
+def _resolve_placeholder(
+    found: re.Match[str], state: ClusterView, figures: Figures, output: Output
+) -> Value:
     word, field, subject = found.groups()
     if subject is None:
         return figures.get(f"{word}.{field}" if field else word)
@@ -119,12 +123,12 @@ def _value(found: re.Match[str], state: State, figures: Figures, output: Output)
         return OF_GROUP[word](group) if group is not None else None
     lines: Counter[str] = Counter()
     for command, printed in output.items():
-        if begins(command, subject):
+        if command_starts_with(command, subject):
             lines.update(printed)
     return OF_COMMAND[word](lines)
 
 
-def as_text(value: Value) -> str:
+def format_value(value: Value) -> str:
     if isinstance(value, list):
         return ", ".join(map(str, sorted(value)))
     return f"{value:,}" if isinstance(value, int) and not isinstance(value, bool) else str(value)
@@ -138,7 +142,7 @@ def names_a_group(text: str) -> bool:
     return any(found[1] in OF_GROUP and found[3] for found in PLACE.finditer(text))
 
 
-def mistakes(text: str, said: set[str]) -> Iterator[str]:
+def placeholder_errors(text: str, said: set[str]) -> Iterator[str]:
     """Yield what is wrong with the placeholders in a text. `said` has the words that conditions
     find in the output of commands."""
     rest = PLACE.sub("", text)

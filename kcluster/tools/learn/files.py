@@ -19,8 +19,21 @@ from kcluster.basics import command_hints
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.tools.learn import figures
 from kcluster.tools.learn.commands import HOLD, KILL
-from kcluster.tools.learn.conditions import KINDS, CommandRuns, Condition, GroupIs, TopicIs, parse
-from kcluster.tools.learn.lesson import CheckedLesson, End, Guess, Lesson, Step
+from kcluster.tools.learn.conditions import (
+    KINDS,
+    CommandCondition,
+    Condition,
+    GroupCondition,
+    TopicCondition,
+    parse_condition,
+)
+from kcluster.tools.learn.lesson import (
+    CheckedLesson,
+    Lesson,
+    LessonEnding,
+    LessonStep,
+    OpeningQuestion,
+)
 
 SHIPPED: Final = Path(__file__).with_name("lessons")
 """The lessons that belong to kcluster, in a directory for each language."""
@@ -34,7 +47,7 @@ STEPS_MAX: Final = 20
 FILE_BYTES_MAX: Final = 1 << 16
 
 STRUCTS: Final[Mapping[str, type[msgspec.Struct]]] = {
-    "": Lesson, "guess": Guess, "steps": Step, "end": End,
+    "": Lesson, "guess": OpeningQuestion, "steps": LessonStep, "end": LessonEnding,
 }  # fmt: skip
 """What a file has at each place."""
 
@@ -43,28 +56,28 @@ _BEFORE: Final = re.compile(r"seq (?:-f \S+ )?(?:\d+ )?\d+ \| |kill -(?:9|INT) "
 """What may stand before a command of kcluster."""
 
 
-def shipped() -> Path:
+def builtin_lessons_dir() -> Path:
     """The directory of the lessons in the language of this user, or else in English."""
     name = next(filter(None, map(os.environ.get, ("LC_ALL", "LC_MESSAGES", "LANG"))), "")
     found = SHIPPED / name[:2].lower()
     return found if name[:2].isalpha() and found.is_dir() else SHIPPED / ENGLISH
 
 
-def read_all(directory: Path) -> list[CheckedLesson]:
+def read_lessons(directory: Path) -> list[CheckedLesson]:
     """The lessons of a directory. Raises UsageError when it has none, or one with a mistake."""
     try:
         paths = sorted(directory.glob("*.toml"))
     except OSError as error:
-        raise _problem(f"{directory} cannot be read", str(error)) from None
+        raise _lesson_error(f"{directory} cannot be read", str(error)) from None
     if not 0 < len(paths) <= LESSONS_MAX:
-        raise _problem(
+        raise _lesson_error(
             f"{directory} has {len(paths)} lessons",
             f"it needs between 1 and {LESSONS_MAX} files whose names end with .toml",
         )
-    return [read(path) for path in paths]
+    return [read_lesson(path) for path in paths]
 
 
-def read(path: Path) -> CheckedLesson:
+def read_lesson(path: Path) -> CheckedLesson:
     """Read a file. Raises UsageError that names the place of the first mistake."""
     try:
         with path.open("rb") as file:
@@ -72,17 +85,19 @@ def read(path: Path) -> CheckedLesson:
         if len(data) > FILE_BYTES_MAX:
             raise ValueError(f"it is larger than {FILE_BYTES_MAX >> 10} KiB")
         lesson = msgspec.convert(tomllib.loads(data.decode()), Lesson)
-        conditions = [list(_conditions(lesson, number)) for number in range(len(lesson.steps))]
-        said = {name for step in conditions for one in step for name in _said(one)}
-        for place, problem in _mistakes(lesson, said):
+        conditions = [
+            list(_parse_conditions(lesson, number)) for number in range(len(lesson.steps))
+        ]
+        said = {name for step in conditions for one in step for name in _placeholder_names(one)}
+        for place, problem in _lesson_mistakes(lesson, said):
             raise ValueError(f"{place}: {problem}")
     except msgspec.ValidationError as error:
-        raise _problem(f"{path} is not a lesson", _where(str(error), STRUCTS)) from None
+        raise _lesson_error(f"{path} is not a lesson", _locate_error(str(error), STRUCTS)) from None
     except (OSError, ValueError) as error:  # of TOML and UTF-8, too
-        raise _problem(f"{path} is not a lesson", str(error)) from None
+        raise _lesson_error(f"{path} is not a lesson", str(error)) from None
     texts = [lesson.end.why, *(text for step in lesson.steps for text in (step.do, step.then))]
-    needs_groups = any(isinstance(one, GroupIs) for step in conditions for one in step)
-    own = [one.ran for step in conditions for one in step if isinstance(one, CommandRuns)]
+    needs_groups = any(isinstance(one, GroupCondition) for step in conditions for one in step)
+    own = [one.ran for step in conditions for one in step if isinstance(one, CommandCondition)]
     killed = (KILL.fullmatch(command) for step in lesson.steps for command in step.commands)
     own += [found[2] for found in killed if found is not None]
     return CheckedLesson(
@@ -90,11 +105,11 @@ def read(path: Path) -> CheckedLesson:
     )
 
 
-def _problem(what: str, why: str) -> UsageError:
+def _lesson_error(what: str, why: str) -> UsageError:
     return InvalidInput(what, why, "kcluster learn --list")
 
 
-def _where(error: str, kinds: Mapping[str, type[msgspec.Struct]], at: str = "") -> str:
+def _locate_error(error: str, kinds: Mapping[str, type[msgspec.Struct]], at: str = "") -> str:
     """The message of msgspec with the place in front, such as "steps 2, do: Expected `str`". For an
     unknown field it lists those of `kinds`, which has the struct at each place."""
     found = _PLACE.match(error)
@@ -106,19 +121,19 @@ def _where(error: str, kinds: Mapping[str, type[msgspec.Struct]], at: str = "") 
     return ": ".join(filter(None, (at, place.replace(".", ", "), message)))
 
 
-def _conditions(lesson: Lesson, step: int) -> Iterator[Condition]:
+def _parse_conditions(lesson: Lesson, step: int) -> Iterator[Condition]:
     for number, raw in enumerate(lesson.steps[step].until, 1):
         at = f"steps {step + 1}, until {number}"
         try:
-            yield parse(raw)
+            yield parse_condition(raw)
         except msgspec.ValidationError as error:
             kind = next(KINDS[name] for name in KINDS if name in raw)
-            raise ValueError(_where(str(error), {"": kind}, at)) from None
+            raise ValueError(_locate_error(str(error), {"": kind}, at)) from None
         except ValueError as error:
             raise ValueError(f"{at}: {error}") from None
 
 
-def _mistakes(lesson: Lesson, said: set[str]) -> Iterator[tuple[str, str]]:
+def _lesson_mistakes(lesson: Lesson, said: set[str]) -> Iterator[tuple[str, str]]:
     """The place of each mistake that the types of the fields do not exclude, and what it is."""
     if not 0 < len(lesson.steps) <= STEPS_MAX:
         yield "steps", f"a lesson has between 1 and {STEPS_MAX} steps"
@@ -129,13 +144,15 @@ def _mistakes(lesson: Lesson, said: set[str]) -> Iterator[tuple[str, str]]:
             yield "topics", f"{topic!r} does not begin with {PREFIX}, and would be deleted"
     for command in lesson.prepare:
         yield from (("prepare", problem) for problem in _command_mistakes(command))
-    yield from (("end, why", problem) for problem in figures.mistakes(lesson.end.why, said))
+    yield from (
+        ("end, why", problem) for problem in figures.placeholder_errors(lesson.end.why, said)
+    )
     for number, step in enumerate(lesson.steps, 1):
         place = f"steps {number}"
         if not step.until:
             yield f"{place}, until", "it needs a condition, or the step would never be done"
         for text in (step.do, step.then, *step.commands):
-            yield from ((place, problem) for problem in figures.mistakes(text, said))
+            yield from ((place, problem) for problem in figures.placeholder_errors(text, said))
         for command in step.commands:
             yield from ((f"{place}, run", problem) for problem in _command_mistakes(command))
 
@@ -154,10 +171,10 @@ def _command_mistakes(command: str) -> Iterator[str]:
         yield f"{command!r}: {error}"
 
 
-def _said(condition: Condition) -> list[str]:
+def _placeholder_names(condition: Condition) -> list[str]:
     """Return the names of the placeholders that this condition fills, apart from the fields of
     events."""
-    if isinstance(condition, CommandRuns):
+    if isinstance(condition, CommandCondition):
         return [*re.findall(r"\{(\w+)\}", condition.says), *filter(None, [condition.lost_as])]
-    is_about_new = isinstance(condition, TopicIs) and condition.new_records
+    is_about_new = isinstance(condition, TopicCondition) and condition.new_records
     return ["written", "written_to"] if is_about_new else []

@@ -7,7 +7,7 @@ import msgspec
 from kcluster.tools.learn.conditions import Condition, RawCondition
 
 
-class Guess(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class OpeningQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The question at the beginning. It is answered by the explanation at the end."""
 
     question: str
@@ -16,7 +16,7 @@ class Guess(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The number of the right choice, counted from 1."""
 
 
-class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class LessonStep(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """One task of a lesson, with the conditions that complete it."""
 
     do: str
@@ -33,7 +33,7 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return [self.run] if isinstance(self.run, str) and self.run else list(self.run)
 
 
-class End(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class LessonEnding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """What the learner reads after the last step."""
 
     why: str
@@ -49,9 +49,9 @@ class Lesson(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The sentence to be understood. It is shown at the end, because it answers the guess."""
     see: str
     """What is to be seen, in three or four sentences."""
-    guess: Guess
-    steps: list[Step]
-    end: End
+    guess: OpeningQuestion
+    steps: list[LessonStep]
+    end: LessonEnding
     topics: list[str] = []
     """The topics that the lesson uses. Those that exist are deleted when it begins."""
     prepare: list[str] = []

@@ -16,30 +16,30 @@ from kcluster.processes.datadir.small_files import replace_file
 FILE_BYTES_MAX = 1 << 16
 
 
-class Progress(msgspec.Struct):
+class CourseProgress(msgspec.Struct):
     done: list[str] = []
     """The names of the finished lessons."""
     last: str = ""
     """The lesson that was opened last."""
 
-    def finish(self, name: str) -> None:
+    def mark_done(self, name: str) -> None:
         if name not in self.done:
             self.done.append(name)
 
 
-def path_of() -> Path:
+def progress_path() -> Path:
     return platformdirs.user_state_path("kcluster", appauthor=False) / "lessons.json"
 
 
-def load(path: Path) -> Progress:
+def load_progress(path: Path) -> CourseProgress:
     try:
         with path.open("rb") as file:
-            return msgspec.json.decode(file.read(FILE_BYTES_MAX), type=Progress)
+            return msgspec.json.decode(file.read(FILE_BYTES_MAX), type=CourseProgress)
     except (OSError, msgspec.DecodeError, UnicodeDecodeError):
-        return Progress()
+        return CourseProgress()
 
 
-def save(progress: Progress, path: Path) -> str:
+def save_progress(progress: CourseProgress, path: Path) -> str:
     """Write the progress to its file. Return why that failed, or ""."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)

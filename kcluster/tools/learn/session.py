@@ -8,9 +8,9 @@ from typing import Final
 
 from kcluster.client.admin import Admin
 from kcluster.observe.watch import watch
-from kcluster.tools.learn.commands import Commands
-from kcluster.tools.learn.conditions import Printed
-from kcluster.tools.learn.course import Course, Noticed, OpenLesson
+from kcluster.tools.learn.commands import CommandRunner
+from kcluster.tools.learn.conditions import CommandOutput
+from kcluster.tools.learn.course import LessonCourse, OpenLesson, StepCompleted
 
 INTERVAL_MS: Final = 100
 PRINTED_MAX: Final = 100
@@ -18,10 +18,10 @@ GROUPS_S: Final = 0.5
 """How often groups are described while a lesson is about them."""
 
 
-class Session:
+class CourseSession:
     """Runs the course on a cluster without the TUI. Only one thread may use a session."""
 
-    def __init__(self, cluster: str, course: Course) -> None:
+    def __init__(self, cluster: str, course: LessonCourse) -> None:
         self.course = course
         self.printed: deque[tuple[int, str]] = deque(maxlen=PRINTED_MAX)
         """What the commands of the open lesson have printed: the number of the step, and a line."""
@@ -29,9 +29,9 @@ class Session:
         self._watch = watch(cluster, interval_ms=INTERVAL_MS)
         self._admin = Admin(cluster=cluster)
         self._groups_s = 0.0
-        self.commands = Commands(cluster)
+        self.commands = CommandRunner(cluster)
 
-    def __enter__(self) -> Session:
+    def __enter__(self) -> CourseSession:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -44,13 +44,13 @@ class Session:
         assert self.course.open is not None
         return self.course.open
 
-    def look(self) -> Noticed | None:
+    def poll(self) -> StepCompleted | None:
         """Pass on what has happened since the last call. Returns the step that is now done."""
         noticed = None
-        for news in self.commands.news():
-            if isinstance(news, Printed) and self.course.open is not None:
+        for news in self.commands.take_events():
+            if isinstance(news, CommandOutput) and self.course.open is not None:
                 self.printed.append((self.course.open.step_of.get(news.command, 0), news.line))
-            noticed = self.course.happened(news, time.monotonic_ns()) or noticed
+            noticed = self.course.on_event(news, time.monotonic_ns()) or noticed
         if noticed is not None:
             return noticed
         snapshot, events = self._watch.look()
@@ -63,10 +63,10 @@ class Session:
 
     def begin(self, name: str) -> None:
         """Open a lesson, and wait until the cluster is ready for it."""
-        before, self.commands = self.commands, Commands(self._cluster)
-        self.look()
-        self.commands.prepare(self.course.begin(name), before)
+        before, self.commands = self.commands, CommandRunner(self._cluster)
+        self.poll()
+        self.commands.prepare(self.course.begin_lesson(name), before)
         while not self.commands.is_ready:
-            self.look()
-        self.look()
+            self.poll()
+        self.poll()
         self.printed.clear()

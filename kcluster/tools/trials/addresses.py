@@ -44,7 +44,7 @@ _PASSWORDS: Final = (
 )
 
 
-class Address(msgspec.Struct, frozen=True):
+class DependencyAddress(msgspec.Struct, frozen=True):
     """The address of a database or HTTP service, split around its host and port. The full string is
     `before`, the host, `between`, the port, and `after`."""
 
@@ -54,7 +54,7 @@ class Address(msgspec.Struct, frozen=True):
     port: int
     after: str
 
-    def through(self, relay_port: int) -> str:
+    def via_relay(self, relay_port: int) -> str:
         """Return the address with the relay's host and port. A host name that resolves to loopback
         stays, because TLS may check it."""
         host = LOOPBACK[0]
@@ -64,7 +64,7 @@ class Address(msgspec.Struct, frozen=True):
         return f"{self.before}{host}{self.between}{relay_port}{self.after}"
 
 
-def parse(text: str) -> Address:
+def parse_address(text: str) -> DependencyAddress:
     """Find the host and port in a URL or connection string. Raises ValueError, which says why the
     address cannot be given a relay."""
     text = text.strip()
@@ -76,7 +76,7 @@ def parse(text: str) -> Address:
             raise ValueError("with +srv, the driver asks DNS for other hosts")
         port = int(match["port"] or next(filter(None, map(DEFAULT_PORTS.get, words)), 0))
         before, after = text[: match.start("host")], text[match.end() :]
-        address = Address(before, match["host"].strip("[]"), ":", port, after)
+        address = DependencyAddress(before, match["host"].strip("[]"), ":", port, after)
     else:
         address = _parse_keywords(text)
     if not 0 < address.port < 1 << 16:
@@ -84,17 +84,19 @@ def parse(text: str) -> Address:
     return address
 
 
-def _parse_keywords(text: str) -> Address:
+def _parse_keywords(text: str) -> DependencyAddress:
     """Read the form of libpq, `host=db port=5432`, or that of ADO.NET, `Host=db;Port=5432`."""
     rest = re.sub(_PORT_KEYWORD, "", text).lstrip("; ")
     if not (host := re.search(_HOST_KEYWORD, rest)):
         raise ValueError("it is neither HOST:PORT nor a URL with one host, and no file or socket")
     ports = re.findall(_PORT_KEYWORD, text) or [DEFAULT_PORTS["postgres"] * (host[1] != "Server")]
     between = ";Port=" if re.search(r";\s*\w[\w ]*=", text) else " port="
-    return Address(rest[: host.start(2)], host[2], between, int(ports[-1]), rest[host.end() :])
+    return DependencyAddress(
+        rest[: host.start(2)], host[2], between, int(ports[-1]), rest[host.end() :]
+    )
 
 
-def passwords(text: str) -> set[str]:
+def find_passwords(text: str) -> set[str]:
     """The passwords in an address, as they are written and as a driver decodes them."""
     found = {one for form in _PASSWORDS for groups in re.findall(form, text) for one in groups}
     return (found | {*map(urllib.parse.unquote, found)}) - {""}

@@ -17,9 +17,9 @@ from typing import IO, Final
 
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.addresses import without_passwords
-from kcluster.tools.trials.dependencies import passwords
-from kcluster.tools.trials.instance import command_failed
-from kcluster.tools.trials.run import Run
+from kcluster.tools.trials.dependencies import dependency_passwords
+from kcluster.tools.trials.instance import command_error
+from kcluster.tools.trials.run import ProgramRun
 
 _REPAIR_AFTER_LINE: Final = """
 read -r _ && exec /bin/sh -c "$1"
@@ -30,35 +30,37 @@ exits a moment later, and so does its directory, which has links to the entries 
 
 
 @contextlib.contextmanager
-def broken(run: Run) -> Iterator[None]:
+def break_then_repair(run: ProgramRun) -> Iterator[None]:
     """Run the command of `--break` before the `with` block, and that of `--repair` after it. Raises
     Unhealthy if one of them fails."""
     plan, instance = run.plan, run.instance
     with contextlib.ExitStack() as stack:
         output = stack.enter_context(tempfile.TemporaryFile())
-        stack.callback(_repair, run, _Repair(run))
+        stack.callback(_repair_with_retry, run, _RepairAttempt(run))
         command = run.programs.start(
             ["/bin/sh", "-c", plan.break_command], instance.environment, cwd=instance.directory,
             stdin=subprocess.DEVNULL, stdout=output, stderr=output,
         )  # fmt: skip
         try:
-            run.pause(lambda: command.poll() is not None, plan.timeout, "the command of --break")
-            _check(run, "--break", command, output)
+            run.sleep_until(
+                lambda: command.poll() is not None, plan.timeout, "the command of --break"
+            )
+            _raise_if_failed(run, "--break", command, output)
         except BaseException:
             run.programs.kill(command)  # Otherwise, it could take effect after the repair.
             raise
-        run.note("the command of --break has run")
+        run.log_step("the command of --break has run")
         yield
         was_started = run.instance.is_started
-    run.note(f"the command of --repair has run; confirmed: {run.feeder.position_text}")
+    run.log_step(f"the command of --repair has run; confirmed: {run.feeder.position_text}")
     if was_started and not run.instance.is_started:  # The repair has killed it.
         run.restart()
 
 
-class _Repair:
+class _RepairAttempt:
     """One try of the repair, which waits until it is carried out or kcluster has ended."""
 
-    def __init__(self, run: Run) -> None:
+    def __init__(self, run: ProgramRun) -> None:
         self._run, self._output = run, tempfile.TemporaryFile()  # noqa: SIM115 - see `carry_out`
         self._shell = subprocess.Popen(
             ["/bin/sh", "-c", _REPAIR_AFTER_LINE, "sh", run.plan.repair_command, Path.cwd()],
@@ -70,29 +72,33 @@ class _Repair:
         with self._output:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self._shell.communicate(b"\n", self._run.plan.timeout)
-            _check(self._run, "--repair", self._shell, self._output)
+            _raise_if_failed(self._run, "--repair", self._shell, self._output)
 
 
-def _repair(run: Run, first: _Repair) -> None:
+def _repair_with_retry(run: ProgramRun, first: _RepairAttempt) -> None:
     """Run the repair. If it fails, kill the program and try again, because a program whose write
     has failed may still hold a lock."""
     with contextlib.suppress(Unhealthy):
         return first.carry_out()
-    second = _Repair(run)
+    second = _RepairAttempt(run)
     for instance in run.instances:
         instance.kill()
-    run.note("the command of --repair has failed, so the program is killed")
+    run.log_step("the command of --repair has failed, so the program is killed")
     try:
         second.carry_out()
     except Unhealthy as error:
-        command = without_passwords(run.plan.repair_command, passwords(run.setup.dependencies))
+        command = without_passwords(
+            run.plan.repair_command, dependency_passwords(run.setup.dependencies)
+        )
         run.setup.on_progress(f"the break is NOT repaired: {command}")  # Ctrl-C prints no verdict.
         raise error.reworded(f"{error.what}, so the break is NOT repaired", hint=command) from None
 
 
-def _check(run: Run, option: str, process: subprocess.Popen[bytes], output: IO[bytes]) -> None:
+def _raise_if_failed(
+    run: ProgramRun, option: str, process: subprocess.Popen[bytes], output: IO[bytes]
+) -> None:
     if (status := process.poll()) is None:
         what = f"the command of {option} took longer than {run.plan.timeout:g} s"
         raise Unhealthy(what, "", "& at its end, if it has to keep running")
     if status:
-        raise command_failed(option, status, run.instance.last_lines(output))
+        raise command_error(option, status, run.instance.last_lines(output))

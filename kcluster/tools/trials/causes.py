@@ -36,12 +36,12 @@ ON_JAVA: Final = {"spring-kafka": SPRING, "kafkamessagelistenercontainer": SPRIN
 its listener container logs each assignment."""
 
 
-def _library(libraries: dict[str, str], *names: str) -> str:
+def _detect_library(libraries: dict[str, str], *names: str) -> str:
     text = " ".join(names).lower()
     return next((library for part, library in libraries.items() if part in text), "")
 
 
-class Usage(msgspec.Struct, frozen=True):
+class ClientUsage(msgspec.Struct, frozen=True):
     """How one connection of the program writes or reads."""
 
     library: str
@@ -52,14 +52,14 @@ class Usage(msgspec.Struct, frozen=True):
     isolation_level: str
 
     @classmethod
-    def of(cls, client: ClientConnection, names: Collection[str] = ()) -> Usage:
+    def from_connection(cls, client: ClientConnection, names: Collection[str] = ()) -> ClientUsage:
         """Detect the library and the settings of a client connection. `names` are the program's
         client ids and assignors, its command line and the start of its output. They identify Spring
         Kafka, and a library that sends no software name: the Writer of kafka-go has no client id,
         and that of KafkaJS is often set."""
-        library = _library(LIBRARIES, client.software, client.client_id)
+        library = _detect_library(LIBRARIES, client.software, client.client_id)
         if library == "Java" or not (library or client.software):
-            library = _library(ON_JAVA if library else NAMELESS, *names) or library
+            library = _detect_library(ON_JAVA if library else NAMELESS, *names) or library
         software = f"{client.software} {client.software_version}".strip() or library
         return cls(
             library, software or "an unknown library", client.acks, client.is_idempotent,
@@ -67,24 +67,26 @@ class Usage(msgspec.Struct, frozen=True):
         )  # fmt: skip
 
     @property
-    def writes(self) -> str:
+    def producer_summary(self) -> str:
         kind = "with idempotence" if self.is_idempotent else "without idempotence"
         kind = "in transactions" if self.is_transactional else kind
         return f"{self.software} writes with acks={'all' if self.acks == -1 else self.acks}, {kind}"
 
     @property
-    def reads(self) -> str:
+    def consumer_summary(self) -> str:
         return f"{self.software} reads with {self.isolation_level}"
 
 
-def seen(usages: Collection[Usage]) -> list[str]:
+def describe_clients(usages: Collection[ClientUsage]) -> list[str]:
     """Return sentences about the libraries and settings of the program's clients, as the brokers
     saw them."""
-    reads = {usage.reads for usage in usages if usage.isolation_level}
-    return sorted(reads) + sorted({usage.writes for usage in usages if usage.acks is not None})
+    reads = {usage.consumer_summary for usage in usages if usage.isolation_level}
+    return sorted(reads) + sorted(
+        {usage.producer_summary for usage in usages if usage.acks is not None}
+    )
 
 
-class Cause(msgspec.Struct, frozen=True):
+class FindingCause(msgspec.Struct, frozen=True):
     text: str
     cure: str
     """The fix in general words."""
@@ -95,7 +97,7 @@ class Cause(msgspec.Struct, frozen=True):
     needs_acks_all: bool = False
     """Whether the fix makes the producer idempotent, which clients refuse with other acks."""
 
-    def cure_for(self, usages: Collection[Usage]) -> str:
+    def fix_for(self, usages: Collection[ClientUsage]) -> str:
         """Return the fix in the words of the client library that has the cause."""
         readers = [usage for usage in usages if usage.isolation_level]
         writers = [usage for usage in usages if usage.acks is not None]
@@ -106,7 +108,7 @@ class Cause(msgspec.Struct, frozen=True):
         if library == "Java" and library in self.cures:  # The program may still use Spring.
             cure += f"; with {SPRING} instead: {self.cures[SPRING]}"
         if self.needs_acks_all and any(usage.acks != -1 for usage in writers):
-            cure = f"{WEAK_ACKS.cure_for(usages)}; {cure}"
+            cure = f"{WEAK_ACKS.fix_for(usages)}; {cure}"
         return cure
 
 
@@ -157,7 +159,7 @@ _TRANSACTION: Final = {
     " and End of a GroupTransactSession, and end the process at an error",
 }
 
-WEAK_ACKS: Final = Cause(
+WEAK_ACKS: Final = FindingCause(
     "a write counts as done before all in-sync replicas have it",
     "write with acks=all",
     {
@@ -169,14 +171,14 @@ WEAK_ACKS: Final = Cause(
         "Sarama": "set Producer.RequiredAcks = sarama.WaitForAll",
     },
 )
-EARLY_COMMIT: Final = Cause(
+EARLY_COMMIT: Final = FindingCause(
     "offsets are committed while results of their records are not stored yet",
     "commit an offset only when the results of all records before it are stored, and end without a"
     " commit when a write has failed",
     _SAFE_COMMIT,
     is_of_reader=True,
 )
-EARLY_ANSWER: Final = Cause(
+EARLY_ANSWER: Final = FindingCause(
     "an input is acknowledged while its result is not stored yet",
     "wait until the broker has acknowledged the record, and report its error to the caller",
     {
@@ -185,28 +187,28 @@ EARLY_ANSWER: Final = Cause(
         "Sarama": "write with a SyncProducer, and report the error of SendMessage to the caller",
     },
 )
-ANSWER_BEFORE_RESPONSE: Final = Cause(
+ANSWER_BEFORE_RESPONSE: Final = FindingCause(
     EARLY_ANSWER.text, "wait until the request has succeeded, and report its error to the caller"
 )
-IGNORED_ERROR: Final = Cause(
+IGNORED_ERROR: Final = FindingCause(
     "input is committed although the write of its result has failed",
     "check the result of each write before the commit, and end without one when a write has failed",
     _SAFE_COMMIT,
 )
-COMMIT_AT_SHUTDOWN: Final = Cause(
+COMMIT_AT_SHUTDOWN: Final = FindingCause(
     "offsets of records whose results are not stored yet are committed, as at SIGTERM or at a"
     " rebalance",
     "at SIGTERM, and when partitions are revoked, wait until the results are stored before you"
     " commit; with automatic commits, the consumer commits in both cases all that it has delivered",
 )
-COMMIT_BEFORE_RESPONSE: Final = Cause(
+COMMIT_BEFORE_RESPONSE: Final = FindingCause(
     "records are committed, or marked as done, before the requests that store their results have"
     " succeeded",
     "turn automatic commits off, and commit or mark a record only when its requests and those of"
     " all earlier records have succeeded, also in other threads and buffers",
 )
 _RETRY: Final = "retry without a limit, end without a commit, or write to a dead-letter topic"
-IGNORED_FAILURE: Final = Cause(
+IGNORED_FAILURE: Final = FindingCause(
     "input is committed although its request to the dependency has failed or timed out",
     f"turn automatic commits off, and when a request fails, {_RETRY}",
     {
@@ -215,21 +217,21 @@ IGNORED_FAILURE: Final = Cause(
     },
     is_of_reader=True,
 )
-IGNORED_STATUS: Final = Cause(
+IGNORED_STATUS: Final = FindingCause(
     "input is committed although its request has got the status 503",
     f"check the status of each response, and at a status from 500 on, {_RETRY}",
 )
-FALLBACK: Final = Cause(
+FALLBACK: Final = FindingCause(
     "the program has made results with other values while its dependency was failing",
     f"if these values are not right, then {_RETRY}",
 )
-UNSTORED: Final = Cause(
+UNSTORED: Final = FindingCause(
     "input is committed although its results could not be stored",
     f"commit only when the results are stored, and when that fails, {_RETRY}",
     IGNORED_FAILURE.cures,
     is_of_reader=True,
 )
-LATEST: Final = Cause(
+LATEST: Final = FindingCause(
     "without a committed offset, the program begins at the end of the log",
     "set auto.offset.reset=earliest",
     {
@@ -242,7 +244,7 @@ LATEST: Final = Cause(
     },
     is_of_reader=True,
 )
-NO_IDEMPOTENCE: Final = Cause(
+NO_IDEMPOTENCE: Final = FindingCause(
     "the broker cannot tell a batch that is sent again from a new one",
     "set enable.idempotence=true, and leave retries and the requests in flight at their defaults",
     {
@@ -260,35 +262,35 @@ NO_IDEMPOTENCE: Final = Cause(
     },
     needs_acks_all=True,
 )
-OUT_OF_TURN: Final = Cause(
+OUT_OF_TURN: Final = FindingCause(
     "the program writes a result after later ones of its key, as when it repeats a failed write",
     "write the results of a key in the order of their input, and end without a commit when a"
     " write has failed",
 )
-REPLAY: Final = Cause(
+REPLAY: Final = FindingCause(
     "input whose offset was not committed is processed again",
     "turn automatic commits off, write results and offsets in one transaction, and end at an error",
     _TRANSACTION,
     needs_acks_all=True,
 )
-REPLAY_TO_STATE: Final = Cause(
+REPLAY_TO_STATE: Final = FindingCause(
     REPLAY.text, "store each result under a unique key, as with INSERT ... ON CONFLICT"
 )
-REPLAY_TO_SINK: Final = Cause(
+REPLAY_TO_SINK: Final = FindingCause(
     REPLAY.text, "send the header Idempotency-Key with an id from the input record"
 )
-REPEATED_REQUEST: Final = Cause(
+REPEATED_REQUEST: Final = FindingCause(
     "a request takes effect, its response is lost, and the program makes the request again",
     f"{REPLAY_TO_STATE.cure}; for HTTP, {REPLAY_TO_SINK.cure}",
 )
-WRITTEN_AGAIN: Final = Cause(
+WRITTEN_AGAIN: Final = FindingCause(
     "after a restart, the program writes stored results again, as the relay of an outbox does",
     "give each result an id, by which its readers recognise a repetition",
 )
-OUTSIDE: Final = Cause(
+OUTSIDE: Final = FindingCause(
     "the transaction has the results, but not the offsets of their input", REPLAY.cure, _TRANSACTION
 )
-UNCOMMITTED: Final = Cause(
+UNCOMMITTED: Final = FindingCause(
     "the consumer is given records of aborted transactions",
     "set isolation.level=read_committed",
     {
@@ -302,7 +304,7 @@ UNCOMMITTED: Final = Cause(
     },
     is_of_reader=True,
 )
-MALFORMED: Final = Cause(
+MALFORMED: Final = FindingCause(
     "the program does not get past a record that it cannot read",
     "decode each record where you can catch its error, and skip it or write it to a dead-letter"
     " topic",
@@ -314,16 +316,16 @@ MALFORMED: Final = Cause(
     },
     is_of_reader=True,
 )
-TOMBSTONE: Final = Cause(
+TOMBSTONE: Final = FindingCause(
     "the program does not get past a tombstone, which is a record whose value is null",
     "check for a null value before you decode a record",
     {SPRING: "declare the listener's parameter as @Payload(required = false), and check for null"},
     is_of_reader=True,
 )
-TAKES_OTHERS: Final = Cause(
+TAKES_OTHERS: Final = FindingCause(
     "the program drops other records together with one that it cannot read", MALFORMED.cure
 )
-HANGS: Final = Cause(
+HANGS: Final = FindingCause(
     "the program runs on, but commits nothing more",
     "end the process after an error from which its client does not recover, so that it is"
     " restarted",
@@ -334,43 +336,45 @@ HANGS: Final = Cause(
     },
     is_of_reader=True,
 )
-NO_RECONNECTION: Final = Cause(
+NO_RECONNECTION: Final = FindingCause(
     "the program commits nothing more, although its dependency works again",
     "open a new connection after an error, or end the process, so that it is restarted",
 )
-ENDS: Final = Cause("the program ends each time that it starts", "see what it printed")
-DEAD_LETTERS: Final = Cause(
+ENDS: Final = FindingCause("the program ends each time that it starts", "see what it printed")
+DEAD_LETTERS: Final = FindingCause(
     "results are missing, and as many records went to a topic that is empty without faults",
     "process that topic again when the fault is over",
 )
 
 IN_SHARE_GROUP: Final = {
-    EARLY_COMMIT.text: Cause(
+    EARLY_COMMIT.text: FindingCause(
         "records are accepted while their results are not stored yet",
         "wait until the results are stored before you acknowledge their records or poll again",
     ),
-    IGNORED_ERROR.text: Cause(
+    IGNORED_ERROR.text: FindingCause(
         "records are accepted although the write of their results has failed",
         "check the result of each write, and end without an acknowledgement when one has failed",
     ),
-    REPLAY.text: Cause(
+    REPLAY.text: FindingCause(
         "records that were not acknowledged are delivered again",
         "there is none, because an acknowledgement cannot be part of a transaction",  # KIP-932
     ),
-    UNCOMMITTED.text: Cause(
+    UNCOMMITTED.text: FindingCause(
         UNCOMMITTED.text, "give the group the setting share.isolation.level=read_committed"
     ),
 }
 """What takes the place of a cause, by its text, if the program reads in a share group."""
 
 
-def explain(cause: Cause, usages: Collection[Usage], is_share_group: bool) -> tuple[str, str]:
+def explain_cause(
+    cause: FindingCause, usages: Collection[ClientUsage], is_share_group: bool
+) -> tuple[str, str]:
     """Return the text of a cause with what the brokers have seen, and its fix for this program."""
     if is_share_group and cause not in (REPLAY_TO_STATE, REPLAY_TO_SINK):
         cause = IN_SHARE_GROUP.get((REPLAY if cause is OUTSIDE else cause).text, cause)
     readers = [usage for usage in usages if usage.isolation_level]
     writers = [usage for usage in usages if usage.acks is not None]
-    clients = {usage.reads for usage in readers} if cause is UNCOMMITTED else set()
+    clients = {usage.consumer_summary for usage in readers} if cause is UNCOMMITTED else set()
     if cause in (WEAK_ACKS, NO_IDEMPOTENCE, REPLAY, OUTSIDE):
-        clients = {usage.writes for usage in writers}
-    return "; ".join([cause.text, *sorted(clients)]), cause.cure_for(usages)
+        clients = {usage.producer_summary for usage in writers}
+    return "; ".join([cause.text, *sorted(clients)]), cause.fix_for(usages)

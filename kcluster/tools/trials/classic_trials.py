@@ -6,51 +6,51 @@ import contextlib
 import signal
 from typing import Final
 
-from kcluster.basics.model import TopicPartition, counted
+from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.client_core.partitioner import partition_of_key
-from kcluster.observe.files.jsonl import Input
+from kcluster.observe.files.jsonl import InputRecord
 from kcluster.tools.trials.feeders import TopicFeeder
 from kcluster.tools.trials.run import QUIET_S
 from kcluster.tools.trials.stage import (
     COMMITS,
     UNTIL_HEALED_S,
     NotApplicable,
-    NotProvoked,
-    Stage,
-    hits,
+    NotTriggered,
+    TrialContext,
+    count_hits,
 )
 
 OVERTAKE_S, OVERTAKE_PORTIONS = 2, 12
 
-GARBAGE: Final = Input(0, b"this is not JSON \xff", b"kcluster-garbage")
+GARBAGE: Final = InputRecord(0, b"this is not JSON \xff", b"kcluster-garbage")
 
 
 # --- the program is killed ------------------------------------------------------------------
 
 
-def hold_one(stage: Stage) -> None:
+def kill_during_write(stage: TrialContext) -> None:
     """Kill the program while one of its writes hangs, to see whether it commits input whose results
     are not stored yet."""
     run = stage.run
     stage.begin()
     if stage.has_topic:
-        with stage.one_write(no_answer=True) as faults:
-            run.send(stage.middle)
+        with stage.fail_output_writes(no_answer=True) as faults:
+            run.send(stage.fault_input)
             stage.await_write(faults)
-            run.note(f"its write to {stage.place} gets no response, and is not stored")
+            run.log_step(f"its write to {stage.fault_target} gets no response, and is not stored")
             stage.allow_commit()
             run.kill()
     else:
         # A program that commits before it writes to its database waits for this response.
-        with stage.commits(after=True, no_answer=True) as faults:
-            run.send(stage.middle)
+        with stage.fail_commits(after=True, no_answer=True) as faults:
+            run.send(stage.fault_input)
             stage.await_commit(faults)
-            run.note("its commit is stored, but gets no response")
+            run.log_step("its commit is stored, but gets no response")
             run.kill()
     run.restart()
 
 
-def no_commit(stage: Stage) -> None:
+def kill_before_commit(stage: TrialContext) -> None:
     """Kill the program after it has stored results but before its commit, to see what happens when
     input is read again."""
     run = stage.run
@@ -58,73 +58,75 @@ def no_commit(stage: Stage) -> None:
     with contextlib.ExitStack() as stack:
         if topics := stage.reference.topics:
             # Commits fail only from the first write on. Input before it may have no results.
-            with stage.writes(delay=UNTIL_HEALED_S) as writes:
-                run.send(stage.middle)
+            with stage.fail_all_writes(delay=UNTIL_HEALED_S) as writes:
+                run.send(stage.fault_input)
                 stage.await_write(writes)
                 before = {tp: end for tp, end in run.ends.items() if tp.topic in topics}
-                commits = stack.enter_context(stage.commits(no_answer=True))
-            stage.provoke(
+                commits = stack.enter_context(stage.fail_commits(no_answer=True))
+            stage.await_fault(
                 lambda: any(
                     end > before.get(tp, 0) for tp, end in run.ends.items() if tp.topic in topics
                 ),
                 "the program wrote no result before its commit",
             )
-            run.wait(lambda: hits(commits), stage.commit_limit_s, "a commit")
+            run.wait(lambda: count_hits(commits), stage.commit_limit_s, "a commit")
         else:
-            commits = stack.enter_context(stage.commits(no_answer=True))
-            run.send(stage.middle)
+            commits = stack.enter_context(stage.fail_commits(no_answer=True))
+            run.send(stage.fault_input)
             stage.await_commit(commits)
-        run.note("it has stored results, but its commit is not stored")
+        run.log_step("it has stored results, but its commit is not stored")
         run.kill()
     run.restart()
 
 
-def first_commit(stage: Stage) -> None:
+def kill_before_first_commit(stage: TrialContext) -> None:
     """Kill the program before its first commit, to see whether it then begins at the end of the
     log."""
     run = stage.run
-    with stage.faults({"api": api, "delay": UNTIL_HEALED_S} for api in COMMITS) as commits:
-        why_not = run.start(or_else=lambda: hits(commits))
+    with stage.inject_faults({"api": api, "delay": UNTIL_HEALED_S} for api in COMMITS) as commits:
+        why_not = run.start(or_else=lambda: count_hits(commits))
         if not why_not:
             run.instance.kill()
-            run.release()
-    if why_not and run.instance.exit_code is None and hits(commits):
+            run.release_members()
+    if why_not and run.instance.exit_code is None and count_hits(commits):
         why_not = run.await_reading()  # It commits its position before it reads, as Spring does.
-    run.started(why_not)
+    run.finish_first_start(why_not)
     run.check_first_state()
     run.kill()
-    run.send(run.encoded(stage.portions.before) + stage.middle)
+    run.send(run.encoded_records(stage.portions.before) + stage.fault_input)
     run.restart()
-    if not stage.rest:
+    if not stage.later_input:
         run.feeder.expects_commits = False  # It has nothing to commit if it begins at the end.
 
 
-def zombie(stage: Stage) -> None:
+def resume_zombie(stage: TrialContext) -> None:
     """Pause one instance while a second one does its work, and see what the first does when it
     resumes."""
     run, old = stage.run, stage.run.instance
     stage.begin()
     if stage.reference.topics:
-        with stage.writes(error="NOT_ENOUGH_REPLICAS") as faults:
-            run.send(stage.middle)
+        with stage.fail_all_writes(error="NOT_ENOUGH_REPLICAS") as faults:
+            run.send(stage.fault_input)
             stage.await_write(faults)
             old.signal(signal.SIGSTOP)
     else:
-        with stage.commits(error="COORDINATOR_LOAD_IN_PROGRESS") as faults:
-            run.send(stage.middle)
+        with stage.fail_commits(error="COORDINATOR_LOAD_IN_PROGRESS") as faults:
+            run.send(stage.fault_input)
             stage.await_commit(faults)
             old.signal(signal.SIGSTOP)
-    run.release()
-    run.note("it stands still while it waits to try a request again, and loses its partitions")
+    run.release_members()
+    run.log_step("it stands still while it waits to try a request again, and loses its partitions")
     run.add_instance()
     if why_not := run.start():
         if run.instance.exit_code is not None:
             raise NotApplicable("a second instance ends when it is started beside the first")
-        raise NotProvoked(f"a second instance did not take over: {why_not}")
-    run.send(stage.rest)
+        raise NotTriggered(f"a second instance did not take over: {why_not}")
+    run.send(stage.later_input)
     stage.is_rest_sent = True
     run.wait(lambda: run.is_done(QUIET_S))
-    run.note(f"a second instance has confirmed {run.feeder.position_text}; the first one goes on")
+    run.log_step(
+        f"a second instance has confirmed {run.feeder.position_text}; the first one goes on"
+    )
     old.signal(signal.SIGCONT)
     run.wait(lambda: old.exit_code is not None, 1.5 * run.plan.settle)
 
@@ -132,47 +134,55 @@ def zombie(stage: Stage) -> None:
 # --- a write fails --------------------------------------------------------------------------
 
 
-def refuse(stage: Stage) -> None:
+def refuse_writes(stage: TrialContext) -> None:
     """Refuse the program's writes with an error that is not retriable, to see whether it
     notices."""
     stage.begin()
-    with stage.one_write(error="TOPIC_AUTHORIZATION_FAILED") as faults:
-        stage.run.send(stage.middle)
+    with stage.fail_output_writes(error="TOPIC_AUTHORIZATION_FAILED") as faults:
+        stage.run.send(stage.fault_input)
         stage.await_write(faults)
-        stage.run.note(f"writes to {stage.place} are refused with TOPIC_AUTHORIZATION_FAILED")
-        stage.outlast_retries(lambda: hits(faults))
-        refused = counted(hits(faults), "request")
-    stage.run.note(f"the refusal ends after {refused}; confirmed: {stage.run.feeder.position_text}")
-
-
-def lost_answer(stage: Stage) -> None:
-    """Drop the response to a stored write, to see whether the program's retry stores the batch
-    twice."""
-    stage.begin()
-    with stage.one_write(after=True, close=True, times=1) as faults:
-        stage.run.send(stage.middle)
-        stage.await_write(faults)
-    stage.run.note(
-        f"one write to {stage.place} is stored, and its connection ends without a response"
+        stage.run.log_step(
+            f"writes to {stage.fault_target} are refused with TOPIC_AUTHORIZATION_FAILED"
+        )
+        stage.outlast_retries(lambda: count_hits(faults))
+        refused = pluralize(count_hits(faults), "request")
+    stage.run.log_step(
+        f"the refusal ends after {refused}; confirmed: {stage.run.feeder.position_text}"
     )
 
 
-def overtake(stage: Stage) -> None:
+def drop_write_response(stage: TrialContext) -> None:
+    """Drop the response to a stored write, to see whether the program's retry stores the batch
+    twice."""
+    stage.begin()
+    with stage.fail_output_writes(after=True, close=True, times=1) as faults:
+        stage.run.send(stage.fault_input)
+        stage.await_write(faults)
+    stage.run.log_step(
+        f"one write to {stage.fault_target} is stored, and its connection ends without a response"
+    )
+
+
+def delay_and_fail_write(stage: TrialContext) -> None:
     """Delay one write and make it fail, to see whether later batches overtake its retry."""
-    run, items = stage.run, stage.middle
+    run, items = stage.run, stage.fault_input
     stage.begin()
     size = -(-len(items) // OVERTAKE_PORTIONS)
-    with stage.one_write(delay=OVERTAKE_S, error="NOT_LEADER_OR_FOLLOWER", times=1) as faults:
-        run.note(f"the program is given {counted(len(items), 'record')}, a few at a time")
+    with stage.fail_output_writes(
+        delay=OVERTAKE_S, error="NOT_LEADER_OR_FOLLOWER", times=1
+    ) as faults:
+        run.log_step(f"the program is given {pluralize(len(items), 'record')}, a few at a time")
         for begin in range(0, len(items), size):
             run.feeder.send(items[begin : begin + size])
             run.wait(bool, OVERTAKE_S / OVERTAKE_PORTIONS / 2)
         stage.await_write(faults)
         run.wait(lambda: not any(fault.struck and fault.is_active for fault in faults))
-    run.note(f"one write to {stage.place} waited {OVERTAKE_S} s, and got NOT_LEADER_OR_FOLLOWER")
+    run.log_step(
+        f"one write to {stage.fault_target} waited {OVERTAKE_S} s, and got NOT_LEADER_OR_FOLLOWER"
+    )
 
 
-def leader(stage: Stage) -> None:
+def kill_leader(stage: TrialContext) -> None:
     """Kill a leader with records that its follower lacks, to see whether the program relies on
     unreplicated writes."""
     run, cluster, (topic, index) = stage.run, stage.run.cluster, stage.partition
@@ -186,7 +196,7 @@ def leader(stage: Stage) -> None:
     moved = partitions if stage.fails_all_partitions else [partitions[index]]
     cluster.reassign(assignment={tp: [old, follower] for tp in moved})
 
-    def ahead() -> int:
+    def unreplicated_records() -> int:
         states = [part for part in cluster.status().partitions if part.topic == topic]
         ends = [
             {replica.broker: replica.log_end or 0 for replica in part.replicas} for part in states
@@ -196,37 +206,41 @@ def leader(stage: Stage) -> None:
         )
 
     with cluster.fault.link(old, follower):
-        run.send(stage.middle)
-        stage.provoke(ahead, f"the program wrote nothing to {stage.place} in time")
-        records = counted(ahead(), "record")
-        run.note(f"the leader of {stage.place} is killed with {records} that its follower lacks")
+        run.send(stage.fault_input)
+        stage.await_fault(
+            unreplicated_records, f"the program wrote nothing to {stage.fault_target} in time"
+        )
+        records = pluralize(unreplicated_records(), "record")
+        run.log_step(
+            f"the leader of {stage.fault_target} is killed with {records} that its follower lacks"
+        )
         cluster.kill(old)
     cluster.wait_for_leader(moved[0])
     cluster.start(old)
-    run.note("the follower leads, and the old leader is back")
+    run.log_step("the follower leads, and the old leader is back")
 
 
 # --- the input is unusual -------------------------------------------------------------------
 
 
-def garbage(stage: Stage) -> None:
+def send_malformed_record(stage: TrialContext) -> None:
     """Send one malformed record, to see whether it stops the program or makes it drop other
     records."""
-    items = stage.middle
+    items = stage.fault_input
     stage.begin()
     topic, example = items[half := len(items) // 2]
     malformed = GARBAGE._replace(key=example.key and GARBAGE.key)
     if stage.portions.is_single:  # The same key puts both records into one batch.
         malformed = example._replace(value=GARBAGE.value)
     stage.run.send([*items[:half], (topic, malformed), *items[half:]])
-    stage.run.note(f"one of them, in {topic}, has a value that is not JSON and has no schema")
+    stage.run.log_step(f"one of them, in {topic}, has a value that is not JSON and has no schema")
 
 
-def tombstone(stage: Stage) -> None:
+def send_tombstone(stage: TrialContext) -> None:
     """Send a record without a value, to see whether it stops the program or makes it drop other
     records. No other record has its key, so a program that deletes that key has the same
     results."""
-    items = stage.middle
+    items = stage.fault_input
     stage.begin()
     topic, example = items[half := len(items) // 2]
     partition = example.partition  # The same partition puts both records into one batch.
@@ -234,22 +248,24 @@ def tombstone(stage: Stage) -> None:
         partition = partition_of_key(example.key, stage.run.cluster.topic(topic).partitions)
     record = example._replace(key=GARBAGE.key, value=None, partition=partition)
     stage.run.send([*items[:half], (topic, record), *items[half:]])
-    stage.run.note(f"one of them, in {topic}, is a tombstone: it has a new key, and no value")
+    stage.run.log_step(f"one of them, in {topic}, is a tombstone: it has a new key, and no value")
 
 
-def aborted(stage: Stage) -> None:
+def send_aborted_records(stage: TrialContext) -> None:
     """Send records in a transaction that is aborted, to see whether the program processes them.
     They are never committed."""
     run, feeder = stage.run, stage.run.feeder
     assert isinstance(feeder, TopicFeeder)
 
     def send_aborted() -> None:
-        feeder.send_aborted(stage.middle)
-        run.note(f"a transaction writes {counted(len(stage.middle), 'record')}, and is aborted")
+        feeder.send_aborted(stage.fault_input)
+        run.log_step(
+            f"a transaction writes {pluralize(len(stage.fault_input), 'record')}, and is aborted"
+        )
 
     stage.begin()
     send_aborted()
-    run.send(stage.rest)
+    run.send(stage.later_input)
     stage.is_rest_sent = True
     if stage.reference.covering and run.wait(lambda: run.is_done(QUIET_S)):
         # The committed records have overwritten what the aborted ones did. Now nothing follows, and

@@ -15,36 +15,42 @@ from collections.abc import Callable, Hashable, Sequence
 import msgspec
 
 from kcluster.tools.trials.plan import InputFile, Line
-from kcluster.tools.trials.results import Result
+from kcluster.tools.trials.results import ResultRecord
 
-Features = Callable[[Result], set[Hashable]]
+Features = Callable[[ResultRecord], set[Hashable]]
 
 
-class Sources(msgspec.Struct, frozen=True):
+class DeadLetterMatches(msgspec.Struct, frozen=True):
     inputs: set[Line]
     """The input records that are in dead letters."""
-    others: list[Result]
+    others: list[ResultRecord]
     """The dead letters that have no input record."""
 
 
-def sources(letters: Sequence[Result], files: Sequence[InputFile]) -> Sources:
+def match_dead_letters(
+    letters: Sequence[ResultRecord], files: Sequence[InputFile]
+) -> DeadLetterMatches:
     values = {
-        (file.topic, record.number): Result.of(0, None, record.value.decode(errors="replace"), {})
+        (file.topic, record.number): ResultRecord.parse(
+            0, None, record.value.decode(errors="replace"), {}
+        )
         for file in (files if letters else ())
         for record in file.records
         if record.value
     }
     inputs: set[Line] = set()
     others = [*letters]
-    for features in (_fields, _words):
-        find = _finder(values, features)
+    for features in (_field_features, _word_features):
+        find = _make_matcher(values, features)
         matches = [(letter, find(letter)) for letter in others]
         inputs.update(line for _, lines in matches for line in lines)
         others = [letter for letter, lines in matches if not lines]
-    return Sources(inputs, others)
+    return DeadLetterMatches(inputs, others)
 
 
-def _finder(values: dict[Line, Result], features: Features) -> Callable[[Result], list[Line]]:
+def _make_matcher(
+    values: dict[Line, ResultRecord], features: Features
+) -> Callable[[ResultRecord], list[Line]]:
     """Returns a function that finds the records of which a dead letter has all features. Each
     record is indexed by its rarest feature, so that a search looks at few records."""
     wanted = {line: traits for line, value in values.items() if (traits := features(value))}
@@ -53,21 +59,21 @@ def _finder(values: dict[Line, Result], features: Features) -> Callable[[Result]
     for line, traits in wanted.items():
         index.setdefault(min(traits, key=counts.__getitem__), []).append(line)
 
-    def find(letter: Result) -> list[Line]:
+    def find_inputs(letter: ResultRecord) -> list[Line]:
         present = features(letter)
         return [line for one in present for line in index.get(one, ()) if wanted[line] <= present]
 
-    return find
+    return find_inputs
 
 
-def _fields(result: Result) -> set[Hashable]:
+def _field_features(result: ResultRecord) -> set[Hashable]:
     return {(name.rpartition(".")[2], value) for name, value in result.fields.items()}
 
 
-def _words(result: Result) -> set[Hashable]:
+def _word_features(result: ResultRecord) -> set[Hashable]:
     texts = [value for name, value in result.fields.items() if name.startswith("value")]
     for text in texts[:]:
         with contextlib.suppress(ValueError):  # Go and Jackson write bytes in base64.
             decoded = base64.b64decode(text.strip("'"), validate=True).decode()
-            texts += Result.of(0, None, decoded, {}).fields.values()
+            texts += ResultRecord.parse(0, None, decoded, {}).fields.values()
     return {*re.findall(r"\w+", " ".join(texts))}

@@ -19,8 +19,8 @@ import msgspec
 from kcluster.errors import InvalidInput, Unhealthy
 from kcluster.tools.trials import addresses
 from kcluster.tools.trials.http_sink import BYTES_MAX, HttpSink
-from kcluster.tools.trials.plan import RUN_NUMBER, Plan
-from kcluster.tools.trials.relay import Relay
+from kcluster.tools.trials.plan import RUN_NUMBER, TrialPlan
+from kcluster.tools.trials.relay import TcpRelay
 
 REGISTRY: Final = "$SCHEMA_REGISTRY_URL"
 BREAK: Final = "--break"
@@ -29,7 +29,7 @@ BREAK: Final = "--break"
 _LOCAL: Final = ("localhost", *addresses.LOOPBACK)
 
 
-class Route(enum.Enum):
+class DependencyAccess(enum.Enum):
     """The way in which a trial makes a dependency fail: through a TCP or HTTP relay, or with
     commands."""
 
@@ -52,17 +52,17 @@ class Dependency(msgspec.Struct, frozen=True):
         return bool(RUN_NUMBER.search(self.address))
 
 
-def declared(plan: Plan) -> list[Dependency]:
+def parse_dependencies(plan: TrialPlan) -> list[Dependency]:
     """Return the dependencies of `--dependency` and `--http-sink`. Raises InvalidInput."""
-    parsed = [_declared("--dependency", text) for text in plan.dependencies]
-    parsed += [_declared("--http-sink", text) for text in plan.http_sinks]
+    parsed = [_parse_dependency("--dependency", text) for text in plan.dependencies]
+    parsed += [_parse_dependency("--http-sink", text) for text in plan.http_sinks]
     names = [dependency.name for dependency in parsed]
     if twice := [name for name in names if names.count(name) > 1]:
         raise InvalidInput(f"{twice[0]} is named twice by --dependency and --http-sink")
     return parsed
 
 
-def _declared(option: str, text: str) -> Dependency:
+def _parse_dependency(option: str, text: str) -> Dependency:
     match = re.fullmatch(r"\$?([A-Za-z_]\w*)(?::([0-9]{1,5}))?", text.strip())
     if not match or (match[2] and not 0 < int(match[2]) < 1 << 16):
         # The text is not shown, because it may be an address with a password.
@@ -76,7 +76,7 @@ def _declared(option: str, text: str) -> Dependency:
         what = f"the variable {variable} of --dependency is not set"
         raise InvalidInput(what, "it has to have the real address", example)
     try:
-        address = addresses.parse(RUN_NUMBER.sub("1", value))
+        address = addresses.parse_address(RUN_NUMBER.sub("1", value))
     except ValueError as error:
         hint = f"{example}, or --break and --repair for what has no such address"
         raise InvalidInput(f"${variable} cannot be given a relay", str(error), hint) from None
@@ -86,15 +86,15 @@ def _declared(option: str, text: str) -> Dependency:
     return Dependency(f"${variable}", value, port)
 
 
-def passwords(dependencies: Iterable[Dependency]) -> set[str]:
+def dependency_passwords(dependencies: Iterable[Dependency]) -> set[str]:
     return {
         password
         for dependency in dependencies
-        for password in addresses.passwords(dependency.address)
+        for password in addresses.find_passwords(dependency.address)
     }
 
 
-class Dependencies(contextlib.ExitStack[None]):
+class DependencyRelays(contextlib.ExitStack[None]):
     """The relays and the HTTP sinks of one run."""
 
     def __init__(self, named: Iterable[Dependency], number: int, registry_url: str) -> None:
@@ -113,7 +113,7 @@ class Dependencies(contextlib.ExitStack[None]):
             self._real[name] = (
                 RUN_NUMBER.sub(str(number), dependency.address) or self.sinks[name].url
             )
-        self.relays: dict[str, Relay] = {}
+        self.relays: dict[str, TcpRelay] = {}
         """The relays of the last instance of the program."""
 
     @property
@@ -132,12 +132,14 @@ class Dependencies(contextlib.ExitStack[None]):
             port = self._named[name].port if name in self._named else 0
             if not (port and name in self.relays):
                 try:
-                    self.relays[name] = Relay(addresses.parse(text), port)
+                    self.relays[name] = TcpRelay(addresses.parse_address(text), port)
                 except OSError as error:
                     what = f"the relay of {name} cannot listen on port {port}"
                     raise InvalidInput(what, os.strerror(error.errno or 0)) from None
                 self.callback(self.relays[name].close)
-        return {name[1:]: relay.address.through(relay.port) for name, relay in self.relays.items()}
+        return {
+            name[1:]: relay.address.via_relay(relay.port) for name, relay in self.relays.items()
+        }
 
     def check(self) -> None:
         """Raises Unhealthy if a dependency does not work, although no trial has made it fail."""
@@ -150,12 +152,12 @@ class Dependencies(contextlib.ExitStack[None]):
                 what = f"the requests to {name} are larger than {BYTES_MAX >> 20} MiB"
                 raise Unhealthy(what, "", "fewer records in the input")
 
-    def routes(self) -> Iterator[tuple[str, Route]]:
+    def routes(self) -> Iterator[tuple[str, DependencyAccess]]:
         """Yield the name and the kind of relay of each dependency that the program has used. Raises
         Unhealthy if it has not used one that the user has named."""
         for name, relay in self.relays.items():
             if relay.requests:
-                yield name, Route.HTTP if relay.is_http else Route.TCP
+                yield name, DependencyAccess.HTTP if relay.is_http else DependencyAccess.TCP
             elif name in self._named:
                 raise Unhealthy(
                     f"the program has sent nothing to {name} without a fault",

@@ -7,24 +7,24 @@ import itertools
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from kcluster.tools.trials.breakage import broken
+from kcluster.tools.trials.breakage import break_then_repair
 from kcluster.tools.trials.dependencies import REGISTRY
 from kcluster.tools.trials.operation_trials import replace_instance
-from kcluster.tools.trials.relay import Failure, Relay
+from kcluster.tools.trials.relay import RelayFailure, TcpRelay
 from kcluster.tools.trials.run import STATE
-from kcluster.tools.trials.stage import Stage
+from kcluster.tools.trials.stage import TrialContext
 
 BROKEN_STATE_S: Final = 10
 """How long the command of `--state` may take while the command of `--break` may be blocking it."""
 
 _EFFECTS: Final = {
-    Failure.RESET: "are reset, and new connections are refused",
-    Failure.UNAVAILABLE: "get the status 503",
-    Failure.HOLD: "get no response, and are reset in the end",
+    RelayFailure.RESET: "are reset, and new connections are refused",
+    RelayFailure.UNAVAILABLE: "get the status 503",
+    RelayFailure.HOLD: "get no response, and are reset in the end",
 }
 
 
-def _begin(stage: Stage) -> Relay:
+def _begin_trial(stage: TrialContext) -> TcpRelay:
     """Let the program process the first portion. It is then restarted if it is likely to have all
     responses in a cache."""
     stage.begin()
@@ -34,18 +34,20 @@ def _begin(stage: Stage) -> Relay:
 
 
 @contextlib.contextmanager
-def _failing(
-    stage: Stage, relay: Relay, failure: Failure, is_due: Callable[[], bool] = bool
+def _under_failure(
+    stage: TrialContext, relay: TcpRelay, failure: RelayFailure, is_due: Callable[[], bool] = bool
 ) -> Iterator[None]:
     """Make the relay fail during the `with` block, which begins when a request of the program has
     met the failure."""
-    with relay.failing(failure, is_due):
-        stage.run.send(stage.middle)
-        stage.provoke(lambda: relay.struck, "no request has gone through the relay under the fault")
+    with relay.inject_failure(failure, is_due):
+        stage.run.send(stage.fault_input)
+        stage.await_fault(
+            lambda: relay.struck, "no request has gone through the relay under the fault"
+        )
         yield
 
 
-def _keep_results(stage: Stage, timeout_s: float = 0) -> None:
+def _keep_results(stage: TrialContext, timeout_s: float = 0) -> None:
     """If the program has committed its input in spite of the failure, keep its results. If none is
     missing, the comparison does not see what the program stores in the dependency."""
     if stage.run.feeder.is_nearly_confirmed:
@@ -53,59 +55,61 @@ def _keep_results(stage: Stage, timeout_s: float = 0) -> None:
         stage.results_under_fault = {n: stage.run.results_so_far(n, timeout_s) for n in names}
 
 
-def hold_one(stage: Stage) -> None:
+def kill_during_request(stage: TrialContext) -> None:
     """Kill the program while its request to a dependency hangs, to see whether it commits input
     whose results are not stored yet."""
-    run, relay = stage.run, _begin(stage)
+    run, relay = stage.run, _begin_trial(stage)
     position = run.feeder.position
-    with _failing(stage, relay, Failure.HOLD):
-        run.note(f"its requests to {stage.output} are not forwarded")
+    with _under_failure(stage, relay, RelayFailure.HOLD):
+        run.log_step(f"its requests to {stage.output} are not forwarded")
         stage.allow_commit()
         _keep_results(stage)
         # Workers may commit their own records, and with them an earlier one that is not stored.
         if run.feeder.position == position and relay.recover(still_held=1):
-            run.note("all requests but the first are forwarded")
+            run.log_step("all requests but the first are forwarded")
             stage.allow_commit()
         run.kill()
         relay.reset_connections()
     run.restart()
 
 
-def refuse(stage: Stage, failure: Failure = Failure.RESET) -> None:
+def fail_requests(stage: TrialContext, failure: RelayFailure = RelayFailure.RESET) -> None:
     """Make the requests to a dependency fail, to see whether the program notices."""
-    run, relay = stage.run, _begin(stage)
-    with _failing(stage, relay, failure):
-        run.note(f"its requests to {stage.output} {_EFFECTS[failure]}")
+    run, relay = stage.run, _begin_trial(stage)
+    with _under_failure(stage, relay, failure):
+        run.log_step(f"its requests to {stage.output} {_EFFECTS[failure]}")
         # Nobody sees the tries at a port that refuses them, so the program may always be trying.
-        tries = itertools.count().__next__ if failure is Failure.RESET else lambda: relay.struck
+        tries = (
+            itertools.count().__next__ if failure is RelayFailure.RESET else lambda: relay.struck
+        )
         stage.outlast_retries(tries)
         _keep_results(stage)
-        if failure is Failure.HOLD:
+        if failure is RelayFailure.HOLD:
             stage.outlasted_s = 0  # Many programs have no timeout.
             relay.reset_connections(only_held=True)
-    run.note(f"the refusal ends; confirmed: {run.feeder.position_text}")
+    run.log_step(f"the refusal ends; confirmed: {run.feeder.position_text}")
 
 
-def lost_answer(stage: Stage) -> None:
+def drop_response(stage: TrialContext) -> None:
     """Drop a response of the dependency, to see whether the program's retry takes effect twice. The
     response that is lost is the first one after which the results have changed, such as that to
     COMMIT. If the dependency has no results, it is the first of all."""
-    run, relay = stage.run, _begin(stage)
+    run, relay = stage.run, _begin_trial(stage)
     output = stage.output if stage.output in run.dependencies.sinks else STATE
     can_change = output in stage.reference.first.results and stage.output != REGISTRY
     before = run.results_so_far(output) if can_change and not stage.is_second_try else None
 
-    def is_due() -> bool:
+    def should_drop_response() -> bool:
         return before is None or run.results_so_far(output) != before
 
-    with _failing(stage, relay, Failure.LOSE_RESPONSE, is_due):
-        run.note(f"a request to {stage.output} takes effect, and its connection is reset")
+    with _under_failure(stage, relay, RelayFailure.LOSE_RESPONSE, should_drop_response):
+        run.log_step(f"a request to {stage.output} takes effect, and its connection is reset")
 
 
-def deploy(stage: Stage, *, overlaps: bool = True) -> None:
+def deploy_during_request(stage: TrialContext, *, overlaps: bool = True) -> None:
     """Replace the program's instance while its request hangs, to see whether it commits unfinished
     work at a rebalance or at SIGTERM."""
-    run, relay = stage.run, _begin(stage)
+    run, relay = stage.run, _begin_trial(stage)
 
     def let_second_instance_pass() -> None:
         if run.dependencies.relays[stage.output] is relay:  # It has a fixed port.
@@ -116,40 +120,40 @@ def deploy(stage: Stage, *, overlaps: bool = True) -> None:
             relay.reset_connections(only_held=True)
         relay.recover()
 
-    with _failing(stage, relay, Failure.HOLD):
-        run.note(f"its requests to {stage.output} wait")
+    with _under_failure(stage, relay, RelayFailure.HOLD):
+        run.log_step(f"its requests to {stage.output} wait")
         replace_instance(stage, end_hold, let_second_instance_pass if overlaps else None)
 
 
-def kill_while_broken(stage: Stage) -> None:
+def kill_while_broken(stage: TrialContext) -> None:
     """Kill the program while `--break` is in effect, to see whether it commits input whose results
     it cannot store yet."""
     stage.begin()
-    with broken(stage.run):
-        stage.run.send(stage.middle)
+    with break_then_repair(stage.run):
+        stage.run.send(stage.fault_input)
         stage.allow_commit()
         _keep_results(stage, BROKEN_STATE_S)
         stage.run.kill()
     stage.run.restart()
 
 
-def refuse_while_broken(stage: Stage) -> None:
+def refuse_while_broken(stage: TrialContext) -> None:
     """Keep `--break` in effect for a while, to see whether the program gives up on results that it
     cannot store. Its retries cannot be counted."""
     stage.begin()
-    with broken(stage.run):
-        stage.run.send(stage.middle)
+    with break_then_repair(stage.run):
+        stage.run.send(stage.fault_input)
         stage.outlast_retries(lambda: 1)
         _keep_results(stage, BROKEN_STATE_S)
 
 
-def stop_while_broken(stage: Stage) -> None:
+def stop_while_broken(stage: TrialContext) -> None:
     """Send SIGTERM while `--break` is in effect, to see whether the program commits what it could
     not store yet."""
     stage.begin()
     with contextlib.ExitStack() as breakage:
-        breakage.enter_context(broken(stage.run))
-        stage.run.send(stage.middle)
+        breakage.enter_context(break_then_repair(stage.run))
+        stage.run.send(stage.fault_input)
         stage.allow_commit()
         _keep_results(stage, BROKEN_STATE_S)
         replace_instance(stage, lambda has_ended: breakage.close(), None)

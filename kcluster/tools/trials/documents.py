@@ -6,24 +6,24 @@ import shlex
 from collections.abc import Iterator
 from typing import Final
 
-from kcluster.basics.model import counted, first_names, with_and
+from kcluster.basics.model import join_first_names, join_with_and, pluralize
 from kcluster.tools.chaos.reports import html_page, junit
-from kcluster.tools.chaos.reports.markup import text
+from kcluster.tools.chaos.reports.markup import escape_text
 from kcluster.tools.trials.dependencies import BREAK, REGISTRY
-from kcluster.tools.trials.report import Finding, OutputReport, Report, TrialReport
-from kcluster.tools.trials.results import FIELDS_NAMED, Kind
+from kcluster.tools.trials.report import OutputReport, Report, TrialFinding, TrialReport
+from kcluster.tools.trials.results import FIELDS_NAMED, FindingKind
 from kcluster.tools.trials.run import STATE
 
 WORDS: Final = {
-    Kind.LOST: "lost",
-    Kind.ABORTED: "aborted records processed",
-    Kind.WRONG_TOTALS: "wrong totals",
-    Kind.DUPLICATES: "duplicates",
-    Kind.REORDERED: "reordered",
-    Kind.STALE: "stale last values",
-    Kind.DEAD_LETTERS: "sent to a dead-letter topic",
-    Kind.STUCK: "stuck",
-    Kind.CRASH_LOOP: "crash loop",
+    FindingKind.LOST: "lost",
+    FindingKind.ABORTED: "aborted records processed",
+    FindingKind.WRONG_TOTALS: "wrong totals",
+    FindingKind.DUPLICATES: "duplicates",
+    FindingKind.REORDERED: "reordered",
+    FindingKind.STALE: "stale last values",
+    FindingKind.DEAD_LETTERS: "sent to a dead-letter topic",
+    FindingKind.STUCK: "stuck",
+    FindingKind.CRASH_LOOP: "crash loop",
 }
 
 UNDECIDED: Final = {
@@ -38,20 +38,20 @@ STYLES: Final = {"ok": "ok", "broken": "violated", "incomplete": "incomplete"}
 """The classes of `html_page.STYLE` for each verdict."""
 
 
-def summary(finding: Finding) -> str:
+def summarize_finding(finding: TrialFinding) -> str:
     words = WORDS[finding.kind]
     return f"{words}: {finding.count:,} in {finding.output}" if finding.count else words
 
 
-def outcome(trial: TrialReport) -> str:
+def describe_outcome(trial: TrialReport) -> str:
     if trial.reason:
         return f"{UNDECIDED[trial.outcome]}: {trial.reason}"
-    restarts = f" (the program ended {counted(trial.exits, 'time')})" if trial.exits else ""
+    restarts = f" (the program ended {pluralize(trial.exits, 'time')})" if trial.exits else ""
     uncompared = "" if trial.is_compared else "; not compared"
-    return ("; ".join(map(summary, trial.findings)) or "same") + restarts + uncompared
+    return ("; ".join(map(summarize_finding, trial.findings)) or "same") + restarts + uncompared
 
 
-def _standing(trial: TrialReport) -> str:
+def _junit_status(trial: TrialReport) -> str:
     """The element of JUnit XML for a trial; empty if it has passed without a warning."""
     if any(finding.fails for finding in trial.findings):
         return "failure"
@@ -65,13 +65,13 @@ def conclusion(report: Report) -> str:
         return f"no verdict: {report.problem.splitlines()[0]}"
     names: dict[str, list[str]] = {standing: [] for standing in MARKS}
     for trial in report.trials:
-        names[_standing(trial)].append(trial.title)
+        names[_junit_status(trial)].append(trial.title)
     if names["failure"]:
         kinds = {one.kind for trial in report.trials for one in trial.findings if one.fails}
         what = ", ".join(words for kind, words in WORDS.items() if kind in kinds)
-        return f"{report.expect} failed in {with_and(names['failure'])}: {what}"
+        return f"{report.expect} failed in {join_with_and(names['failure'])}: {what}"
     if names["error"]:
-        return f"no verdict: {'; '.join(_obstacles(report))}"
+        return f"no verdict: {'; '.join(_no_verdict_reasons(report))}"
     if report.verdict != "ok":
         return "no verdict: no trial has provoked a failure"
     tried = [trial for trial in report.trials if not trial.reason]
@@ -80,13 +80,13 @@ def conclusion(report: Report) -> str:
     if compared := len(tried) - len(unfinished):
         warned = len(names["system-out"]) - len(unfinished)
         warnings = f", with warnings in {warned}" if warned else ""
-        parts.append(f"{report.expect} held in {counted(compared, 'trial')}{warnings}")
+        parts.append(f"{report.expect} held in {pluralize(compared, 'trial')}{warnings}")
     if unfinished:
-        parts.append(f"in {with_and(unfinished)}, the program did not finish its work")
+        parts.append(f"in {join_with_and(unfinished)}, the program did not finish its work")
     return "; ".join(parts)
 
 
-def _obstacles(report: Report) -> Iterator[str]:
+def _no_verdict_reasons(report: Report) -> Iterator[str]:
     """Yield why the trials that the verdict needs have not passed."""
     texts = {
         "not-provoked": "{} could not be provoked",
@@ -95,21 +95,21 @@ def _obstacles(report: Report) -> Iterator[str]:
     }
     for kind, sentence in texts.items():
         if titles := [one.title for one in report.trials if one.is_needed and one.outcome == kind]:
-            yield sentence.format(with_and(titles))
+            yield sentence.format(join_with_and(titles))
 
 
-def coverage(report: Report) -> Iterator[str]:
+def describe_coverage(report: Report) -> Iterator[str]:
     """Yield one line about what the verdict covers, and one about what it does not."""
     if not report.trials:
         return
     failed = [dependency.name for dependency in report.dependencies if dependency.failed_in]
     others = {STATE, *(dependency.name for dependency in report.dependencies)}
     topics = [output for output in report.outputs if output.name not in others]
-    covered = [f"compared {with_and(output.name for output in report.outputs)}"]
+    covered = [f"compared {join_with_and(output.name for output in report.outputs)}"]
     if names := [output.name for output in topics if output.failed_in]:
-        covered.append(f"made the writes to {with_and(names)} fail")
+        covered.append(f"made the writes to {join_with_and(names)} fail")
     if names := [name for name in failed if name != BREAK]:
-        covered.append(f"made {with_and(names)} fail")
+        covered.append(f"made {join_with_and(names)} fail")
     if BREAK in failed:
         covered.append("ran the command of --break")
     yield f"covered: {'; '.join(covered)}"
@@ -127,70 +127,75 @@ def coverage(report: Report) -> Iterator[str]:
         gaps.append(f"no {other} service was compared or made to fail")
     undecided = ("not-provoked", "inconclusive")
     if titles := [one.title for one in report.trials if one.outcome in undecided]:
-        gaps.append(f"{with_and(titles)} could not be tried")
+        gaps.append(f"{join_with_and(titles)} could not be tried")
     if seconds := max(trial.outlasted_s for trial in report.trials):
         gaps.append(f"the program outlasted --refuse-for {seconds:g}s, and may give up later")
     if report.uncompared_topics:
-        gaps.append(f"--results leaves out {first_names(report.uncompared_topics, FIELDS_NAMED)}")
+        gaps.append(
+            f"--results leaves out {join_first_names(report.uncompared_topics, FIELDS_NAMED)}"
+        )
     if report.omitted_trials:
-        gaps.append(f"--trial leaves out {counted(len(report.omitted_trials), 'trial')}")
+        gaps.append(f"--trial leaves out {pluralize(len(report.omitted_trials), 'trial')}")
     yield f"NOT covered: {'; '.join(gaps)}"
 
 
-def _output(output: OutputReport) -> str:
-    what = counted(output.results, "result")
+def _describe_output(output: OutputReport) -> str:
+    what = pluralize(output.results, "result")
     if output.by_last_value:
-        what = f"the last values of {counted(output.results, 'key')}"
+        what = f"the last values of {pluralize(output.results, 'key')}"
     elif output.has_order:
         what += " and their order"
     if output.varying:
-        what += f", without the fields that vary: {first_names(output.varying, FIELDS_NAMED)}"
+        what += f", without the fields that vary: {join_first_names(output.varying, FIELDS_NAMED)}"
     hidden = "" if output.is_distinct else "; many are equal, so a duplicate can hide a loss"
     return f"compared in {output.name}: {what}{hidden}"
 
 
-def _learned(report: Report) -> Iterator[str]:
+def _describe_program(report: Report) -> Iterator[str]:
     if not report.commits:
         yield "the program commits no offsets, so only its results show when it is done"
     elif report.groups:
-        groups = first_names(report.groups, FIELDS_NAMED)
+        groups = join_first_names(report.groups, FIELDS_NAMED)
         yield f"group {groups} commits within {report.commit_s:g} s"
     yield from report.clients
-    yield from map(_output, report.outputs)
+    yield from map(_describe_output, report.outputs)
     yield from report.problem.splitlines()[1:]
     if report.hint:
         yield f"try: {report.hint}"
 
 
-def _details(trial: TrialReport, finding: Finding) -> Iterator[tuple[str, list[str]]]:
+def _finding_details(trial: TrialReport, finding: TrialFinding) -> Iterator[tuple[str, list[str]]]:
     yield "such as" if finding.count else "it printed", finding.examples
     yield "course", [f"{step.at_s:5.1f} s  {step.text}" for step in trial.steps]
     yield "cause", [finding.cause]
     yield "cure", [finding.cure]
 
 
-def _explained(trial: TrialReport, finding: Finding) -> Iterator[str]:
-    for label, texts in _details(trial, finding):
+def _explain_finding(trial: TrialReport, finding: TrialFinding) -> Iterator[str]:
+    for label, texts in _finding_details(trial, finding):
         yield from (f"  {'' if index else label:<10} {one}" for index, one in enumerate(texts))
 
 
-def _findings(report: Report) -> list[tuple[TrialReport, Finding]]:
+def _sorted_findings(report: Report) -> list[tuple[TrialReport, TrialFinding]]:
     """Return all findings with their trials, first those that fail the test."""
     pairs = [(trial, finding) for trial in report.trials for finding in trial.findings]
-    return sorted(pairs, key=lambda pair: (not pair[1].fails, [*Kind].index(pair[1].kind)))
+    return sorted(pairs, key=lambda pair: (not pair[1].fails, [*FindingKind].index(pair[1].kind)))
 
 
-def lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
+def report_lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
     """Yield the lines of the text report, without the conclusion. Findings of the same kind and
     cause are explained once, unless `is_wide`."""
-    yield from _learned(report)
+    yield from _describe_program(report)
     explained = set()
-    for trial, finding in _findings(report):
+    for trial, finding in _sorted_findings(report):
         if is_wide or (finding.kind, finding.cause) not in explained:
             explained.add((finding.kind, finding.cause))
             yield ""
-            yield f"{'' if finding.fails else 'warning from '}{trial.title}: {summary(finding)}"
-            yield from _explained(trial, finding)
+            yield (
+                f"{'' if finding.fails else 'warning from '}{trial.title}:"
+                f" {summarize_finding(finding)}"
+            )
+            yield from _explain_finding(trial, finding)
     if report.trials:
         yield ""
     # A trial that has run for a dependency need not say that it does not apply to topics.
@@ -203,11 +208,14 @@ def lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
     title_width = max((len(trial.title) for trial in listed), default=0)
     width = max((len(trial.about) for trial in listed), default=0)
     for trial in listed:
-        mark = MARKS[_standing(trial)]
-        yield f"{mark} {trial.title:<{title_width}}  {trial.about:<{width}}  {outcome(trial)}"
+        mark = MARKS[_junit_status(trial)]
+        yield (
+            f"{mark} {trial.title:<{title_width}}  {trial.about:<{width}}"
+            f"  {describe_outcome(trial)}"
+        )
     if report.trials:
         yield ""
-    yield from coverage(report)
+    yield from describe_coverage(report)
 
 
 def junit_document(report: Report) -> str:
@@ -215,34 +223,51 @@ def junit_document(report: Report) -> str:
     verdict."""
     cases = []
     for trial in report.trials:
-        details = [line for finding in trial.findings for line in _explained(trial, finding)]
-        standing = _standing(trial)
+        details = [line for finding in trial.findings for line in _explain_finding(trial, finding)]
+        standing = _junit_status(trial)
         title = f"{trial.title}: {trial.about}"
-        cases.append(junit.Case(title, standing, [outcome(trial), *details] if standing else []))
+        cases.append(
+            junit.JUnitCase(
+                title, standing, [describe_outcome(trial), *details] if standing else []
+            )
+        )
     has_verdict = report.verdict != "incomplete"
-    details = [conclusion(report), *coverage(report), *(() if has_verdict else _learned(report))]
+    details = [
+        conclusion(report),
+        *describe_coverage(report),
+        *(() if has_verdict else _describe_program(report)),
+    ]
     cases.append(
-        junit.Case("there is a verdict", "system-out" if has_verdict else "error", details)
+        junit.JUnitCase("there is a verdict", "system-out" if has_verdict else "error", details)
     )
-    return junit.suite("test-app", report.seconds, cases)
+    return junit.render_suite("test-app", report.seconds, cases)
 
 
 def html_document(report: Report) -> str:
     title = conclusion(report)
     body = [
-        f'<header class="{STYLES[report.verdict]}"><h1>{text(title)}</h1>',
-        f'<p class="soft"><code>{text(shlex.join(report.program))}</code></p>',
-        *(f"<p>{text(line)}</p>" for line in (*coverage(report), *_learned(report))),
+        f'<header class="{STYLES[report.verdict]}"><h1>{escape_text(title)}</h1>',
+        f'<p class="soft"><code>{escape_text(shlex.join(report.program))}</code></p>',
+        *(
+            f"<p>{escape_text(line)}</p>"
+            for line in (*describe_coverage(report), *_describe_program(report))
+        ),
         "</header><h2>Trials</h2>",
-        *html_page.table(
+        *html_page.html_table(
             ("", "trial", "what happens", "outcome"),
-            [(MARKS[_standing(one)], one.title, one.about, outcome(one)) for one in report.trials],
+            [
+                (MARKS[_junit_status(one)], one.title, one.about, describe_outcome(one))
+                for one in report.trials
+            ],
         ),
     ]
-    for trial, finding in _findings(report):
-        body.append(f"<h2>{text(trial.title)}: {text(summary(finding))}</h2>")
+    for trial, finding in _sorted_findings(report):
+        body.append(
+            f"<h2>{escape_text(trial.title)}: {escape_text(summarize_finding(finding))}</h2>"
+        )
         rows = [
-            (label, all_[0] if len(all_) == 1 else all_) for label, all_ in _details(trial, finding)
+            (label, all_[0] if len(all_) == 1 else all_)
+            for label, all_ in _finding_details(trial, finding)
         ]
-        body += html_page.table(("", ""), rows)
-    return html_page.page(title, body)
+        body += html_page.html_table(("", ""), rows)
+    return html_page.wrap_page(title, body)

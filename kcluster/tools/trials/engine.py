@@ -23,33 +23,33 @@ import msgspec
 import psutil
 from msgspec.structs import replace
 
-from kcluster.basics.model import printable, similar_names, with_and
-from kcluster.client.arguments import Arguments
+from kcluster.basics.model import join_with_and, printable, similar_names
+from kcluster.client.arguments import ArgumentChecker
 from kcluster.cluster import Cluster
-from kcluster.cluster.description import Description, new_topic
+from kcluster.cluster.description import ClusterSpec, parse_topic_option
 from kcluster.errors import CheckFailed, InvalidInput, KclusterError, TimedOut, Unhealthy
-from kcluster.observe.files.record_file import misreading
+from kcluster.observe.files.record_file import file_format_warning
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.tools.trials import dead_letters, dependencies, documents, verdict
 from kcluster.tools.trials.addresses import without_passwords
 from kcluster.tools.trials.feeders import CommandFeeder
-from kcluster.tools.trials.plan import Line, Plan, read_input
-from kcluster.tools.trials.recovery import Recovery, Tried
+from kcluster.tools.trials.plan import Line, TrialPlan, read_input_file
+from kcluster.tools.trials.recovery import ProgramRecovery, TrialResult
 from kcluster.tools.trials.reference import (
     FAULT_BEGINS,
     FAULT_ENDS,
-    Observed,
-    Portions,
-    Reference,
-    observe,
-    reference_of,
+    Baseline,
+    InputPortions,
+    ReferenceRun,
+    build_baseline,
+    run_reference,
 )
 from kcluster.tools.trials.report import Report, TrialReport
-from kcluster.tools.trials.results import Result
-from kcluster.tools.trials.run import CONFIG, ProgramEnded, Setup, running
-from kcluster.tools.trials.stage import NotApplicable, NotProvoked, Stage
-from kcluster.tools.trials.trials import NAMES, ROWS, Trial
+from kcluster.tools.trials.results import ResultRecord
+from kcluster.tools.trials.run import CONFIG, ProgramExited, SharedSetup, open_run
+from kcluster.tools.trials.stage import NotApplicable, NotTriggered, TrialContext
+from kcluster.tools.trials.trials import NAMES, ROWS, TrialSpec
 from kcluster.world import platform
 
 T = TypeVar("T")
@@ -70,24 +70,24 @@ class Inconclusive(KclusterError):
     """A loss would not change what is compared. The message says why."""
 
 
-class Experiment(msgspec.Struct):
+class TrialRunner(msgspec.Struct):
     """Runs the trials of one program, in several threads."""
 
-    setup: Setup
-    reference: Reference
-    _partial_results: dict[tuple[Line, ...], dict[str, list[Result]]] = {}
+    setup: SharedSetup
+    reference: Baseline
+    _partial_results: dict[tuple[Line, ...], dict[str, list[ResultRecord]]] = {}
     _locks: dict[tuple[Line, ...], threading.Lock] = {}
 
-    def results_of(self, lines: Sequence[Line]) -> dict[str, list[Result]]:
+    def fault_free_results(self, lines: Sequence[Line]) -> dict[str, list[ResultRecord]]:
         """Return the results that a part of the input has without faults. Trials share these
         runs."""
         key = (*lines,)
         with self._locks.setdefault(key, threading.Lock()):
             if key not in self._partial_results:
-                self._partial_results[key] = observe(self.setup, 0, lines).results
+                self._partial_results[key] = run_reference(self.setup, 0, lines).results
         return self._partial_results[key]
 
-    def attempt_all(self, trials: Sequence[Trial], jobs: int) -> list[Tried]:
+    def run_all(self, trials: Sequence[TrialSpec], jobs: int) -> list[TrialResult]:
         """Run the trials, up to `jobs` in parallel. Trials of `--break` run one at a time, because
         that command may break something for all runs."""
         alone = [trial for trial in trials if trial.output == dependencies.BREAK]
@@ -97,42 +97,44 @@ class Experiment(msgspec.Struct):
             if part:
                 what = "trials of --break" if part is alone else "trials"
                 self.setup.on_progress(f"running the {what}, {at_once} at a time")
-                calls = [partial(self.attempt, trial) for trial in part]
-                tried += _side_by_side(self.setup, calls, at_once)
+                calls = [partial(self.run_trial, trial) for trial in part]
+                tried += _run_in_parallel(self.setup, calls, at_once)
         return sorted(tried, key=lambda one: trials.index(one.trial))
 
-    def attempt(self, trial: Trial) -> Tried:
+    def run_trial(self, trial: TrialSpec) -> TrialResult:
         report = TrialReport(
             trial.name, trial.about, "same", topic=trial.output, variant=trial.variant
         )
         try:
             trial.check_applies(self.setup, self.reference)
-            portions = self._portions(trial)
+            portions = self._divide_input(trial)
             try:
-                tried = self._try(trial, report, portions, is_second_try=False)
-            except (NotProvoked, ProgramEnded):
-                tried = self._try(trial, report, portions, is_second_try=True)
+                tried = self._run_attempt(trial, report, portions, is_second_try=False)
+            except (NotTriggered, ProgramExited):
+                tried = self._run_attempt(trial, report, portions, is_second_try=True)
         except NotApplicable as error:
-            return Tried(trial, replace(report, outcome="not-applicable", reason=str(error)))
+            return TrialResult(trial, replace(report, outcome="not-applicable", reason=str(error)))
         except Inconclusive as error:
-            tried = Tried(trial, replace(report, outcome="inconclusive", reason=str(error)))
-        except (NotProvoked, ProgramEnded) as error:
-            tried = Tried(trial, replace(report, outcome="not-provoked", reason=str(error)))
-        outcome = documents.outcome(verdict.compared(self.setup, self.reference, tried))
+            tried = TrialResult(trial, replace(report, outcome="inconclusive", reason=str(error)))
+        except (NotTriggered, ProgramExited) as error:
+            tried = TrialResult(trial, replace(report, outcome="not-provoked", reason=str(error)))
+        outcome = documents.describe_outcome(
+            verdict.make_trial_report(self.setup, self.reference, tried)
+        )
         self.setup.on_progress(f"{tried.title}: {outcome}")
         return tried
 
-    def _portions(self, trial: Trial) -> Portions:
+    def _divide_input(self, trial: TrialSpec) -> InputPortions:
         """Divide the input so that a loss of the records under the fault changes the results.
         Raises Inconclusive if this input cannot be divided like that."""
         portion, reference = self.setup.portion, self.reference
-        watched, before = trial.watched(reference), portion(0, FAULT_BEGINS)
-        blind = f"would not change {with_and(sorted(watched))}, so give it more varied input"
+        watched, before = trial.watched_outputs(reference), portion(0, FAULT_BEGINS)
+        blind = f"would not change {join_with_and(sorted(watched))}, so give it more varied input"
         if trial.surplus:
-            portions = Portions(
+            portions = InputPortions(
                 before, portion(ABORTED_FROM, 1), portion(FAULT_BEGINS, ABORTED_FROM)
             )
-            if not reference.differs(self.results_of(before + portions.after), watched):
+            if not reference.differs(self.fault_free_results(before + portions.after), watched):
                 raise Inconclusive(f"the aborted records {blind}")
             return portions
         if not reference.differs(reference.first.early_results, watched):
@@ -142,12 +144,12 @@ class Experiment(msgspec.Struct):
             needs_later_input = trial.needs_later_input or self.setup.plan.feed
             can_cover = reference.covering or trial.routes
             end = 1 if can_cover and not needs_later_input else FAULT_ENDS
-            return Portions(before, portion(FAULT_BEGINS, end), portion(end, 1))
+            return InputPortions(before, portion(FAULT_BEGINS, end), portion(end, 1))
         # Find the last record that changes the results: look back in growing steps, and bisect.
         lines = before + portion(FAULT_BEGINS, 1)
 
         def is_complete(count: int) -> bool:
-            return not reference.differs(self.results_of(lines[:count]), watched)
+            return not reference.differs(self.fault_free_results(lines[:count]), watched)
 
         low, high, step = len(lines) - 1, len(lines), 1
         while is_complete(low):
@@ -155,26 +157,28 @@ class Experiment(msgspec.Struct):
                 raise Inconclusive(f"a loss of all but the first fifth of the records {blind}")
             low, high, step = max(low - step, len(before)), low, 2 * step
         last = bisect.bisect_left(range(high), True, low + 1, key=is_complete) - 1
-        return Portions(lines[:last], [lines[last]], [], is_single=True)
+        return InputPortions(lines[:last], [lines[last]], [], is_single=True)
 
-    def _try(
-        self, trial: Trial, report: TrialReport, portions: Portions, *, is_second_try: bool
-    ) -> Tried:
-        tried, given = Tried(trial, report), portions.before + portions.under + portions.after
+    def _run_attempt(
+        self, trial: TrialSpec, report: TrialReport, portions: InputPortions, *, is_second_try: bool
+    ) -> TrialResult:
+        tried, given = TrialResult(trial, report), portions.before + portions.under + portions.after
         if trial.surplus:
             given = portions.before + portions.after
         if len(given) < self.setup.records:
-            tried.expected = self.results_of(given)
+            tried.expected = self.fault_free_results(given)
         if portions.is_single:
-            tried.before = self.results_of(portions.before)
-        excused = _run_trial(self, trial, portions, tried, is_second_try=is_second_try)
-        excused |= dead_letters.sources(tried.diverted, self.setup.inputs).inputs
+            tried.before = self.fault_free_results(portions.before)
+        excused = _run_on_cluster(self, trial, portions, tried, is_second_try=is_second_try)
+        excused |= dead_letters.match_dead_letters(tried.diverted, self.setup.inputs).inputs
         if excused:
-            tried.demanded = self.results_of([line for line in given if line not in excused])
+            tried.demanded = self.fault_free_results(
+                [line for line in given if line not in excused]
+            )
         elif tried.results_under_fault is not None:
             so_far = portions.before + portions.under
             is_all = len(so_far) == self.setup.records
-            expected = self.reference.first.results if is_all else self.results_of(so_far)
+            expected = self.reference.first.results if is_all else self.fault_free_results(so_far)
             if self.reference.has_all(tried.results_under_fault, expected):
                 raise Inconclusive(
                     "all results came in spite of the failure, so nothing that is compared depends"
@@ -183,21 +187,26 @@ class Experiment(msgspec.Struct):
         return tried
 
 
-def _run_trial(
-    experiment: Experiment, trial: Trial, portions: Portions, tried: Tried, *, is_second_try: bool
+def _run_on_cluster(
+    experiment: TrialRunner,
+    trial: TrialSpec,
+    portions: InputPortions,
+    tried: TrialResult,
+    *,
+    is_second_try: bool,
 ) -> set[Line]:
     """Run a trial on a new cluster, and fill in `tried`. Returns the inputs of `--feed` that the
     program has not acknowledged."""
     setup, reference = experiment.setup, experiment.reference
     is_kept = setup.plan.keep
-    with running(setup, trial.name, tried.title, is_kept=is_kept) as run:
+    with open_run(setup, trial.name, tried.title, is_kept=is_kept) as run:
         output = trial.output or reference.main_output
-        stage = Stage(run, reference, portions, output, is_second_try)
+        stage = TrialContext(run, reference, portions, output, is_second_try)
         trial.provoke(stage)
-        if stage.rest and not stage.is_rest_sent:
-            run.send(stage.rest, is_last=True)
-        Recovery(stage, tried).carry_out()
-        run.note(f"the trial ends; confirmed: {run.feeder.position_text}")
+        if stage.later_input and not stage.is_rest_sent:
+            run.send(stage.later_input, is_last=True)
+        ProgramRecovery(stage, tried).finish_and_collect()
+        run.log_step(f"the trial ends; confirmed: {run.feeder.position_text}")
         kept = run.cluster.name if is_kept else ""
         tried.report = replace(
             tried.report,
@@ -208,13 +217,16 @@ def _run_trial(
         )
         tried.usages = run.usages | reference.first.usages
         tried.had_confirmed_all = {*run.confirmed_at_restarts} == {True} and len(run.instances) == 1
-        tried.diverted, tried.results_under_fault = stage.diverted(), stage.results_under_fault
+        tried.diverted, tried.results_under_fault = (
+            stage.dead_letter_records(),
+            stage.results_under_fault,
+        )
     return run.feeder.refused if isinstance(run.feeder, CommandFeeder) else set()
 
 
 def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **options: Any) -> Report:
     """Do what `kcluster test-app` does. `inputs` has a file for each topic that the program reads,
-    and `options` are the fields of `Plan`, such as `expect="exactly-once"`. The others are
+    and `options` are the fields of `TrialPlan`, such as `expect="exactly-once"`. The others are
     `strict`, `fail_on`, `trials`, `lookups`, `outputs` (for `--results`), `last_value`, `ignore`,
     `feed`, `state`, `reset`, `dependencies`, `http_sinks`, `break_command`, `repair_command`,
     `topics`, `env`, `timeout`, `settle`, `refuse_for`, `jobs`, `keep`, and `cluster` with arguments
@@ -222,63 +234,65 @@ def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **optio
 
     Returns the report if the expectation holds. Raises CheckFailed with the text of the verdict if
     it is broken, and Unhealthy if there is no verdict."""
-    report = try_program(Plan(program=program, inputs=inputs, **options))
+    report = run_test_plan(TrialPlan(program=program, inputs=inputs, **options))
     if report.verdict == "ok":
         return report
     kind = CheckFailed if report.verdict == "broken" else Unhealthy
-    why = "\n".join(map(printable, documents.lines(report)))
+    why = "\n".join(map(printable, documents.report_lines(report)))
     raise kind(printable(documents.conclusion(report)), why)
 
 
-def _description(plan: Plan, warn: Callable[[str], object]) -> Description:
+def _describe_cluster(plan: TrialPlan, warn: Callable[[str], object]) -> ClusterSpec:
     """Describe the cluster of each run. The inputs replace the file's records of their topics."""
-    _, options = Arguments(Cluster.__init__, "Cluster", has_self=True).taken((), {**plan.cluster})
-    options |= {"topics": [*map(new_topic, options.get("topics", ())), *plan.topics]}
+    _, options = ArgumentChecker(Cluster.__init__, "Cluster", has_self=True).convert_all(
+        (), {**plan.cluster}
+    )
+    options |= {"topics": [*map(parse_topic_option, options.get("topics", ())), *plan.topics]}
     options |= {"name": f"test-app-{os.getpid()}", "directory": None, "warn": warn}
     options.pop("metrics", None)
-    description = Description(reader="run", **options).with_safe_defaults(**CONFIG)
+    description = ClusterSpec(reader="run", **options).with_safe_defaults(**CONFIG)
     description.records.update({topic: [] for topic in (*plan.inputs, *plan.lookups)})
     return description
 
 
-def try_program(plan: Plan, on_progress: Callable[[str], object] = bool) -> Report:
+def run_test_plan(plan: TrialPlan, on_progress: Callable[[str], object] = bool) -> Report:
     """Run the program without faults and in all chosen trials, and return the report. Raises
     UsageError for an invalid plan. KeyboardInterrupt ends all runs first."""
     begun_s = time.monotonic()
     plan.check()
-    names = dict.fromkeys(map(_trial_name, plan.trials or NAMES))
+    names = dict.fromkeys(map(_parse_trial_name, plan.trials or NAMES))
     chosen = [row for name in names for row in ROWS if row.name == name]
-    description = _description(plan, on_progress)
-    setup = Setup(
+    description = _describe_cluster(plan, on_progress)
+    setup = SharedSetup(
         plan,
-        [read_input("" if plan.feed else topic, file) for topic, file in plan.inputs.items()],
-        [read_input(topic, file, 1) for topic, file in plan.lookups.items()],
+        [read_input_file("" if plan.feed else topic, file) for topic, file in plan.inputs.items()],
+        [read_input_file(topic, file, 1) for topic, file in plan.lookups.items()],
         description,
         threading.Event(),
-        threading.Semaphore(platform.processors() + 1),
+        threading.Semaphore(platform.usable_cpu_count() + 1),
         wall_ms(),
-        dependencies.declared(plan),
+        dependencies.parse_dependencies(plan),
         on_progress,
     )
     for file in (*setup.inputs, *setup.lookups):
-        if warning := misreading(file.path, file.records):
+        if warning := file_format_warning(file.path, file.records):
             on_progress(f"warning: {warning}")
-    passwords = dependencies.passwords(setup.dependencies)
+    passwords = dependencies.dependency_passwords(setup.dependencies)
     program = [without_passwords(word, passwords) for word in plan.program]
     report = Report(verdict="incomplete", expect=plan.expect, program=program)
     try:
         on_progress("running the program twice without faults")
-        runs, is_alone = _references(setup)
-        reference = reference_of(setup, runs)
-        report = verdict.described(report, setup, reference)
-        jobs = 1 if is_alone else _jobs(setup, reference.first)
-        trials = [run for trial in chosen for run in trial.runs(reference)]
-        tried = Experiment(setup, reference).attempt_all(trials, jobs)
+        runs, is_alone = _run_references(setup)
+        reference = build_baseline(setup, runs)
+        report = verdict.with_baseline(report, setup, reference)
+        jobs = 1 if is_alone else _max_parallel_runs(setup, reference.first)
+        trials = [run for trial in chosen for run in trial.expand_runs(reference)]
+        tried = TrialRunner(setup, reference).run_all(trials, jobs)
         if any(verdict.needs_third_reference(reference, one) for one in tried):
             on_progress("some values are new; running the program once more without faults")
-            reference = reference_of(setup, [*runs, observe(setup, 2)])
-        report = verdict.judged(
-            verdict.described(report, setup, reference), setup, reference, tried
+            reference = build_baseline(setup, [*runs, run_reference(setup, 2)])
+        report = verdict.with_verdict(
+            verdict.with_baseline(report, setup, reference), setup, reference, tried
         )
         # Of two runs of a trial, only the one that is reported keeps its cluster.
         kept = {trial.cluster for trial in report.trials}
@@ -290,7 +304,7 @@ def try_program(plan: Plan, on_progress: Callable[[str], object] = bool) -> Repo
     return replace(report, seconds=round(time.monotonic() - begun_s, 1))
 
 
-def _trial_name(name: str) -> str:
+def _parse_trial_name(name: str) -> str:
     if (normalized := name.strip().lower().replace("_", "-")) not in NAMES:
         near = next(iter(similar_names(name, NAMES)), "hold-one")
         why = f"there are {', '.join(NAMES)}"
@@ -298,7 +312,7 @@ def _trial_name(name: str) -> str:
     return normalized
 
 
-def _jobs(setup: Setup, observed: Observed | None = None) -> int:
+def _max_parallel_runs(setup: SharedSetup, observed: ReferenceRun | None = None) -> int:
     """How many runs there can be at once, for the memory and the processor time that a reference
     has needed. With `--jobs`, the user says that dependencies without the placeholder keep nothing
     that `--reset` deletes."""
@@ -318,10 +332,10 @@ def _jobs(setup: Setup, observed: Observed | None = None) -> int:
         fitting = min(fitting, DATABASES_MAX)
     starts = plan.timeout / STARTS_PER_TIMEOUT / max(processor_s, 0.1)
     per_processor = min(max(starts, 1), RUNS_PER_PROCESSOR)
-    return plan.jobs or max(min(fitting, int(per_processor * platform.processors())), 1)
+    return plan.jobs or max(min(fitting, int(per_processor * platform.usable_cpu_count())), 1)
 
 
-def _side_by_side(setup: Setup, calls: Iterable[Callable[[], T]], jobs: int) -> list[T]:
+def _run_in_parallel(setup: SharedSetup, calls: Iterable[Callable[[], T]], jobs: int) -> list[T]:
     """Run the calls in up to `jobs` threads, and return their results. The first error, also
     Ctrl-C, ends the others and is raised."""
     with ThreadPoolExecutor(jobs, "run") as threads:
@@ -336,15 +350,15 @@ def _side_by_side(setup: Setup, calls: Iterable[Callable[[], T]], jobs: int) -> 
     return [future.result() for future in futures]
 
 
-def _references(setup: Setup) -> tuple[list[Observed], bool]:
+def _run_references(setup: SharedSetup) -> tuple[list[ReferenceRun], bool]:
     """Run the program twice without faults. Return both runs, and whether they could only run one
     after the other, for example because the program listens on a fixed port."""
-    is_alone = _jobs(setup) == 1
+    is_alone = _max_parallel_runs(setup) == 1
     while True:
         try:
-            calls = [partial(observe, setup, number) for number in (0, 1)]
-            return _side_by_side(setup, calls, 1 if is_alone else 2), is_alone
-        except ProgramEnded as error:
+            calls = [partial(run_reference, setup, number) for number in (0, 1)]
+            return _run_in_parallel(setup, calls, 1 if is_alone else 2), is_alone
+        except ProgramExited as error:
             if error.is_success and not (setup.is_job or setup.plan.feed):
                 setup.is_job = True
             elif is_alone:

@@ -14,17 +14,17 @@ from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final
 
-from kcluster.basics.model import TopicPartition, first_names
+from kcluster.basics.model import TopicPartition, join_first_names
 from kcluster.client import Producer
 from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import Cluster
 from kcluster.errors import ApiError, Unhealthy, UsageError
-from kcluster.observe.files.jsonl import Input
-from kcluster.tools.trials.instance import Instance
-from kcluster.tools.trials.plan import InputFile, Line, Plan
+from kcluster.observe.files.jsonl import InputRecord
+from kcluster.tools.trials.instance import ProgramInstance
+from kcluster.tools.trials.plan import InputFile, Line, TrialPlan
 from kcluster.wire.bus.monitoring import ClientConnection
 
-Item = tuple[str, Input]
+Item = tuple[str, InputRecord]
 """A record, with its topic."""
 
 SKIPPED: Final = 7
@@ -35,7 +35,7 @@ NOT_FETCHED: Final = "the program does not fetch from"
 RETRY_S: Final = 0.1
 
 
-class _Abort(Exception):
+class _AbortTransaction(Exception):
     """Aborts the transaction of its `with` block."""
 
 
@@ -56,7 +56,9 @@ class TopicFeeder:
         """The highest offsets that were committed, by group and partition, or -1. A zombie may
         commit a lower one later. Records that the program has written to its own input do not
         count, because they may never end."""
-        self.offsets: dict[TopicPartition, set[int]] = {tp: set() for tp in self._all()}
+        self.offsets: dict[TopicPartition, set[int]] = {
+            tp: set() for tp in self._input_partitions()
+        }
         """The offsets that the feeder has used. The program has written all others itself."""
         self.expects_commits = True
         """If False, the input counts as nearly confirmed as soon as it is written."""
@@ -65,7 +67,7 @@ class TopicFeeder:
 
     def skip_offsets(self) -> None:
         """Let the input begin at other offsets, which shows the fields that are copies of them."""
-        partitions = self._all()
+        partitions = self._input_partitions()
         for tp in partitions * SKIPPED:
             self._cluster.own_producer.send(tp.topic, b"", partition=tp.partition)
         self._cluster.own_producer.flush()
@@ -73,7 +75,7 @@ class TopicFeeder:
             self.offsets[tp].update(range(SKIPPED))
         self._cluster.own_admin.delete_records(dict.fromkeys(partitions, SKIPPED))
 
-    def _all(self) -> list[TopicPartition]:
+    def _input_partitions(self) -> list[TopicPartition]:
         return [
             TopicPartition(topic, index)
             for topic, count in self._partitions.items()
@@ -81,18 +83,20 @@ class TopicFeeder:
         ]
 
     def send(self, items: Iterable[Item], *, is_last: bool = False) -> None:
-        written = self._write(self._cluster.own_producer, items)
+        written = self._write_records(self._cluster.own_producer, items)
         self._firsts |= dict(reversed(written))
         self._ends |= {tp: offset + 1 for tp, offset in written}
 
     def send_aborted(self, items: Iterable[Item]) -> None:
         producer = Producer(cluster=self._cluster.name, transactional_id="kcluster-test-app")
-        with producer, contextlib.suppress(_Abort), producer.transaction():
-            for tp, last in dict(self._write(producer, items)).items():
+        with producer, contextlib.suppress(_AbortTransaction), producer.transaction():
+            for tp, last in dict(self._write_records(producer, items)).items():
                 self.offsets[tp].add(last + 1)  # the abort marker
-            raise _Abort
+            raise _AbortTransaction
 
-    def _write(self, producer: Producer, items: Iterable[Item]) -> list[tuple[TopicPartition, int]]:
+    def _write_records(
+        self, producer: Producer, items: Iterable[Item]
+    ) -> list[tuple[TopicPartition, int]]:
         """Produce the records, and return the partition and offset of each. Raises UsageError if
         one is refused."""
         sent = []
@@ -152,7 +156,7 @@ class TopicFeeder:
         is_self_assigned = not self.has_group and len(unread) < len(self.offsets)
         for tp in () if is_self_assigned else self.offsets:
             if tp not in assigned:
-                others = first_names(sorted({other.topic for other in assigned}), PLACES_NAMED)
+                others = join_first_names(sorted({other.topic for other in assigned}), PLACES_NAMED)
                 return f"no group reads {tp}" + (others and f"; the program reads {others}")
         return f"{NOT_FETCHED} {unread[0]}" if unread else ""
 
@@ -168,7 +172,7 @@ class TopicFeeder:
     def position_text(self) -> str:
         own = [(tp, offset) for (_, tp), offset in self.position.items() if tp in self._ends]
         places = [f"{tp} at {max(offset, 0)} of {self._ends[tp]}" for tp, offset in own]
-        return first_names(places, PLACES_NAMED) or "nothing"
+        return join_first_names(places, PLACES_NAMED) or "nothing"
 
     def _has_committed(self, least: dict[TopicPartition, int]) -> bool:
         own = [(tp, offset) for (_, tp), offset in self.position.items() if tp in least]
@@ -213,7 +217,7 @@ class CommandFeeder:
     is_share_group = has_group = expects_commits = False
     has_commits = True
 
-    def __init__(self, plan: Plan, instance: Instance) -> None:
+    def __init__(self, plan: TrialPlan, instance: ProgramInstance) -> None:
         self._plan = plan
         self._instance = instance
         self._thread = ThreadPoolExecutor(1, "feed")
@@ -230,9 +234,9 @@ class CommandFeeder:
 
     def send(self, items: Iterable[Item], *, is_last: bool = False) -> None:
         for index, item in enumerate(items):
-            self._queued.append(self._thread.submit(self._offer, item, is_last and not index))
+            self._queued.append(self._thread.submit(self._feed_record, item, is_last and not index))
 
-    def _offer(self, item: Item, is_after_fault: bool) -> None:
+    def _feed_record(self, item: Item, is_after_fault: bool) -> None:
         """Run the command of `--feed` for one record. The first input after a start or a fault is
         offered until it is acknowledged. So a program that never recovers is stuck."""
         plan, record = self._plan, item[1]
@@ -240,7 +244,7 @@ class CommandFeeder:
         key = (record.key or b"").decode(errors="replace").replace("\0", "")
         while True:
             try:
-                self._instance.run(
+                self._instance.run_shell_command(
                     "--feed", plan.feed, plan.timeout, record.value or b"", KCLUSTER_KEY=key
                 )
             except Unhealthy as error:

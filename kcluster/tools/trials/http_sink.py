@@ -14,7 +14,7 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from kcluster.tools.trials.addresses import LOOPBACK
-from kcluster.tools.trials.results import Result
+from kcluster.tools.trials.results import ResultRecord
 
 BYTES_MAX: Final = 64 << 20
 """The limit for all requests of one run together."""
@@ -28,9 +28,9 @@ class HttpSink(socketserver.ThreadingTCPServer):
     request_queue_size = 128
 
     def __init__(self) -> None:
-        super().__init__((LOOPBACK[0], 0), _Handler)
+        super().__init__((LOOPBACK[0], 0), _SinkHandler)
         self.url = f"http://{LOOPBACK[0]}:{self.server_address[1]}"
-        self.results: list[Result] = []
+        self.results: list[ResultRecord] = []
         self.is_full = False
         """Whether a request was refused because of BYTES_MAX."""
         self._bytes = 0
@@ -42,7 +42,7 @@ class HttpSink(socketserver.ThreadingTCPServer):
         self.shutdown()
         self.server_close()
 
-    def reserve(self, size: int) -> int:
+    def reserve_bytes(self, size: int) -> int:
         """Count these bytes, and return their number. Raises ValueError above BYTES_MAX."""
         with self._lock:
             self._bytes += max(size, 0)
@@ -51,18 +51,18 @@ class HttpSink(socketserver.ThreadingTCPServer):
             raise ValueError(size)
         return size
 
-    def accept(self, method: str, target: str, headers: Message, body: bytes) -> None:
+    def store_request(self, method: str, target: str, headers: Message, body: bytes) -> None:
         """Store a request as results. A request that repeats an Idempotency-Key has no effect, as
         the IETF's draft draft-ietf-httpapi-idempotency-key-header says."""
         path, _, query = target.partition("?")
         if method in ("GET", "HEAD", "OPTIONS") and not query:  # a health check
             return
         fields = {f"path[{index}]": part for index, part in enumerate(path.split("/")[1:])}
-        fields |= {f"query.{name}": repr(all_) for name, all_ in _form(query).items()}
+        fields |= {f"query.{name}": repr(all_) for name, all_ in _parse_form(query).items()}
         results = [
-            Result(0, None, f"{method} {target} {value}", own | fields | {"method": method})
-            for value in _values(headers, body.decode(errors="backslashreplace"))
-            for own in [Result.of(0, None, value, {}).fields]
+            ResultRecord(0, None, f"{method} {target} {value}", own | fields | {"method": method})
+            for value in _split_body(headers, body.decode(errors="backslashreplace"))
+            for own in [ResultRecord.parse(0, None, value, {}).fields]
         ]
         key = headers["Idempotency-Key"]
         with self._lock:
@@ -71,11 +71,11 @@ class HttpSink(socketserver.ThreadingTCPServer):
                 self._keys.add((path, key))
 
 
-def _form(text: str) -> dict[str, list[str]]:
+def _parse_form(text: str) -> dict[str, list[str]]:
     return urllib.parse.parse_qs(text, keep_blank_values=True)
 
 
-def _values(headers: Message, body: str) -> list[str]:
+def _split_body(headers: Message, body: str) -> list[str]:
     """Split a request's body into values. A batch gives one value for each element, because its
     size differs from run to run."""
     with contextlib.suppress(ValueError, RecursionError):
@@ -83,13 +83,13 @@ def _values(headers: Message, body: str) -> list[str]:
         return [*map(json.dumps, value)] if isinstance(value, list) else [body]
     kind = headers.get_content_type()
     if kind == "application/x-www-form-urlencoded":
-        return [json.dumps(_form(body))]
+        return [json.dumps(_parse_form(body))]
     if kind.endswith(("ndjson", "jsonl")):
         return [line for line in body.split("\n") if line.strip()]
     return [body.replace(headers.get_boundary(""), "")]  # The boundary of parts is random.
 
 
-class _Handler(http.server.BaseHTTPRequestHandler):
+class _SinkHandler(http.server.BaseHTTPRequestHandler):
     server: HttpSink
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
@@ -103,8 +103,10 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
     def _respond(self) -> None:
         try:
-            self.server.reserve(REQUEST_BYTES + len(self.path))
-            self.server.accept(self.command, self.path, self.headers, b"".join(self._body()))
+            self.server.reserve_bytes(REQUEST_BYTES + len(self.path))
+            self.server.store_request(
+                self.command, self.path, self.headers, b"".join(self._read_body())
+            )
         except ValueError:
             self.send_error(HTTPStatus.BAD_REQUEST)
             return
@@ -116,18 +118,18 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
     do_GET = do_HEAD = do_OPTIONS = do_POST = do_PUT = do_PATCH = do_DELETE = _respond  # noqa: N815
 
-    def _body(self) -> Iterator[bytes]:
+    def _read_body(self) -> Iterator[bytes]:
         """Yield the request's body in chunks. Raises ValueError if it is malformed, incomplete or
         too large."""
         if "chunked" not in self.headers.get("Transfer-Encoding", "").lower():
-            yield self._read(int(self.headers.get("Content-Length", 0)))
+            yield self._read_exactly(int(self.headers.get("Content-Length", 0)))
             return
         while size := int(self.rfile.readline(LINE_BYTES_MAX).partition(b";")[0], 16):
-            yield self._read(size + 2)[:-2]  # RFC 9112, section 7.1
+            yield self._read_exactly(size + 2)[:-2]  # RFC 9112, section 7.1
         while self.rfile.readline(LINE_BYTES_MAX).strip():  # trailers
             pass
 
-    def _read(self, size: int) -> bytes:
-        if len(content := self.rfile.read(self.server.reserve(size))) < size:
+    def _read_exactly(self, size: int) -> bytes:
+        if len(content := self.rfile.read(self.server.reserve_bytes(size))) < size:
             raise ValueError("the request is incomplete")
         return content

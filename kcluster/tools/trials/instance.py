@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from kcluster.errors import Unhealthy
-from kcluster.processes.programs import Programs, shell_status
+from kcluster.processes.programs import ProgramRunner, shell_exit_code
 from kcluster.tools.trials.addresses import without_passwords
 
 OUTPUT_BYTES: Final = 4_000
@@ -27,9 +27,10 @@ BEGINNING_BYTES: Final = 32_000
 """How much of the start of the output is searched for the name of a framework."""
 
 
-class Instance:
+class ProgramInstance:
     def __init__(
-        self, programs: Programs, environment: Mapping[str, str], log: Path, directory: Path | None,
+        self, programs: ProgramRunner, environment: Mapping[str, str], log: Path,
+        directory: Path | None,
         relayed: Mapping[str, str], passwords: Collection[str],
     ) -> None:  # fmt: skip
         """`log` gets the output. With `directory`, the instance shares that of another one. The
@@ -66,7 +67,7 @@ class Instance:
     def exit_code(self) -> int | None:
         """The program's exit code, or None unless it has exited by itself."""
         status = None if self._process is None else self._process.poll()
-        return None if status is None else shell_status(status)
+        return None if status is None else shell_exit_code(status)
 
     @property
     def has_ended(self) -> bool:
@@ -88,7 +89,9 @@ class Instance:
             self._programs.terminate(self._process)
             self.kill()
 
-    def run(self, option: str, command: str, timeout: float, text: bytes = b"", **more: str) -> str:
+    def run_shell_command(
+        self, option: str, command: str, timeout: float, text: bytes = b"", **more: str
+    ) -> str:
         """Run a shell command with the directory and the variables of the instance, and `more`
         variables. Returns its output. Raises Unhealthy when it fails."""
         try:
@@ -99,17 +102,17 @@ class Instance:
             raise Unhealthy(f"the command of {option} took longer than {timeout:g} s") from None
         if done.returncode:
             lines = self.last_lines(io.BytesIO(done.stderr or done.stdout))
-            raise command_failed(option, done.returncode, lines)
+            raise command_error(option, done.returncode, lines)
         return done.stdout.decode(errors="replace")
 
-    def beginning(self) -> str:
+    def output_head(self) -> str:
         """The start of what the program has printed."""
         if not self._log.exists():
             return ""
         with self._log.open("rb") as log:
             return log.read(BEGINNING_BYTES).decode(errors="replace")
 
-    def output(self) -> list[str]:
+    def output_tail(self) -> list[str]:
         """The last lines that the program has printed."""
         with self._log.open("rb") as log:
             return self.last_lines(log)
@@ -122,8 +125,8 @@ class Instance:
         return [line for line in lines if line.strip()][-OUTPUT_LINES:]
 
 
-def command_failed(option: str, status: int, lines: list[str]) -> Unhealthy:
-    what = f"the command of {option} ended with exit code {shell_status(status)}"
+def command_error(option: str, status: int, lines: list[str]) -> Unhealthy:
+    what = f"the command of {option} ended with exit code {shell_exit_code(status)}"
     return Unhealthy(what, "\n".join(lines))
 
 

@@ -9,8 +9,8 @@ from typing import Final
 
 from kcluster.errors import ApiError
 from kcluster.processes.supervisor.waiting import wall_ms
-from kcluster.tools.trials.run import Run
-from kcluster.tools.trials.stage import UNTIL_HEALED_S, NotProvoked, Stage
+from kcluster.tools.trials.run import ProgramRun
+from kcluster.tools.trials.stage import UNTIL_HEALED_S, NotTriggered, TrialContext
 
 REBALANCE_S: Final = 6
 """A member learns of a rebalance with its next heartbeat, within 3 s, or 5 s with KIP-848. A right
@@ -22,18 +22,18 @@ GRACE_S: Final = 30
 OUTAGE_S: Final = 10
 
 
-def deploy(stage: Stage, *, overlaps: bool = True) -> None:
+def deploy_during_write(stage: TrialContext, *, overlaps: bool = True) -> None:
     """Replace the program's instance while its write hangs, to see whether it commits unfinished
     work at a rebalance or at SIGTERM."""
     stage.begin()
-    with stage.one_write(delay=UNTIL_HEALED_S) as faults:
-        stage.run.send(stage.middle)
+    with stage.fail_output_writes(delay=UNTIL_HEALED_S) as faults:
+        stage.run.send(stage.fault_input)
         stage.await_write(faults)
-        stage.run.note(f"its write to {stage.place} waits")
+        stage.run.log_step(f"its write to {stage.fault_target} waits")
 
         def end_hold(has_ended: bool) -> None:
             # A request that is released meets the faults that remain.
-            with stage.one_write(close=True) if has_ended else contextlib.nullcontext():
+            with stage.fail_output_writes(close=True) if has_ended else contextlib.nullcontext():
                 for fault in faults:
                     fault.heal()
 
@@ -41,7 +41,9 @@ def deploy(stage: Stage, *, overlaps: bool = True) -> None:
 
 
 def replace_instance(
-    stage: Stage, end_hold: Callable[[bool], object], before_overlap: Callable[[], object] | None
+    stage: TrialContext,
+    end_hold: Callable[[bool], object],
+    before_overlap: Callable[[], object] | None,
 ) -> None:
     """Start a second instance beside the first, whose write waits, and end the first with SIGTERM.
     Without `before_overlap`, or if two instances cannot run together, the second starts afterwards.
@@ -49,26 +51,26 @@ def replace_instance(
     `end_hold` is told whether the first instance has ended, and then has to drop its write.
     `before_overlap` is called when the second instance has its relays."""
     run, old = stage.run, stage.run.instance
-    old_members, begun_ms = _members(run), wall_ms()
+    old_members, begun_ms = _group_members(run), wall_ms()
     run.add_instance(shares_directory=True)
     if before_overlap:
         before_overlap()
         run.instance.start(run.plan.program)
-        if run.wait(lambda: _members(run) - old_members, what="a second instance to join"):
+        if run.wait(lambda: _group_members(run) - old_members, what="a second instance to join"):
             run.wait(lambda: _is_rebalanced(run), REBALANCE_S)
-            run.note(f"a second instance has joined; confirmed: {run.feeder.position_text}")
+            run.log_step(f"a second instance has joined; confirmed: {run.feeder.position_text}")
     # The request that waits may be a health check, and a rebalance makes the program read again.
-    run.pause(bool, run.plan.settle / 2, "the program to read its input")
+    run.sleep_until(bool, run.plan.settle / 2, "the program to read its input")
     old.signal(signal.SIGTERM)
-    run.note("the first instance gets SIGTERM")
-    run.pause(lambda: old.has_ended, STILL_HELD_S, "the first instance to end")
+    run.log_step("the first instance gets SIGTERM")
+    run.sleep_until(lambda: old.has_ended, STILL_HELD_S, "the first instance to end")
     end_hold(has_ended := old.has_ended)
     if not has_ended:
-        run.note("the write goes on")
-        run.pause(lambda: old.has_ended, GRACE_S, "the first instance to end")
+        run.log_step("the write goes on")
+        run.sleep_until(lambda: old.has_ended, GRACE_S, "the first instance to end")
     run.refresh()
     fate = "has ended" if old.has_ended else f"is killed after {GRACE_S} s"
-    run.note(f"the first instance {fate}; confirmed: {run.feeder.position_text}")
+    run.log_step(f"the first instance {fate}; confirmed: {run.feeder.position_text}")
     old.kill()
     if not run.instance.is_started or run.instance.exit_code is not None:
         run.instance.kill()
@@ -84,40 +86,40 @@ def replace_instance(
             admin.fence_producer(transaction.transactional_id)
 
 
-def _members(run: Run) -> set[tuple[str, str]]:
+def _group_members(run: ProgramRun) -> set[tuple[str, str]]:
     """The group and the id of each member."""
     return {(group.group, member.member) for group in run.feeder.groups for member in group.members}
 
 
-def _is_rebalanced(run: Run) -> bool:
+def _is_rebalanced(run: ProgramRun) -> bool:
     return all(group.state == "Stable" for group in run.feeder.groups)
 
 
-def outage(stage: Stage) -> None:
+def kill_all_brokers(stage: TrialContext) -> None:
     """Kill all brokers for a while, to see whether the program goes on afterwards, or at least
     exits."""
     run, cluster = stage.run, stage.run.cluster
     stage.begin()
-    with stage.at_work():
+    with stage.hold_mid_work():
         for broker in cluster.own_admin.cluster().brokers:
             cluster.kill(broker.id)
-    run.note(f"all brokers are killed, and stay away for {OUTAGE_S} s")
-    run.pause(bool, OUTAGE_S, "the end of the outage")
+    run.log_step(f"all brokers are killed, and stay away for {OUTAGE_S} s")
+    run.sleep_until(bool, OUTAGE_S, "the end of the outage")
     cluster.start()
     for partition in run.ends:
         cluster.wait_for_leader(partition)
-    run.note("the brokers are back")
+    run.log_step("the brokers are back")
 
 
-def evict(stage: Stage) -> None:
+def evict_from_group(stage: TrialContext) -> None:
     """Remove the program from its group, as after a long pause, to see whether it joins again."""
     run = stage.run
     stage.begin()
-    with stage.at_work():
+    with stage.hold_mid_work():
         try:
             removed = [run.cluster.evict(group.group) for group in run.feeder.groups]
         except ApiError as error:
-            raise NotProvoked(f"its member could not be removed: {error}") from None
+            raise NotTriggered(f"its member could not be removed: {error}") from None
         if not any(removed):
-            raise NotProvoked("the program has left its group")
-        run.note("the program is removed from its group")
+            raise NotTriggered("the program has left its group")
+        run.log_step("the program is removed from its group")

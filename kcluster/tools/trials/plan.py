@@ -11,14 +11,19 @@ import msgspec
 
 from kcluster.errors import InvalidInput
 from kcluster.observe.files import jsonl
-from kcluster.observe.files.record_file import json_object, read_records
-from kcluster.tools.trials.results import Kind
+from kcluster.observe.files.record_file import parse_json_object, read_records
+from kcluster.tools.trials.results import FindingKind
 
 Expectation = Literal["at-least-once", "exactly-once"]
 
 BREAKS: Final = {
-    "at-least-once": {Kind.LOST},
-    "exactly-once": {Kind.LOST, Kind.DUPLICATES, Kind.WRONG_TOTALS, Kind.ABORTED},
+    "at-least-once": {FindingKind.LOST},
+    "exactly-once": {
+        FindingKind.LOST,
+        FindingKind.DUPLICATES,
+        FindingKind.WRONG_TOTALS,
+        FindingKind.ABORTED,
+    },
 }
 """The findings that break each expectation. The others are warnings."""
 
@@ -34,7 +39,7 @@ RUN_NUMBER: Final = re.compile(r"(?<!\$)\{run\}")
 EXAMPLE: Final = "kcluster test-app --input in=orders.jsonl -- python app.py"
 
 
-class Plan(msgspec.Struct, frozen=True, kw_only=True):
+class TrialPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The options of `kcluster test-app`. Times are in seconds."""
 
     program: Sequence[str]
@@ -104,12 +109,12 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
             problem = "--keep keeps the cluster of one trial, which --trial names"
         elif min(self.timeout, self.settle, self.refuse_for) <= 0:
             problem = "--timeout, --settle and --refuse-for must be above 0"
-        elif unknown := self._failing_kinds - {*Kind}:
-            problem = f"--fail-on takes one of {', '.join(Kind)}, and not {min(unknown)!r}"
+        elif unknown := self._failing_kinds - {*FindingKind}:
+            problem = f"--fail-on takes one of {', '.join(FindingKind)}, and not {min(unknown)!r}"
         if problem:
             raise InvalidInput("the program cannot be tested like this", problem, EXAMPLE)
 
-    def for_run(self, number: int) -> Plan:
+    def for_run(self, number: int) -> TrialPlan:
         """Return the plan with {run} in its commands replaced by this number."""
         names = ("feed", "state", "reset", "break_command", "repair_command")
         commands = {name: RUN_NUMBER.sub(str(number), getattr(self, name)) for name in names}
@@ -121,7 +126,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         names = [name.strip().lower() for text in texts for name in text.split(",")]
         return {name.replace("_", "-").replace(" ", "-") for name in names} | BREAKS[self.expect]
 
-    def fails_at(self, kind: Kind) -> bool:
+    def fails_at(self, kind: FindingKind) -> bool:
         """Whether a finding of this kind breaks the expectation."""
         return self.strict or kind in self._failing_kinds
 
@@ -129,17 +134,18 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 class InputFile(msgspec.Struct, frozen=True):
     topic: str
     path: Path
-    records: list[jsonl.Input]
+    records: list[jsonl.InputRecord]
 
     @property
     def is_json(self) -> bool:
         """Whether all values are JSON objects, so that any other value is a malformed one."""
         return all(
-            record.value is None or json_object(record.value) is not None for record in self.records
+            record.value is None or parse_json_object(record.value) is not None
+            for record in self.records
         )
 
 
-def read_input(topic: str, file: str | Path, least: int = RECORDS_MIN) -> InputFile:
+def read_input_file(topic: str, file: str | Path, least: int = RECORDS_MIN) -> InputFile:
     """Read the records for a topic from a file, which must have at least `least`. Raises
     InvalidInput."""
     path = Path(file).expanduser()

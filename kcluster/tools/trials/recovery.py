@@ -11,12 +11,18 @@ from typing import Final
 
 import msgspec
 
-from kcluster.tools.trials.causes import Usage
+from kcluster.tools.trials.causes import ClientUsage
 from kcluster.tools.trials.report import TrialReport
-from kcluster.tools.trials.results import Difference, Kind, Output, Result, compare
+from kcluster.tools.trials.results import (
+    Difference,
+    ExpectedOutput,
+    FindingKind,
+    ResultRecord,
+    compare_results,
+)
 from kcluster.tools.trials.run import QUIET_S
-from kcluster.tools.trials.stage import Stage
-from kcluster.tools.trials.trials import Trial
+from kcluster.tools.trials.stage import TrialContext
+from kcluster.tools.trials.trials import TrialSpec
 
 EXITS_MAX: Final = 3
 """A program that exits this often in one trial is in a crash loop."""
@@ -26,20 +32,20 @@ LATE_S: Final = 30
 see whether a program has an outbox, or a queue of retries."""
 
 
-class Tried(msgspec.Struct):
+class TrialResult(msgspec.Struct):
     """The results of one trial, before they are compared with those without faults."""
 
-    trial: Trial
+    trial: TrialSpec
     report: TrialReport
-    results: dict[str, list[Result]] = {}
-    expected: dict[str, list[Result]] | None = None
+    results: dict[str, list[ResultRecord]] = {}
+    expected: dict[str, list[ResultRecord]] | None = None
     """The results without faults, if the program has been given only a part of the input."""
-    before: dict[str, list[Result]] | None = None
+    before: dict[str, list[ResultRecord]] | None = None
     """If a single record came under the fault: the results without faults before that record."""
-    demanded: dict[str, list[Result]] | None = None
+    demanded: dict[str, list[ResultRecord]] | None = None
     """The results without faults of the input that `--feed` had acknowledged and that went to no
     dead-letter topic, if that is not all input."""
-    diverted: list[Result] = []
+    diverted: list[ResultRecord] = []
     """The records in topics that are empty without faults."""
     stall: Difference | None = None
     """Says that the program was stuck until it was restarted."""
@@ -47,8 +53,8 @@ class Tried(msgspec.Struct):
     """Says that the program stayed stuck, or is in a crash loop. Its results are not compared."""
     had_confirmed_all: bool = False
     """Whether the program was restarted, but had no input to read again."""
-    usages: set[Usage] = set()
-    results_under_fault: dict[str, list[Result]] | None = None
+    usages: set[ClientUsage] = set()
+    results_under_fault: dict[str, list[ResultRecord]] | None = None
     """The results at the end of a dependency's failure, if the program had confirmed its input."""
 
     @property
@@ -56,18 +62,22 @@ class Tried(msgspec.Struct):
         """The name of the run in the progress."""
         return self.report.title + " with one record" * self.trial.is_single
 
-    def reference_for(self, output: Output) -> Output:
+    def expected_output(self, output: ExpectedOutput) -> ExpectedOutput:
         """Return the output with the results that this trial must have in it."""
         if self.expected is not None:
-            output = output.expecting(self.expected.get(output.name, []))
-        return output if self.before is None else output.following(self.before.get(output.name, []))
+            output = output.with_results(self.expected.get(output.name, []))
+        return (
+            output
+            if self.before is None
+            else output.after_single_record(self.before.get(output.name, []))
+        )
 
 
-class Recovery(msgspec.Struct):
-    stage: Stage
-    tried: Tried
+class ProgramRecovery(msgspec.Struct):
+    stage: TrialContext
+    tried: TrialResult
 
-    def carry_out(self) -> None:
+    def finish_and_collect(self) -> None:
         """Let the program finish, and record its results and whether it was stuck or could not
         finish."""
         run, settle = self.stage.run, self.stage.run.plan.settle
@@ -75,20 +85,22 @@ class Recovery(msgspec.Struct):
         needs_last_commit = run.feeder.expects_commits and not self.stage.portions.after
         if self.stage.portions.is_single:
             run.feeder.expects_commits = False  # Some programs never commit their last record.
-        has_differences = self._await_end(2 * QUIET_S) and self._read() - {Kind.DUPLICATES}
+        has_differences = self._await_end(2 * QUIET_S) and self._read_and_compare() - {
+            FindingKind.DUPLICATES
+        }
         if not (has_differences and self._await_end(2 * settle) and self._await_late_results()):
             return
-        printed = run.instance.output()
+        printed = run.instance.output_tail()
         for instance in run.instances:
             instance.terminate()
-        run.release()
+        run.release_members()
         run.refresh()
-        if Kind.LOST not in self._read():
+        if FindingKind.LOST not in self._read_and_compare():
             return
         run.restart()
         run.wait(lambda: run.is_done(2 * settle))
-        stuck = Difference(Kind.STUCK, "", 0, printed)
-        if Kind.LOST not in self._read():
+        stuck = Difference(FindingKind.STUCK, "", 0, printed)
+        if FindingKind.LOST not in self._read_and_compare():
             self.tried.stall = stuck
         elif needs_last_commit and not run.feeder.is_confirmed:
             self.tried.unfinished = stuck
@@ -99,41 +111,45 @@ class Recovery(msgspec.Struct):
         run, tried = self.stage.run, self.tried
         while not run.wait(lambda: run.is_done(quiet_s)):
             is_stuck = run.instance.exit_code is None
-            kind = Kind.STUCK if is_stuck else Kind.CRASH_LOOP
-            finding = Difference(kind, "", 0, run.instance.output())
+            kind = FindingKind.STUCK if is_stuck else FindingKind.CRASH_LOOP
+            finding = Difference(kind, "", 0, run.instance.output_tail())
             if tried.stall is not None if is_stuck else run.exits + 1 >= EXITS_MAX:
                 run.exits += not is_stuck
                 tried.unfinished = finding
                 return False
             if is_stuck:
                 tried.stall = finding
-                run.note(f"the program has confirmed nothing for {run.stall_limit_s:.0f} s")
+                run.log_step(f"the program has confirmed nothing for {run.stall_limit_s:.0f} s")
             run.restart()
         return True
 
     def _await_late_results(self) -> bool:
         """Wait a while for results that are missing. Return False if the program cannot finish."""
         run = self.stage.run
-        if Kind.LOST not in self._read():
+        if FindingKind.LOST not in self._read_and_compare():
             return True
         late_s = max(LATE_S, run.plan.settle)
-        run.note(
+        run.log_step(
             f"results are missing; late ones get {late_s:g} s, and a longer --settle gives more"
         )
         run.report_wait("results that are missing", late_s)
         deadline_s = time.monotonic() + late_s
-        while time.monotonic() < deadline_s and Kind.LOST in self._read():
+        while time.monotonic() < deadline_s and FindingKind.LOST in self._read_and_compare():
             run.wait(bool, min(run.plan.settle, LATE_S), "results that are missing")
             if not self._await_end(run.plan.settle):
                 return False
         return True
 
-    def _read(self) -> set[Kind]:
+    def _read_and_compare(self) -> set[FindingKind]:
         """Read the results, and return the ways in which they differ from the references."""
         tried, outputs = self.tried, self.stage.reference.outputs
-        tried.results = {output.name: self.stage.run.results(output.name) for output in outputs}
+        tried.results = {
+            output.name: self.stage.run.read_results(output.name) for output in outputs
+        }
         return {
             difference.kind
             for output in outputs
-            for difference in compare(tried.reference_for(output), tried.results[output.name])
+            for difference in compare_results(
+                tried.expected_output(output), tried.results[output.name]
+            )
         }

@@ -13,14 +13,27 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import TopicPartition, first_names
+from kcluster.basics.model import TopicPartition, join_first_names
 from kcluster.errors import Unhealthy
-from kcluster.tools.trials.causes import Usage
-from kcluster.tools.trials.dependencies import BREAK, Route
+from kcluster.tools.trials.causes import ClientUsage
+from kcluster.tools.trials.dependencies import BREAK, DependencyAccess
 from kcluster.tools.trials.feeders import CommandFeeder, TopicFeeder
-from kcluster.tools.trials.plan import Line, Plan
-from kcluster.tools.trials.results import FIELDS_NAMED, Output, Result, learn, with_history
-from kcluster.tools.trials.run import QUIET_S, STATE, Run, Setup, running, stale_state
+from kcluster.tools.trials.plan import Line, TrialPlan
+from kcluster.tools.trials.results import (
+    FIELDS_NAMED,
+    ExpectedOutput,
+    ResultRecord,
+    learn_output,
+    with_history,
+)
+from kcluster.tools.trials.run import (
+    QUIET_S,
+    STATE,
+    ProgramRun,
+    SharedSetup,
+    open_run,
+    stale_state_error,
+)
 
 BORDERS: Final = (0.2, 0.55, 0.35)
 """The share of the input in the first portion of each reference."""
@@ -33,7 +46,7 @@ COMMIT_PROBE_S: Final = 10
 Clients commit automatically every 5 s."""
 
 
-class Portions(msgspec.Struct, frozen=True):
+class InputPortions(msgspec.Struct, frozen=True):
     """The input of a trial: what comes before its fault, under it, and after the repair."""
 
     before: list[Line]
@@ -43,34 +56,34 @@ class Portions(msgspec.Struct, frozen=True):
     """Whether one record comes under the fault, so that no other record can hide its loss."""
 
 
-class Observed(msgspec.Struct, frozen=True):
+class ReferenceRun(msgspec.Struct, frozen=True):
     """What one run of the program without faults has shown."""
 
-    results: dict[str, list[Result]]
+    results: dict[str, list[ResultRecord]]
     """The results, by the name of their output."""
     ends: dict[TopicPartition, int]
     groups: list[str]
     is_share_group: bool
     commit_s: float
-    usages: set[Usage]
+    usages: set[ClientUsage]
     rss_bytes: int
     processor_s: float = 0
     has_group: bool = True
     """False if the program assigns its partitions itself."""
-    early_results: dict[str, list[Result]] = {}
+    early_results: dict[str, list[ResultRecord]] = {}
     """The results of the first portion."""
     written: list[str] = []
     """All topics with results, also those that are not compared."""
     commits: bool = True
-    dependencies: dict[str, Route] = {}
+    dependencies: dict[str, DependencyAccess] = {}
     """The dependencies that the program uses."""
 
 
-class Reference(msgspec.Struct, frozen=True):
+class Baseline(msgspec.Struct, frozen=True):
     """What the runs without faults have shown together. Trials are compared with it."""
 
-    first: Observed
-    outputs: list[Output]
+    first: ReferenceRun
+    outputs: list[ExpectedOutput]
     covering: frozenset[str] = frozenset()
     """The outputs in which one record can hide the loss of another, because it overwrites a row, or
     because its duplicate equals the lost result."""
@@ -87,67 +100,69 @@ class Reference(msgspec.Struct, frozen=True):
         """The topic with the most results, or else the state, or else an HTTP sink."""
         return next(iter(self.topics), self.outputs[-1].name)
 
-    def differs(self, results: Mapping[str, list[Result]], names: Container[str]) -> bool:
+    def differs(self, results: Mapping[str, list[ResultRecord]], names: Container[str]) -> bool:
         """Whether a comparison would tell these results from those of the whole input, in one of
         the outputs with these names."""
         return any(
-            output.marks(output.expecting(results.get(output.name, [])).results)
-            != output.marks(output.results)
+            output.signatures(output.with_results(results.get(output.name, [])).results)
+            != output.signatures(output.results)
             for output in self.outputs
             if output.name in names
         )
 
     def has_all(
-        self, results: Mapping[str, list[Result]], expected: Mapping[str, list[Result]]
+        self, results: Mapping[str, list[ResultRecord]], expected: Mapping[str, list[ResultRecord]]
     ) -> bool:
         """Whether these results are the expected ones, apart from repetitions."""
         for output in self.outputs:
             actual, wanted = (
-                output.marks(output.expecting(source.get(output.name, [])).results)
+                output.signatures(output.with_results(source.get(output.name, [])).results)
                 for source in (results, expected)
             )
             if wanted - actual or actual.keys() - wanted.keys():
                 return False
         return True
 
-    def busiest(self, topic: str) -> TopicPartition:
+    def busiest_partition(self, topic: str) -> TopicPartition:
         """The partition of an output topic that has the most results."""
         counts = Counter(result.partition for result in self.first.results[topic])
         return TopicPartition(topic, max(sorted(counts), key=counts.__getitem__))
 
 
-def observe(setup: Setup, number: int, only: Sequence[Line] | None = None) -> Observed:
+def run_reference(
+    setup: SharedSetup, number: int, only: Sequence[Line] | None = None
+) -> ReferenceRun:
     """Run the program without faults, as the reference with this number (from 0). `only` has the
     input to use, if not all. Raises Unhealthy when the program does not do its work."""
-    with running(setup, "reference", "without faults") as run:
+    with open_run(setup, "reference", "without faults") as run:
         feeder = run.feeder
         if number and isinstance(feeder, TopicFeeder):
             feeder.skip_offsets()
-        run.begin()
+        run.start_first_time()
         run.check_first_state()
         early_results, commit_s = {}, 0.0
         if only is None:
-            run.send(run.encoded(setup.portion(0, BORDERS[number])))
+            run.send(run.encoded_records(setup.portion(0, BORDERS[number])))
             _await_first_commit(run)
             # The program has just committed, so the next commit shows its interval.
             committed_s, position = time.monotonic(), feeder.position
-            early_results = {name: run.results_so_far(name) for name in _outputs(run)}
-            run.send(run.encoded(setup.portion(BORDERS[number], 1)))
+            early_results = {name: run.results_so_far(name) for name in _output_names(run)}
+            run.send(run.encoded_records(setup.portion(BORDERS[number], 1)))
             if feeder.has_commits:
-                _expect(run, lambda: feeder.position != position or feeder.is_confirmed)
+                _wait_or_fail(run, lambda: feeder.position != position or feeder.is_confirmed)
             commit_s = time.monotonic() - committed_s
             setup.commit_s = max(setup.commit_s, commit_s)
         else:
-            run.send(run.encoded(only))
-        _expect(run, lambda: run.is_done(setup.plan.settle))
+            run.send(run.encoded_records(only))
+        _wait_or_fail(run, lambda: run.is_done(setup.plan.settle))
         if run.plan.state and run.dependencies.requests:
             _await_last_row(run)
         if isinstance(feeder, CommandFeeder) and len(feeder.acknowledged) < feeder.position:
             what = "the program does not acknowledge each input without a fault"
             raise Unhealthy(what, feeder.refusal)
         dependencies = dict(run.dependencies.routes()) if only is None else {}
-        return Observed(
-            {name: run.results(name) for name in _outputs(run)},
+        return ReferenceRun(
+            {name: run.read_results(name) for name in _output_names(run)},
             run.ends,
             [group.group for group in feeder.groups],
             feeder.is_share_group,
@@ -157,13 +172,13 @@ def observe(setup: Setup, number: int, only: Sequence[Line] | None = None) -> Ob
             run.programs.processor_s(),
             feeder.has_group,
             early_results,
-            _written(run),
+            _written_topics(run),
             run.commits or feeder.is_confirmed,  # Its first commit may have come late.
-            dependencies | ({BREAK: Route.COMMANDS} if run.plan.break_command else {}),
+            dependencies | ({BREAK: DependencyAccess.COMMANDS} if run.plan.break_command else {}),
         )
 
 
-def _await_first_commit(run: Run) -> None:
+def _await_first_commit(run: ProgramRun) -> None:
     """Wait until the program has committed the first portion, or has shown that it never commits. A
     member of a group gets the whole timeout, because Kafka Streams commits every 30 s."""
     setup, feeder = run.setup, run.feeder
@@ -178,56 +193,58 @@ def _await_first_commit(run: Run) -> None:
     is_confirmed = run.wait(is_over)
     run.refresh()
     is_working = run.instance.exit_code == (0 if setup.is_job else None)
-    has_results = _written(run) or run.plan.state or run.plan.http_sinks
+    has_results = _written_topics(run) or run.plan.state or run.plan.http_sinks
     if is_working and not feeder.has_commits and has_results:
         run.commits = feeder.expects_commits = False
         setup.commit_s = max(setup.commit_s, 0 if setup.is_job else probe_s)
     elif not (is_confirmed and is_working and feeder.has_commits):
-        raise _failure(run)
+        raise _stalled_error(run)
 
 
-def _await_last_row(run: Run) -> None:
+def _await_last_row(run: ProgramRun) -> None:
     """Wait for a program that stores results after it has committed their input. Its requests alone
     do not show that, because they may be health checks."""
     deadline_s = time.monotonic() + run.plan.timeout
     while time.monotonic() < deadline_s:
-        requests, state = run.dependencies.requests, run.results(STATE)
-        run.pause(bool, run.plan.settle / 2, "the last results")
-        if run.dependencies.requests == requests or run.results(STATE) == state:
+        requests, state = run.dependencies.requests, run.read_results(STATE)
+        run.sleep_until(bool, run.plan.settle / 2, "the last results")
+        if run.dependencies.requests == requests or run.read_results(STATE) == state:
             return
 
 
-def _expect(run: Run, is_over: Callable[[], object]) -> None:
+def _wait_or_fail(run: ProgramRun, is_over: Callable[[], object]) -> None:
     if not run.wait(is_over):
-        raise _failure(run)
+        raise _stalled_error(run)
 
 
-def _failure(run: Run) -> Unhealthy:
+def _stalled_error(run: ProgramRun) -> Unhealthy:
     feeder = run.feeder
     if isinstance(feeder, CommandFeeder) and not feeder.acknowledged:
-        return run.failure(feeder.refusal)
+        return run.failure_error(feeder.refusal)
     if not feeder.is_nearly_confirmed:
-        return run.failure(f"the program has confirmed only {feeder.position_text}")
+        return run.failure_error(f"the program has confirmed only {feeder.position_text}")
     if run.setup.is_job:
-        return run.failure("the job has not exited")
-    return run.failure("the program still writes; --results TOPIC names the topics with results")
+        return run.failure_error("the job has not exited")
+    return run.failure_error(
+        "the program still writes; --results TOPIC names the topics with results"
+    )
 
 
-def _written(run: Run) -> list[str]:
+def _written_topics(run: ProgramRun) -> list[str]:
     """The topics to which the program has written results."""
     counts = Counter({topic: -len(given) for topic, given in run.setup.description.records.items()})
     for tp, end in run.ends.items():
         counts[tp.topic] += end
-    return sorted(topic for topic in +counts if not run.is_inner(topic))
+    return sorted(topic for topic in +counts if not run.is_library_topic(topic))
 
 
-def _outputs(run: Run) -> list[str]:
+def _output_names(run: ProgramRun) -> list[str]:
     """The topics that are compared, the HTTP sinks, and the state."""
-    topics = sorted(run.plan.outputs or _written(run))
+    topics = sorted(run.plan.outputs or _written_topics(run))
     return [*topics, *run.dependencies.sinks, *([STATE] if run.plan.state else [])]
 
 
-def reference_of(setup: Setup, runs: Sequence[Observed]) -> Reference:
+def build_baseline(setup: SharedSetup, runs: Sequence[ReferenceRun]) -> Baseline:
     """Combine the runs without faults into what trials are compared with. Raises Unhealthy if they
     give nothing to compare."""
     plan, first = setup.plan, runs[0]
@@ -236,16 +253,16 @@ def reference_of(setup: Setup, runs: Sequence[Observed]) -> Reference:
     if empty := {*plan.outputs, *plan.last_value, *others} - {*names}:
         if written := sorted({tp.topic for tp, end in first.ends.items() if end} - empty):
             what = f"the program has no results in {min(empty)} without a fault"
-            raise Unhealthy(what, f"it writes to {first_names(written, FIELDS_NAMED)}")
-        raise _no_results(plan, f" in {min(empty)}")
+            raise Unhealthy(what, f"it writes to {join_first_names(written, FIELDS_NAMED)}")
+        raise _no_results_error(plan, f" in {min(empty)}")
     if not names:
-        raise _no_results(plan, "")
+        raise _no_results_error(plan, "")
     fields = {
         field for results in first.results.values() for one in results for field in one.fields
     }
-    ignored = {field for name in plan.ignore for field in _named(name, fields)}
+    ignored = {field for name in plan.ignore for field in _ignored_fields(name, fields)}
     outputs = [
-        learn(
+        learn_output(
             name,
             [run.results.get(name, []) for run in runs],
             by_last_value=name in plan.last_value,
@@ -255,9 +272,9 @@ def reference_of(setup: Setup, runs: Sequence[Observed]) -> Reference:
         for name in names
     ]
     for output in outputs:
-        before = output.marks(setup.first_state or ())
-        if output.name == STATE and before == output.marks(output.results):
-            raise stale_state()
+        before = output.signatures(setup.first_state or ())
+        if output.name == STATE and before == output.signatures(output.results):
+            raise stale_state_error()
     setup.commits = any(run.commits for run in runs)
     if not setup.commits and names == [STATE] and not first.dependencies:
         raise Unhealthy(
@@ -265,17 +282,17 @@ def reference_of(setup: Setup, runs: Sequence[Observed]) -> Reference:
             "so the brokers cannot see when it stores a result, which is when a fault has to come",
             "--dependency NAME, with which kcluster sees the requests to the database",
         )
-    outputs = [_with_history(output, runs) for output in outputs]
+    outputs = [_add_row_history(output, runs) for output in outputs]
     covering = {
         output.name
         for output in outputs
         if output.by_last_value or output.trends or not output.is_distinct
         or (output.name == STATE and len(output.results) < setup.records)
     }  # fmt: skip
-    return Reference(first, outputs, frozenset(covering))
+    return Baseline(first, outputs, frozenset(covering))
 
 
-def _with_history(output: Output, runs: Sequence[Observed]) -> Output:
+def _add_row_history(output: ExpectedOutput, runs: Sequence[ReferenceRun]) -> ExpectedOutput:
     if output.by_last_value:
         return with_history(output, [runs[0].results[output.name]])
     if output.name != STATE:
@@ -284,15 +301,15 @@ def _with_history(output: Output, runs: Sequence[Observed]) -> Output:
     return with_history(output, [run.early_results.get(STATE, []) for _, run in by_border])
 
 
-def _named(name: str, fields: set[str]) -> set[str]:
+def _ignored_fields(name: str, fields: set[str]) -> set[str]:
     """The field that `--ignore` names, or the fields inside it. Raises Unhealthy for none."""
     if named := {field for field in fields if f"{field}.".startswith((f"{name}.", f"{name}["))}:
         return named
-    why = f"they have {first_names(sorted(fields), 3 * FIELDS_NAMED)}"
+    why = f"they have {join_first_names(sorted(fields), 3 * FIELDS_NAMED)}"
     raise Unhealthy(f"the results have no field {name!r} to ignore", why)
 
 
-def _no_results(plan: Plan, where: str) -> Unhealthy:
+def _no_results_error(plan: TrialPlan, where: str) -> Unhealthy:
     return Unhealthy(
         f"the program has no results{where} without a fault",
         "it has confirmed its input, and so there is nothing to compare",

@@ -17,7 +17,7 @@ import threading
 from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Final, TypeVar
 
-from kcluster.tools.trials.addresses import LOOPBACK, Address
+from kcluster.tools.trials.addresses import LOOPBACK, DependencyAddress
 
 T = TypeVar("T")
 
@@ -32,7 +32,7 @@ _UNAVAILABLE: Final = (
 )
 
 
-class Failure(enum.Enum):
+class RelayFailure(enum.Enum):
     HOLD = enum.auto()
     """Requests wait in the relay."""
     RESET = enum.auto()
@@ -44,11 +44,11 @@ class Failure(enum.Enum):
     """Once, all connections are reset in place of a response."""
 
 
-class Relay:
+class TcpRelay:
     """Forwards TCP connections to one address, and makes them fail on demand. It runs in its own
     thread, and one other thread calls its public methods."""
 
-    def __init__(self, address: Address, port: int = 0) -> None:
+    def __init__(self, address: DependencyAddress, port: int = 0) -> None:
         """Listen on `port`, or on a free one, and forward to `address`. Raises OSError if it cannot
         listen."""
         self.address = address
@@ -61,14 +61,14 @@ class Relay:
         self.error = ""
         """Why the relay cannot connect to the address, if it never could."""
         self._has_connected = False
-        self._failure: Failure | None = None
+        self._failure: RelayFailure | None = None
         self._is_due: Callable[[], bool] = bool
         self._deciding = asyncio.Lock()
         self._held: dict[asyncio.Task[Any], asyncio.Event] = {}
         """The connections whose request waits, each with the event that releases it."""
         self._connections: set[asyncio.Task[Any]] = set()
         self._servers: list[asyncio.Server] = []
-        self._bound = _bound_sockets(port)
+        self._bound = _bind_loopback_sockets(port)
         """While the port refuses connections, these keep other programs from taking it."""
         self.port: int = self._bound[0].getsockname()[1]
         self._loop = asyncio.new_event_loop()
@@ -77,7 +77,9 @@ class Relay:
         self.recover()
 
     @contextlib.contextmanager
-    def failing(self, failure: Failure, is_due: Callable[[], bool] = bool) -> Iterator[None]:
+    def inject_failure(
+        self, failure: RelayFailure, is_due: Callable[[], bool] = bool
+    ) -> Iterator[None]:
         """Apply a failure during the `with` block. For LOSE_RESPONSE, each response waits until
         `is_due` has said whether it is lost."""
         self.struck, self._is_due, self._failure = 0, is_due, failure
@@ -90,61 +92,63 @@ class Relay:
         """End the failure, except for this many of the requests that were held first. Returns
         whether any request was released."""
 
-        async def release() -> bool:
+        async def release_requests() -> bool:
             self._failure, others = None, [*self._held][still_held:]
             while self._bound:
                 self._servers.append(
-                    await asyncio.start_server(self._serve, sock=self._bound.pop())
+                    await asyncio.start_server(self._serve_connection, sock=self._bound.pop())
                 )
             for connection in others:
                 self._held.pop(connection).set()
             return bool(others)
 
-        return self._call(release())
+        return self._call_in_loop(release_requests())
 
     def reset_connections(self, *, only_held: bool = False) -> None:
         """Drop the requests that are held. The server's side is closed too, or an open transaction
         would keep its locks."""
 
-        async def reset() -> None:
+        async def cancel_connections() -> None:
             for connection in (connections := [*(self._held if only_held else self._connections)]):
                 connection.cancel()
             await asyncio.gather(*connections, return_exceptions=True)
 
-        self._call(reset())
+        self._call_in_loop(cancel_connections())
 
     def close(self) -> None:
         for server in self._servers:
             self._loop.call_soon_threadsafe(server.close)
         self.reset_connections()
-        self._call(self._loop.shutdown_default_executor())
+        self._call_in_loop(self._loop.shutdown_default_executor())
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
         self._loop.close()
 
-    def _call(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def _call_in_loop(self, coroutine: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
 
-    async def _serve(self, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+    async def _serve_connection(
+        self, requests: asyncio.StreamReader, client: asyncio.StreamWriter
+    ) -> None:
         connection, sides = asyncio.current_task(), [client]
         assert connection is not None
         self._connections.add(connection)
         try:
-            if self._failure is Failure.RESET or len(self._connections) > CONNECTIONS_MAX:
-                self.struck += self._failure is Failure.RESET
-                raise _Reset
+            if self._failure is RelayFailure.RESET or len(self._connections) > CONNECTIONS_MAX:
+                self.struck += self._failure is RelayFailure.RESET
+                raise _ResetConnection
             responses, server = await self._connect()
             sides.append(server)
             async with asyncio.TaskGroup() as directions:
                 directions.create_task(self._forward_requests(connection, requests, *sides))
                 directions.create_task(self._forward_responses(responses, client))
-        except* (_Reset, asyncio.CancelledError):
+        except* (_ResetConnection, asyncio.CancelledError):
             for side in sides:
-                _reset(side)
-            if self._failure is Failure.RESET and self._servers:
+                _abort_with_reset(side)
+            if self._failure is RelayFailure.RESET and self._servers:
                 while self._servers:
                     self._servers.pop().close()
-                self._bound = _bound_sockets(self.port)
+                self._bound = _bind_loopback_sockets(self.port)
         except* (OSError, RuntimeError):
             pass  # One side has ended the connection.
         finally:
@@ -173,17 +177,17 @@ class Relay:
             self.requests += 1
             self.is_http |= is_first and bool(_HTTP_REQUEST.match(chunk))
             is_first = False
-            self.struck += self._failure not in (None, Failure.LOSE_RESPONSE)
-            if self._failure is Failure.HOLD:
+            self.struck += self._failure not in (None, RelayFailure.LOSE_RESPONSE)
+            if self._failure is RelayFailure.HOLD:
                 await self._held.setdefault(connection, asyncio.Event()).wait()
-            elif self._failure is Failure.UNAVAILABLE and _HTTP_REQUEST.match(chunk):
+            elif self._failure is RelayFailure.UNAVAILABLE and _HTTP_REQUEST.match(chunk):
                 client.write(_UNAVAILABLE)
                 # A client may read the response only when it has sent its whole body.
                 while await requests.read(CHUNK_BYTES):
                     pass
                 break
-            elif self._failure in (Failure.RESET, Failure.UNAVAILABLE):
-                raise _Reset
+            elif self._failure in (RelayFailure.RESET, RelayFailure.UNAVAILABLE):
+                raise _ResetConnection
             server.write(chunk)
             await server.drain()
         server.write_eof()
@@ -193,7 +197,9 @@ class Relay:
     ) -> None:
         while chunk := await responses.read(CHUNK_BYTES):
             async with self._deciding:
-                if self._failure is Failure.LOSE_RESPONSE and await asyncio.to_thread(self._is_due):
+                if self._failure is RelayFailure.LOSE_RESPONSE and await asyncio.to_thread(
+                    self._is_due
+                ):
                     # The response to the write may be that of another connection.
                     self._failure, self.struck = None, 1
                     for connection in self._connections:
@@ -204,24 +210,24 @@ class Relay:
         client.write_eof()
 
 
-class _Reset(Exception):
+class _ResetConnection(Exception):
     """Ends a connection with a reset."""
 
 
-def _reset(side: asyncio.StreamWriter) -> None:
+def _abort_with_reset(side: asyncio.StreamWriter) -> None:
     with contextlib.suppress(OSError):  # It is closed already.
         no_lingering = struct.pack("ii", 1, 0)
         side.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, no_lingering)
     side.transport.abort()
 
 
-def _bound_sockets(port: int) -> list[socket.socket]:
+def _bind_loopback_sockets(port: int) -> list[socket.socket]:
     """Take the port on both loopback addresses, because a client may resolve `localhost` to either.
     The sockets do not listen yet."""
     while True:
-        first = _bound_socket(socket.AF_INET, LOOPBACK[0], port)
+        first = _bind_socket(socket.AF_INET, LOOPBACK[0], port)
         try:
-            return [first, _bound_socket(socket.AF_INET6, LOOPBACK[1], first.getsockname()[1])]
+            return [first, _bind_socket(socket.AF_INET6, LOOPBACK[1], first.getsockname()[1])]
         except OSError as error:
             if error.errno != errno.EADDRINUSE:  # The machine has no IPv6.
                 return [first]
@@ -230,7 +236,7 @@ def _bound_sockets(port: int) -> list[socket.socket]:
                 raise
 
 
-def _bound_socket(family: int, host: str, port: int) -> socket.socket:
+def _bind_socket(family: int, host: str, port: int) -> socket.socket:
     with contextlib.ExitStack() as unless_bound:
         bound = unless_bound.enter_context(socket.socket(family))
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -7,7 +7,7 @@ from typing import Literal
 import msgspec
 
 from kcluster.tools.trials.plan import Expectation
-from kcluster.tools.trials.results import Kind
+from kcluster.tools.trials.results import FindingKind
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -16,8 +16,8 @@ class Step(msgspec.Struct, frozen=True):
     text: str
 
 
-class Finding(msgspec.Struct, frozen=True):
-    kind: Kind
+class TrialFinding(msgspec.Struct, frozen=True):
+    kind: FindingKind
     fails: bool
     """Whether it breaks the expectation, also through `--strict` or `--fail-on`."""
     output: str
@@ -38,7 +38,7 @@ class TrialReport(msgspec.Struct, frozen=True):
     """Why the trial was not triggered, could not have shown a loss, or does not apply."""
     is_needed: bool = False
     """Whether there is no verdict, because this trial has neither passed nor failed."""
-    findings: list[Finding] = []
+    findings: list[TrialFinding] = []
     steps: list[Step] = []
     exits: int = 0
     """How often the program has exited by itself."""

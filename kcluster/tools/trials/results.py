@@ -25,7 +25,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from kcluster.basics.model import first_names
+from kcluster.basics.model import join_first_names
 from kcluster.errors import Unhealthy
 
 EXAMPLES_MAX: Final = 3
@@ -46,7 +46,7 @@ Mark = frozenset[tuple[str, str]]
 """The fields of a result that are compared, with their values."""
 
 
-class Kind(enum.StrEnum):
+class FindingKind(enum.StrEnum):
     """The kinds of problems that a trial can find, the worst first."""
 
     LOST = "lost"
@@ -60,69 +60,73 @@ class Kind(enum.StrEnum):
     CRASH_LOOP = "crash-loop"
 
 
-class Result(msgspec.Struct, frozen=True):
+class ResultRecord(msgspec.Struct, frozen=True):
     partition: int
     key: str | None
     value: str | None
     fields: dict[str, str]
 
     @classmethod
-    def of(
+    def parse(
         cls, partition: int, key: str | None, value: str | None, headers: Mapping[str, str]
-    ) -> Result:
+    ) -> ResultRecord:
         fields: dict[str, str] = {}
         for name, text in headers.items():
-            inner = _json_object(text)
-            fields |= dict(_flat(f"header {name}", inner)) if inner else {f"header {name}": text}
+            inner = _parse_json_object(text)
+            fields |= (
+                dict(_flatten_json(f"header {name}", inner)) if inner else {f"header {name}": text}
+            )
         try:
-            fields |= _flat("value", json.loads(value or "null"))
+            fields |= _flatten_json("value", json.loads(value or "null"))
         except (ValueError, RecursionError):
-            fields |= _flat("value", _SEPARATOR.split(value or ""))
+            fields |= _flatten_json("value", _SEPARATOR.split(value or ""))
         return cls(partition, key, value, fields if key is None else fields | {"key": key})
 
     @property
     def text(self) -> str:
-        return _cut(("" if self.key is None else f"{self.key}: ") + (self.value or "null"))
+        return _shorten(("" if self.key is None else f"{self.key}: ") + (self.value or "null"))
 
 
-def _cut(text: str) -> str:
+def _shorten(text: str) -> str:
     return text if len(text) <= EXAMPLE_CHARACTERS else f"{text[:EXAMPLE_CHARACTERS]}..."
 
 
-def _json_object(text: str) -> object:
+def _parse_json_object(text: str) -> object:
     """Return the parsed object if the string is a JSON object, and otherwise None."""
     with contextlib.suppress(ValueError, RecursionError):
         return json.loads(text) if text.startswith("{") else None
     return None
 
 
-def _flat(path: str, value: object) -> Iterator[tuple[str, str]]:
+def _flatten_json(path: str, value: object) -> Iterator[tuple[str, str]]:
     """Yield the path and the value of each leaf of a JSON value. JSON inside a string is flattened
     too, because the order of its keys means nothing."""
     if isinstance(value, str):
-        value = _json_object(value) or value
+        value = _parse_json_object(value) or value
     if isinstance(value, dict) and value:
         for name, inner in value.items():
-            yield from _flat(f"{path}.{name}".encode(errors="backslashreplace").decode(), inner)
+            yield from _flatten_json(
+                f"{path}.{name}".encode(errors="backslashreplace").decode(), inner
+            )
     elif isinstance(value, list) and value:
         for index, inner in enumerate(value):
-            yield from _flat(f"{path}[{index}]", inner)
+            yield from _flatten_json(f"{path}[{index}]", inner)
     else:
         yield path, repr(value)
 
 
 class Difference(msgspec.Struct, frozen=True):
-    kind: Kind
+    kind: FindingKind
     output: str
     count: int
     examples: list[str]
 
 
-class Output(msgspec.Struct, frozen=True):
+class ExpectedOutput(msgspec.Struct, frozen=True):
     """The results that an output has without faults, and how others are compared with them."""
 
     name: str
-    results: list[Result]
+    results: list[ResultRecord]
     stable: frozenset[str]
     """The fields that are compared."""
     varying: list[str]
@@ -138,51 +142,57 @@ class Output(msgspec.Struct, frozen=True):
     """(row, field, amount) for each number that the single record of a trial changes. A total that
     equals its amount has forgotten all earlier input."""
 
-    def mark(self, result: Result) -> Mark:
+    def signature(self, result: ResultRecord) -> Mark:
         return frozenset(item for item in result.fields.items() if item[0] in self.stable)
 
-    def row(self, result: Result) -> object:
+    def row_identity(self, result: ResultRecord) -> object:
         """What a result has in common with its earlier and later values."""
         if self.trends and not self.by_last_value:
-            return frozenset(item for item in self.mark(result) if item[0] not in self.trends)
+            return frozenset(item for item in self.signature(result) if item[0] not in self.trends)
         return result.key if "key" in self.stable else None
 
-    def is_behind(self, result: Result, wanted: Result) -> bool:
+    def is_behind(self, result: ResultRecord, wanted: ResultRecord) -> bool:
         """Whether a value of a row lacks input that the wanted value has."""
-        steps = (trend * _step(result, wanted, field) for field, trend in self.trends.items())
-        totals = {(self.row(result), field, _number(result, field)) for field in self.trends}
-        is_earlier = self.mark(result) in self.earlier or totals & self.increments
+        steps = (
+            trend * _change_direction(result, wanted, field) for field, trend in self.trends.items()
+        )
+        totals = {
+            (self.row_identity(result), field, _numeric_field(result, field))
+            for field in self.trends
+        }
+        is_earlier = self.signature(result) in self.earlier or totals & self.increments
         return bool(is_earlier) or any(step > 0 for step in steps)
 
-    def expecting(self, results: list[Result]) -> Output:
+    def with_results(self, results: list[ResultRecord]) -> ExpectedOutput:
         """Return this output with the results that a reference run has for another input."""
         return replace(self, results=_last_values(results) if self.by_last_value else results)
 
-    def following(self, before: list[Result]) -> Output:
+    def after_single_record(self, before: list[ResultRecord]) -> ExpectedOutput:
         """Return this output for a trial in which one record leads from `before` to the results. A
         row that is still as it was before has then lost that record."""
-        before = self.expecting(before).results
-        earlier = self.marks(before).keys() - self.marks(self.results).keys()
+        before = self.with_results(before).results
+        earlier = self.signatures(before).keys() - self.signatures(self.results).keys()
         output = with_history(self, [before, self.results])
-        old = {output.row(result): result for result in before}
+        old = {output.row_identity(result): result for result in before}
         increments = {
             (row, field, total - previous)
             for result in self.results
-            if (row := output.row(result)) in old
+            if (row := output.row_identity(result)) in old
             for field in output.trends
             # A duplicate leads from a total of 0 to the amount too.
-            if (total := _number(result, field)) and (previous := _number(old[row], field))
+            if (total := _numeric_field(result, field))
+            and (previous := _numeric_field(old[row], field))
             if total != previous
         }
         return replace(output, earlier=frozenset(earlier), increments=frozenset(increments))
 
-    def marks(self, results: Iterable[Result]) -> Counter[Mark]:
-        return Counter(map(self.mark, results))
+    def signatures(self, results: Iterable[ResultRecord]) -> Counter[Mark]:
+        return Counter(map(self.signature, results))
 
-    def sequences(self, results: Iterable[Result]) -> dict[str | None, list[Mark]]:
-        return {key: [*map(self.mark, own)] for key, own in _by_key(results).items()}
+    def sequences_by_key(self, results: Iterable[ResultRecord]) -> dict[str | None, list[Mark]]:
+        return {key: [*map(self.signature, own)] for key, own in _group_by_key(results).items()}
 
-    def contrast(self, one: Result, word: str, other: Result) -> str:
+    def describe_difference(self, one: ResultRecord, word: str, other: ResultRecord) -> str:
         """Describe two results with the same key by the first fields in which they differ."""
         fields = [*dict.fromkeys([*one.fields, *other.fields])]
         differing = [
@@ -191,60 +201,66 @@ class Output(msgspec.Struct, frozen=True):
             if field in self.stable and one.fields.get(field) != other.fields.get(field)
         ]
 
-        def shown(result: Result) -> str:
+        def format_result(result: ResultRecord) -> str:
             values = (
                 f"{field}={result.fields.get(field)}" for field in differing[:FIELDS_CONTRASTED]
             )
-            return _cut(", ".join(values) or result.value or "null")
+            return _shorten(", ".join(values) or result.value or "null")
 
         common = (one.fields[field] for field in one.fields if field in self.stable - {*differing})
         name = one.key if one.key is not None else next(common, None)
-        return ("" if name is None else f"{_cut(name)}: ") + f"{shown(one)} {word} {shown(other)}"
+        return (
+            "" if name is None else f"{_shorten(name)}: "
+        ) + f"{format_result(one)} {word} {format_result(other)}"
 
     @property
     def is_distinct(self) -> bool:
         """Whether a lost result cannot hide behind the duplicate of another one."""
-        return len(self.marks(self.results)) >= DISTINCT * len(self.results)
+        return len(self.signatures(self.results)) >= DISTINCT * len(self.results)
 
 
 # --- learning from the references -----------------------------------------------------------
 
 
-def learn(
+def learn_output(
     name: str,
-    references: Sequence[list[Result]],
+    references: Sequence[list[ResultRecord]],
     *,
     by_last_value: bool,
     may_have_order: bool,
     ignored: Set[str] = frozenset(),
-) -> Output:
+) -> ExpectedOutput:
     """Work out from the runs without faults which fields of an output to compare, and how. Raises
     Unhealthy when the references differ so much that nothing is left to compare. The `ignored`
     fields count as varying."""
     ignored = ignored & {field for result in references[0] for field in result.fields}
-    whole = _output(name, references, _varying(references) | ignored)
-    if not _agree(whole, references):
+    whole = _make_output(name, references, _varying_fields(references) | ignored)
+    if not _runs_agree(whole, references):
         # A counter of the process has the same values in each run, but with other keys.
-        keyed = _output(name, references, _varying(references, with_keys=True) | ignored)
-        whole = keyed if keyed.is_distinct and _agree(keyed, references) else whole
-    agree = _agree(whole, references)
+        keyed = _make_output(
+            name, references, _varying_fields(references, with_keys=True) | ignored
+        )
+        whole = keyed if keyed.is_distinct and _runs_agree(keyed, references) else whole
+    agree = _runs_agree(whole, references)
     has_keys = all(map(_has_keys, references))
     if has_keys and (by_last_value or not (agree and (whole.is_distinct or not whole.varying))):
         lasts = [_last_values(results) for results in references]
-        last = _output(name, lasts, _varying(lasts, with_keys=True) | ignored, by_last_value=True)
-        if _agree(last, lasts) and (by_last_value or _aggregates(last, references)):
+        last = _make_output(
+            name, lasts, _varying_fields(lasts, with_keys=True) | ignored, by_last_value=True
+        )
+        if _runs_agree(last, lasts) and (by_last_value or _is_aggregation(last, references)):
             return last
     if by_last_value and not has_keys:
         why = "some of its records have no key, or one key is in two partitions"
         raise Unhealthy(f"{name} has no last value for each key", why)
     if agree and not by_last_value:
-        orders = [whole.sequences(results) for results in references]
+        orders = [whole.sequences_by_key(results) for results in references]
         has_order = has_keys and may_have_order and all(order == orders[0] for order in orders)
         return replace(whole, has_order=has_order)
     counts = sorted({len(results) for results in references})
     reasons = [f"it had {' and '.join(map(str, counts))} results"] if len(counts) > 1 else []
     if whole.varying:
-        reasons.append(f"these fields differ: {first_names(whole.varying, FIELDS_NAMED)}")
+        reasons.append(f"these fields differ: {join_first_names(whole.varying, FIELDS_NAMED)}")
     raise Unhealthy(
         f"the results in {name} differ from run to run without any fault",
         "; ".join(reasons) or "the same values are combined in other ways",
@@ -253,27 +269,29 @@ def learn(
     )
 
 
-def with_history(output: Output, history: Sequence[list[Result]]) -> Output:
+def with_history(output: ExpectedOutput, history: Sequence[list[ResultRecord]]) -> ExpectedOutput:
     """Learn how rows change. `history` has the results after more and more input. For an output
     that is compared by last values, it may have all values that each key had."""
-    final = Counter(item for result in output.results for item in output.mark(result))
+    final = Counter(item for result in output.results for item in output.signature(result))
     changing = {
         field
         for results in history
-        for field, _ in Counter(item for one in results for item in output.mark(one)) - final
+        for field, _ in Counter(item for one in results for item in output.signature(one)) - final
     }
     output = replace(output, trends=dict.fromkeys(changing, 0))
-    if len({*map(output.row, output.results)}) < len(output.results):
+    if len({*map(output.row_identity, output.results)}) < len(output.results):
         return replace(output, trends={})
-    values: dict[object, list[Result]] = {}
+    values: dict[object, list[ResultRecord]] = {}
     for result in itertools.chain(*history, output.results):
-        values.setdefault(output.row(result), []).append(result)
+        values.setdefault(output.row_identity(result), []).append(result)
     pairs = [pair for own in values.values() for pair in itertools.pairwise(own)]
-    trends = {field: sum({_step(*pair, field) for pair in pairs}) for field in changing}
+    trends = {field: sum({_change_direction(*pair, field) for pair in pairs}) for field in changing}
     # A duplicate can bring a number back to an earlier value, but not a text.
-    texts = [field for field in changing if not any(_step(*pair, field) for pair in pairs)]
+    texts = [
+        field for field in changing if not any(_change_direction(*pair, field) for pair in pairs)
+    ]
     earlier = {
-        output.mark(result)
+        output.signature(result)
         for own in values.values()
         for result in own
         if any(result.fields.get(field) != own[-1].fields.get(field) for field in texts)
@@ -281,45 +299,47 @@ def with_history(output: Output, history: Sequence[list[Result]]) -> Output:
     return replace(output, trends=trends, earlier=frozenset(earlier))
 
 
-def _step(old: Result, new: Result, field: str) -> int:
+def _change_direction(old: ResultRecord, new: ResultRecord, field: str) -> int:
     """1 if the field is a number that has grown, -1 if it has shrunk, and otherwise 0."""
-    before, after = _number(old, field), _number(new, field)
+    before, after = _numeric_field(old, field), _numeric_field(new, field)
     return 0 if before is None or after is None else (after > before) - (after < before)
 
 
-def _number(result: Result, field: str) -> float | None:
+def _numeric_field(result: ResultRecord, field: str) -> float | None:
     with contextlib.suppress(KeyError, ValueError):
         return float(result.fields[field].strip("' "))
     return None
 
 
-def _aggregates(last: Output, references: Sequence[list[Result]]) -> bool:
+def _is_aggregation(last: ExpectedOutput, references: Sequence[list[ResultRecord]]) -> bool:
     """Whether many results differ before the last ones, in the fields in which these agree. If only
     a few do, the program may just drop records, unless they are repetitions of equal values, as a
     foreign-key join of Kafka Streams writes them."""
-    first, second = (last.marks(results) for results in references[:2])
+    first, second = (last.signatures(results) for results in references[:2])
     differing = (first - second).total() + (second - first).total()
     has_repetitions = first != second and first.keys() == second.keys()
     return has_repetitions or differing >= INTERMEDIATE * (first.total() + second.total())
 
 
-def _output(
-    name: str, runs: Sequence[list[Result]], varying: set[str], *, by_last_value: bool = False
-) -> Output:
+def _make_output(
+    name: str, runs: Sequence[list[ResultRecord]], varying: set[str], *, by_last_value: bool = False
+) -> ExpectedOutput:
     fields = {field for result in runs[0] for field in result.fields}
-    return Output(name, runs[0], frozenset(fields - varying), sorted(varying), by_last_value)
+    return ExpectedOutput(
+        name, runs[0], frozenset(fields - varying), sorted(varying), by_last_value
+    )
 
 
-def _agree(output: Output, runs: Sequence[list[Result]]) -> bool:
+def _runs_agree(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> bool:
     """Whether the runs have the same results, and their values say something without the fields
     that vary."""
-    marks = output.marks(output.results)
+    marks = output.signatures(output.results)
     values = {frozenset(item for item in mark if item[0].startswith("value")) for mark in marks}
     is_empty = len(values) == 1 and any(field.startswith("value") for field in output.varying)
-    return not is_empty and all(output.marks(results) == marks for results in runs)
+    return not is_empty and all(output.signatures(results) == marks for results in runs)
 
 
-def _varying(runs: Sequence[list[Result]], *, with_keys: bool = False) -> set[str]:
+def _varying_fields(runs: Sequence[list[ResultRecord]], *, with_keys: bool = False) -> set[str]:
     """The fields that do not have the same values in all runs, in any order."""
     first, *others = (
         Counter(
@@ -332,32 +352,32 @@ def _varying(runs: Sequence[list[Result]], *, with_keys: bool = False) -> set[st
     return {field for other in others for field, *_ in (first - other) + (other - first)}
 
 
-def _by_key(results: Iterable[Result]) -> dict[str | None, list[Result]]:
-    groups: dict[str | None, list[Result]] = {}
+def _group_by_key(results: Iterable[ResultRecord]) -> dict[str | None, list[ResultRecord]]:
+    groups: dict[str | None, list[ResultRecord]] = {}
     for result in results:
         groups.setdefault(result.key, []).append(result)
     return groups
 
 
-def _has_keys(results: list[Result]) -> bool:
+def _has_keys(results: list[ResultRecord]) -> bool:
     """Whether each result has a key, and each key lies in one partition."""
     places = {(result.key, result.partition) for result in results}
     return len({key for key, _ in places} - {None}) == len(places)
 
 
-def _last_values(results: Iterable[Result]) -> list[Result]:
-    return [own[-1] for own in _by_key(results).values()]
+def _last_values(results: Iterable[ResultRecord]) -> list[ResultRecord]:
+    return [own[-1] for own in _group_by_key(results).values()]
 
 
 # --- comparing ------------------------------------------------------------------------------
 
 
-def compare(
-    output: Output, results: list[Result], demanded: list[Result] | None = None
+def compare_results(
+    output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None = None
 ) -> list[Difference]:
     """Return how the results of a trial differ from those without faults. `demanded` has the
     results that must be there, if not all of the references must."""
-    examples: dict[Kind, list[str]] = {kind: [] for kind in Kind}
+    examples: dict[FindingKind, list[str]] = {kind: [] for kind in FindingKind}
     if output.by_last_value:
         found = _compare_last_values(output, results, demanded)
     else:
@@ -371,90 +391,97 @@ def compare(
     ]
 
 
-def has_new_values(output: Output, results: list[Result]) -> bool:
+def has_new_values(output: ExpectedOutput, results: list[ResultRecord]) -> bool:
     """Whether a result has values that the references lack. A further reference may show that they
     vary without a fault, as a time does that counts minutes."""
     compared = _last_values(results) if output.by_last_value else results
-    return not output.marks(compared).keys() <= output.marks(output.results).keys()
+    return not output.signatures(compared).keys() <= output.signatures(output.results).keys()
 
 
 def _compare_last_values(
-    output: Output, results: list[Result], demanded: list[Result] | None
-) -> Iterator[tuple[Kind, str]]:
-    by_key = _by_key(results)
+    output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None
+) -> Iterator[tuple[FindingKind, str]]:
+    by_key = _group_by_key(results)
     for wanted in output.results if demanded is None else _last_values(demanded):
         values = by_key.get(wanted.key, [])
         if not values:
-            yield Kind.LOST, wanted.text
-        elif output.mark(values[-1]) != output.mark(wanted):
-            contrast = output.contrast(values[-1], "in place of", wanted)
+            yield FindingKind.LOST, wanted.text
+        elif output.signature(values[-1]) != output.signature(wanted):
+            contrast = output.describe_difference(values[-1], "in place of", wanted)
             # If the right total was written, and an older one after it, no input was skipped.
-            was_reached = output.mark(wanted) in output.marks(values)
+            was_reached = output.signature(wanted) in output.signatures(values)
             if not was_reached and output.is_behind(values[-1], wanted):
-                yield Kind.LOST, contrast
+                yield FindingKind.LOST, contrast
             elif demanded is None:  # An input that is not demanded may count in a total, or not.
-                yield Kind.WRONG_TOTALS, contrast
+                yield FindingKind.WRONG_TOTALS, contrast
 
 
 def _compare_records(
-    output: Output, results: list[Result], demanded: list[Result] | None
-) -> Iterator[tuple[Kind, str]]:
-    known = output.marks(output.results)
-    missing = _beyond(output, output.results if demanded is None else demanded, results)
-    surplus = _beyond(output, results, output.results)
-    new: dict[object, list[Result]] = {}
+    output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None
+) -> Iterator[tuple[FindingKind, str]]:
+    known = output.signatures(output.results)
+    missing = _subtract_results(output, output.results if demanded is None else demanded, results)
+    surplus = _subtract_results(output, results, output.results)
+    new: dict[object, list[ResultRecord]] = {}
     for result in reversed(surplus):
-        if output.mark(result) not in known:
-            new.setdefault(output.row(result), []).append(result)
-    rows = {*map(output.row, results)} if output.trends else ()
+        if output.signature(result) not in known:
+            new.setdefault(output.row_identity(result), []).append(result)
+    rows = {*map(output.row_identity, results)} if output.trends else ()
     # A new value in place of a missing one with the same key is a wrong value, and no loss, unless
     # it is behind.
     for index, wanted in enumerate(missing):
-        if others := new.get(output.row(wanted)):
+        if others := new.get(output.row_identity(wanted)):
             if index < EXAMPLES_MAX:  # An example shows the most similar result.
-                others.sort(key=lambda one: len(output.mark(one) & output.mark(wanted)))
-            contrast = output.contrast(other := others.pop(), "in place of", wanted)
+                others.sort(key=lambda one: len(output.signature(one) & output.signature(wanted)))
+            contrast = output.describe_difference(other := others.pop(), "in place of", wanted)
             if output.is_behind(other, wanted):
-                yield Kind.LOST, contrast
+                yield FindingKind.LOST, contrast
             elif demanded is None or not output.trends:
-                yield Kind.WRONG_TOTALS, contrast
-        elif output.row(wanted) not in rows:  # Otherwise, it has input that is not demanded.
-            yield Kind.LOST, wanted.text
-    repeated = [result for result in surplus if output.mark(result) in known]
+                yield FindingKind.WRONG_TOTALS, contrast
+        elif (
+            output.row_identity(wanted) not in rows
+        ):  # Otherwise, it has input that is not demanded.
+            yield FindingKind.LOST, wanted.text
+    repeated = [result for result in surplus if output.signature(result) in known]
     for result in [*repeated, *(result for others in new.values() for result in others)]:
         # A row that the input should have deleted shows a loss.
-        if output.mark(result) in output.earlier:
-            yield Kind.LOST, f"{result.text} is still there"
+        if output.signature(result) in output.earlier:
+            yield FindingKind.LOST, f"{result.text} is still there"
         else:
-            yield Kind.DUPLICATES, result.text
+            yield FindingKind.DUPLICATES, result.text
     if output.has_order and demanded is None and _has_keys(results):
         changed = {result.key for result in missing} | new.keys()
-        by_key = _by_key(results)
-        for key, expected in _by_key(output.results).items():
+        by_key = _group_by_key(results)
+        for key, expected in _group_by_key(output.results).items():
             if key not in changed:
                 yield from _compare_order(output, expected, by_key[key])
 
 
-def _beyond(output: Output, results: list[Result], others: list[Result]) -> list[Result]:
+def _subtract_results(
+    output: ExpectedOutput, results: list[ResultRecord], others: list[ResultRecord]
+) -> list[ResultRecord]:
     """The results that are left when each of `others` has removed an equal one."""
-    counts, left = output.marks(others), []
+    counts, left = output.signatures(others), []
     for result in results:
-        counts[mark := output.mark(result)] -= 1
+        counts[mark := output.signature(result)] -= 1
         if counts[mark] < 0:
             left.append(result)
     return left
 
 
 def _compare_order(
-    output: Output, expected: list[Result], results: list[Result]
-) -> Iterator[tuple[Kind, str]]:
+    output: ExpectedOutput, expected: list[ResultRecord], results: list[ResultRecord]
+) -> Iterator[tuple[FindingKind, str]]:
     """After a refused batch, a right program may write later results first, and then all again. So
     a key is in order if its expected results are among those that it has, in their order."""
-    rest = map(output.mark, results)
+    rest = map(output.signature, results)
     late = next(
-        (index for index, result in enumerate(expected) if output.mark(result) not in rest), 0
+        (index for index, result in enumerate(expected) if output.signature(result) not in rest), 0
     )
     if late:
-        yield Kind.REORDERED, output.contrast(expected[late], "came before", expected[late - 1])
-    elif output.mark(results[-1]) != output.mark(expected[-1]):
-        yield Kind.STALE, output.contrast(results[-1], "came after", expected[-1])
+        yield (
+            FindingKind.REORDERED,
+            output.describe_difference(expected[late], "came before", expected[late - 1]),
+        )
+    elif output.signature(results[-1]) != output.signature(expected[-1]):
+        yield FindingKind.STALE, output.describe_difference(results[-1], "came after", expected[-1])

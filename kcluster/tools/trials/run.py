@@ -14,23 +14,23 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import TopicPartition, counted
+from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.client import Consumer
 from kcluster.cluster import Cluster
-from kcluster.cluster.description import Description
-from kcluster.cluster.of_run import environment_of
+from kcluster.cluster.description import ClusterSpec
+from kcluster.cluster.of_run import program_environment
 from kcluster.errors import ApiError, KclusterError, Unhealthy
 from kcluster.processes.datadir.workdir import Workdir
-from kcluster.processes.programs import Programs
+from kcluster.processes.programs import ProgramRunner
 from kcluster.supervisor_client.find import data_home
-from kcluster.tools.trials.causes import Usage
-from kcluster.tools.trials.dependencies import Dependencies, Dependency, passwords
+from kcluster.tools.trials.causes import ClientUsage
+from kcluster.tools.trials.dependencies import Dependency, DependencyRelays, dependency_passwords
 from kcluster.tools.trials.feeders import NOT_FETCHED, CommandFeeder, Item, TopicFeeder
-from kcluster.tools.trials.instance import Instance
-from kcluster.tools.trials.plan import InputFile, Line, Plan
+from kcluster.tools.trials.instance import ProgramInstance
+from kcluster.tools.trials.plan import InputFile, Line, TrialPlan
 from kcluster.tools.trials.report import Step
-from kcluster.tools.trials.results import Result
-from kcluster.tools.trials.schemas import Schemas
+from kcluster.tools.trials.results import ResultRecord
+from kcluster.tools.trials.schemas import SchemaCodec
 
 STATE: Final = "the state"
 """The name of the output that the command of `--state` prints."""
@@ -71,24 +71,24 @@ _cluster_numbers = itertools.count(1)
 _numbering = threading.Lock()
 
 
-class Stopped(KclusterError):
+class RunsCancelled(KclusterError):
     """The user or a failure of another run has ended all runs."""
 
 
-class ProgramEnded(Unhealthy):
+class ProgramExited(Unhealthy):
     """The program has exited although no fault was injected."""
 
     is_success = False
     """Whether its exit code was 0, as that of a batch job is."""
 
 
-class Setup(msgspec.Struct):
+class SharedSetup(msgspec.Struct):
     """The plan, the input and the state that all runs of `kcluster test-app` share."""
 
-    plan: Plan
+    plan: TrialPlan
     inputs: list[InputFile]
     lookups: list[InputFile]
-    description: Description
+    description: ClusterSpec
     stops: threading.Event
     starts: threading.Semaphore
     """Limits how many programs start at once, because a start needs the most processor time."""
@@ -99,7 +99,7 @@ class Setup(msgspec.Struct):
     """The numbers of the runs that go on now."""
     commit_s: float = 0
     """How long the program takes to commit, as the references have shown."""
-    first_state: list[Result] | None = None
+    first_state: list[ResultRecord] | None = None
     """What the command of `--state` prints before any input."""
     is_job: bool = False
     """Whether the program exits when it has read its input. It then runs once for each portion."""
@@ -115,7 +115,7 @@ class Setup(msgspec.Struct):
         return any(dependency.is_per_run for dependency in self.dependencies)
 
     @contextlib.contextmanager
-    def run_number(self) -> Iterator[int]:
+    def reserve_run_number(self) -> Iterator[int]:
         """Reserve the lowest number from 1 that no other run has, so that few databases are
         enough."""
         with _numbering:
@@ -139,21 +139,22 @@ class Setup(msgspec.Struct):
         ]
 
 
-class Run:
+class ProgramRun:
     """One run of the user's program on its own cluster. Create it with `open_run`. Only one thread
     uses it."""
 
     def __init__(
-        self, setup: Setup, plan: Plan, title: str, cluster: Cluster, programs: Programs,
-        dependencies: Dependencies,
+        self, setup: SharedSetup, plan: TrialPlan, title: str, cluster: Cluster,
+        programs: ProgramRunner,
+        dependencies: DependencyRelays,
     ) -> None:  # fmt: skip
         """`plan` has the commands of this run, and `title` names the run in the progress."""
         self.setup, self.plan, self.title = setup, plan, title
         self.cluster, self.programs, self.dependencies = cluster, programs, dependencies
-        self.instances: list[Instance] = []
+        self.instances: list[ProgramInstance] = []
         """The instances of the program. The last one is restarted when it exits."""
         self.steps: list[Step] = []
-        self.usages: set[Usage] = set()
+        self.usages: set[ClientUsage] = set()
         self.exits = 0
         self.commits = setup.commits
         self.confirmed_at_restarts: list[bool] = []
@@ -161,7 +162,7 @@ class Run:
         self.ends: dict[TopicPartition, int] = {}
         """The high watermarks of all topics but the internal ones, without the input records."""
         self.is_starting = False
-        """Whether the run has one of `Setup.starts`."""
+        """Whether the run has one of `SharedSetup.starts`."""
         self._begun_s = self._changed_s = self._confirmed_s = self._listed_s = time.monotonic()
         self._position: object = None
         self._accepted = 0
@@ -170,13 +171,13 @@ class Run:
         """The position at which the program was last started."""
         self._names: set[str] = set()
         """The client ids and assignors that the program has used."""
-        self.schemas = Schemas(cluster)
+        self.schemas = SchemaCodec(cluster)
         for file in setup.lookups:
-            TopicFeeder(cluster, [file], setup.begun_ms).send(self.schemas.encoded(file))
+            TopicFeeder(cluster, [file], setup.begun_ms).send(self.schemas.encode_file(file))
         self._items = {
             (topic, record.number): (topic, record)
             for file in setup.inputs
-            for topic, record in self.schemas.encoded(file)
+            for topic, record in self.schemas.encode_file(file)
         }
         self.add_instance()
         self.feeder: TopicFeeder | CommandFeeder = (
@@ -186,10 +187,10 @@ class Run:
         )
         self.feeder.expects_commits &= setup.commits
 
-    def note(self, text: str) -> None:
+    def log_step(self, text: str) -> None:
         self.steps.append(Step(round(time.monotonic() - self._begun_s, 1), text))
 
-    def encoded(self, lines: Iterable[Line]) -> list[Item]:
+    def encoded_records(self, lines: Iterable[Line]) -> list[Item]:
         return [self._items[line] for line in lines]
 
     def send(self, items: Sequence[Item], *, is_last: bool = False) -> None:
@@ -199,24 +200,29 @@ class Run:
         if was_idle or (self.setup.is_job and not self.instance.is_started):
             self._run_again()
         self._changed_s = self._confirmed_s = time.monotonic()
-        self.note(f"the program is given {counted(len(items), 'record')}")
+        self.log_step(f"the program is given {pluralize(len(items), 'record')}")
 
     # --- the program ----------------------------------------------------------------------
 
     @property
-    def instance(self) -> Instance:
+    def instance(self) -> ProgramInstance:
         return self.instances[-1]
 
     def add_instance(self, *, shares_directory: bool = False) -> None:
         """Prepare another instance of the program. With `--state`, instances always share their
         directory, because the database may be in it."""
-        environment = environment_of(self.cluster, self.plan.env)
+        environment = program_environment(self.cluster, self.plan.env)
         environment |= self.dependencies.variables
         log = self.cluster.directory / "logs" / f"program-{len(self.instances) + 1}.log"
         is_shared = self.instances and (shares_directory or self.plan.state)
         shared = self.instance.directory if is_shared else None
-        relayed, hidden = self.dependencies.add_relays(), passwords(self.setup.dependencies)
-        self.instances.append(Instance(self.programs, environment, log, shared, relayed, hidden))
+        relayed, hidden = (
+            self.dependencies.add_relays(),
+            dependency_passwords(self.setup.dependencies),
+        )
+        self.instances.append(
+            ProgramInstance(self.programs, environment, log, shared, relayed, hidden)
+        )
 
     def start(self, or_else: Callable[[], object] = bool) -> str:
         """Start the last instance, and wait until it reads, or until `or_else` is true. Returns
@@ -230,7 +236,7 @@ class Run:
     def _run_again(self) -> None:
         """Start a program that has done its work, as a scheduler would."""
         self.instance.kill()
-        self.release()
+        self.release_members()
         self._started_at = self.feeder.position
         self.instance.start(self.plan.program)
 
@@ -259,17 +265,17 @@ class Run:
         self.wait(is_over, what="the program to start reading")
         return why
 
-    def begin(self) -> None:
+    def start_first_time(self) -> None:
         """Start the program for the first time. Raises Unhealthy unless it reads. A job starts
         when it has input."""
-        self.started("" if self.setup.is_job else self.start())
+        self.finish_first_start("" if self.setup.is_job else self.start())
 
-    def started(self, why_not: str) -> None:
+    def finish_first_start(self, why_not: str) -> None:
         """Let other runs start their programs, and raise Unhealthy if `why_not`, the result of
         `start`, is not empty."""
         self.let_others_start()
         if why_not:
-            raise self.failure(why_not)
+            raise self.failure_error(why_not)
         self._begun_s = time.monotonic()
 
     def let_others_start(self) -> None:
@@ -277,11 +283,13 @@ class Run:
             self.is_starting = False
             self.setup.starts.release()
 
-    def failure(self, what: str) -> Unhealthy:
+    def failure_error(self, what: str) -> Unhealthy:
         """The error for a program that does not do its work without a fault."""
-        output = "\n".join(["it printed:", *lines]) if (lines := self.instance.output()) else ""
+        output = (
+            "\n".join(["it printed:", *lines]) if (lines := self.instance.output_tail()) else ""
+        )
         if (code := self.instance.exit_code) is not None:
-            error = ProgramEnded(
+            error = ProgramExited(
                 f"the program ended with exit code {code} without a fault", output,
                 EXIT_HINTS.get(code, OTHER_EXIT_HINT),
             )  # fmt: skip
@@ -301,9 +309,9 @@ class Run:
 
     def kill(self) -> None:
         self.instance.kill()
-        self.note("the program is killed")
+        self.log_step("the program is killed")
 
-    def release(self) -> None:
+    def release_members(self) -> None:
         """Do at once what the timeouts of the cluster would do after the end of the program: remove
         its members, and abort its transactions."""
         admin = self.cluster.own_admin
@@ -317,12 +325,12 @@ class Run:
     def restart(self) -> None:
         if (code := self.instance.exit_code) is not None:
             self.exits += 1
-            self.note(f"the program ends with exit code {code}")
+            self.log_step(f"the program ends with exit code {code}")
         self.instance.kill()
-        self.release()
+        self.release_members()
         self.refresh()
         self.confirmed_at_restarts.append(self.feeder.is_confirmed)
-        self.note(f"the program starts again; confirmed: {self.feeder.position_text}")
+        self.log_step(f"the program starts again; confirmed: {self.feeder.position_text}")
         self.start()
         self._changed_s = time.monotonic()
 
@@ -335,7 +343,7 @@ class Run:
         """Wait until `is_over` is true. Returns False when the program has exited, or after
         `seconds`. By default, that is when the program has committed nothing for the timeout."""
         begun_s = time.monotonic()
-        for _ in self._polls(what, self.stall_limit_s if seconds is None else seconds):
+        for _ in self._poll_ticks(what, self.stall_limit_s if seconds is None else seconds):
             exit_code = self.instance.exit_code
             self.refresh()
             has_advanced = self.feeder.position != self._started_at
@@ -356,14 +364,14 @@ class Run:
                 break
         return False
 
-    def pause(self, is_over: Callable[[], object], seconds: float, what: str) -> None:
+    def sleep_until(self, is_over: Callable[[], object], seconds: float, what: str) -> None:
         """Wait until `is_over` is true, at most for `seconds`, without asking the brokers."""
         deadline_s = time.monotonic() + seconds
-        for _ in self._polls(what, seconds):
+        for _ in self._poll_ticks(what, seconds):
             if is_over() or time.monotonic() > deadline_s:
                 return
 
-    def _polls(self, what: str, limit_s: float) -> Iterator[None]:
+    def _poll_ticks(self, what: str, limit_s: float) -> Iterator[None]:
         """Yield at each polling interval, and report a long wait for `what` once. Raises
         RunsCancelled."""
         report_s = time.monotonic() + LONG_WAIT_S
@@ -373,7 +381,7 @@ class Run:
                 report_s = math.inf
                 self.report_wait(what, limit_s)
             if self.setup.stops.wait(POLL_S if self.quiet_s < SLOW_AFTER_S else SLOW_POLL_S):
-                raise Stopped
+                raise RunsCancelled
 
     def report_wait(self, what: str, limit_s: float) -> None:
         self.setup.on_progress(f"{self.title}: waiting up to {limit_s:.0f} s for {what}")
@@ -414,15 +422,17 @@ class Run:
             connections = [*itertools.chain(producers.values(), *self.cluster.clients().values())]
             self._names |= {connection.client_id for connection in connections}
             self._names |= {group.protocol for group in self.feeder.groups}
-            names = [*self._names, *self.plan.program, self.instances[0].beginning()]
-            self.usages |= {Usage.of(connection, names) for connection in connections}
+            names = [*self._names, *self.plan.program, self.instances[0].output_head()]
+            self.usages |= {
+                ClientUsage.from_connection(connection, names) for connection in connections
+            }
 
-    def writers(self, topic: str) -> set[str]:
+    def writer_client_ids(self, topic: str) -> set[str]:
         """The client ids with which the program has written to a topic."""
         connections = self.cluster.producer_connections().values()
         return {connection.client_id for connection in connections if topic in connection.writes_to}
 
-    def is_inner(self, topic: str) -> bool:
+    def is_library_topic(self, topic: str) -> bool:
         """Whether a library keeps this topic for itself, so that it has no results."""
         has_word = any(word in topic.lower() for word in INNER_WORDS)
         has_group = any(group.group in topic for group in self.feeder.groups)
@@ -445,28 +455,32 @@ class Run:
 
     # --- results --------------------------------------------------------------------------
 
-    def results(self, output: str, timeout_s: float = 0) -> list[Result]:
+    def read_results(self, output: str, timeout_s: float = 0) -> list[ResultRecord]:
         """Return the results of an output: the committed records of a topic, in the order of each
         partition, the requests to an HTTP sink, or the state. `timeout_s` limits the command of
         `--state`."""
         if sink := self.dependencies.sinks.get(output):
             return [*sink.results]
         if output == STATE:
-            text = self.instances[0].run("--state", self.plan.state, timeout_s or self.plan.timeout)
-            return [Result.of(0, None, line, {}) for line in text.splitlines() if line.strip()]
+            text = self.instances[0].run_shell_command(
+                "--state", self.plan.state, timeout_s or self.plan.timeout
+            )
+            return [
+                ResultRecord.parse(0, None, line, {}) for line in text.splitlines() if line.strip()
+            ]
         if not any(tp.topic == output for tp in self.ends):
             return []
         name, given = self.cluster.name, self.feeder.offsets
         with Consumer(cluster=name, topics=output, isolation_level="read_committed") as consumer:
             return [
-                self.schemas.result(record)
+                self.schemas.to_result(record)
                 for record in consumer.read_to_end()
                 if record.offset not in given.get(TopicPartition(output, record.partition), ())
             ]
 
-    def results_so_far(self, output: str, timeout_s: float = 0) -> list[Result]:
+    def results_so_far(self, output: str, timeout_s: float = 0) -> list[ResultRecord]:
         try:
-            return self.results(output, timeout_s)
+            return self.read_results(output, timeout_s)
         except Unhealthy:  # The program may create its tables with its first result.
             return []
 
@@ -479,10 +493,10 @@ class Run:
         if self.setup.first_state is None:
             self.setup.first_state = state
         if len(state) != len(self.setup.first_state):
-            raise stale_state()
+            raise stale_state_error()
 
 
-def stale_state() -> Unhealthy:
+def stale_state_error() -> Unhealthy:
     return Unhealthy(
         "the command of --state prints results of another run",
         "each run needs a database without them",
@@ -492,7 +506,9 @@ def stale_state() -> Unhealthy:
 
 
 @contextlib.contextmanager
-def running(setup: Setup, name: str, title: str, *, is_kept: bool = False) -> Iterator[Run]:
+def open_run(
+    setup: SharedSetup, name: str, title: str, *, is_kept: bool = False
+) -> Iterator[ProgramRun]:
     """Start a new cluster with the topics for the program, and yield a run whose program is not
     started yet. With `is_kept`, its data stays, unless the block raises an exception."""
     plan = setup.plan
@@ -503,18 +519,18 @@ def running(setup: Setup, name: str, title: str, *, is_kept: bool = False) -> It
         setup.starts.acquire()
         try:
             if setup.stops.is_set():
-                raise Stopped
+                raise RunsCancelled
             if is_kept:
                 stack.push(lambda kind, *_: Workdir.claim(name).purge() if kind else None)
             # The program ends first. Otherwise it could join the next cluster on the same ports.
-            cluster = stack.enter_context(Cluster._described(description))
-            number = stack.enter_context(setup.run_number())
+            cluster = stack.enter_context(Cluster._from_description(description))
+            number = stack.enter_context(setup.reserve_run_number())
             registry_url = cluster.client_settings().registry_url
-            dependencies = Dependencies(setup.dependencies, number, registry_url)
+            dependencies = DependencyRelays(setup.dependencies, number, registry_url)
             stack.enter_context(dependencies)
-            programs = stack.enter_context(contextlib.closing(Programs()))
+            programs = stack.enter_context(contextlib.closing(ProgramRunner()))
             own_plan = plan.for_run(number) if setup.has_database_per_run else plan
-            run = Run(setup, own_plan, title, cluster, programs, dependencies)
+            run = ProgramRun(setup, own_plan, title, cluster, programs, dependencies)
         except BaseException:
             setup.starts.release()
             raise
@@ -523,5 +539,5 @@ def running(setup: Setup, name: str, title: str, *, is_kept: bool = False) -> It
         stack.callback(run.schemas.close)
         stack.callback(run.feeder.close)
         if plan.reset:
-            run.instance.run("--reset", run.plan.reset, plan.timeout)
+            run.instance.run_shell_command("--reset", run.plan.reset, plan.timeout)
         yield run

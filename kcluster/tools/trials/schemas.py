@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from kcluster.errors import UsageError
 from kcluster.registry.client import local_registry
 from kcluster.registry.schema_records import topic_encoder
-from kcluster.registry.values import Undecodable, Values
-from kcluster.tools.trials.results import Result
+from kcluster.registry.values import Undecodable, ValueDecoder
+from kcluster.tools.trials.results import ResultRecord
 
 if TYPE_CHECKING:
     from kcluster.client import ConsumerRecord
@@ -18,16 +18,16 @@ if TYPE_CHECKING:
     from kcluster.tools.trials.plan import InputFile
 
 
-class Schemas:
+class SchemaCodec:
     def __init__(self, cluster: Cluster) -> None:
         self._client = local_registry(cluster.name)
-        self._values = self._client and Values(self._client, is_patient=True)
+        self._values = self._client and ValueDecoder(self._client, is_patient=True)
 
     def close(self) -> None:
         if self._client is not None:
             self._client.close()
 
-    def encoded(self, file: InputFile) -> list[Item]:
+    def encode_file(self, file: InputFile) -> list[Item]:
         """Return the records of a file, each with its topic. Keys and values are encoded if the
         registry has the subject TOPIC-key or TOPIC-value. Raises UsageError when one does not fit
         its schema."""
@@ -40,20 +40,20 @@ class Schemas:
                 raise error.reworded(f"{file.path}: {error.what}") from None
         return [(file.topic, record) for record in records]
 
-    def result(self, record: ConsumerRecord) -> Result:
-        headers = {name: _text(value) or "" for name, value in record.headers}
-        key, value = self._decoded(record, is_key=True), self._decoded(record, is_key=False)
-        return Result.of(record.partition, key, value, headers)
+    def to_result(self, record: ConsumerRecord) -> ResultRecord:
+        headers = {name: _decode_utf8(value) or "" for name, value in record.headers}
+        key, value = self._decode_part(record, is_key=True), self._decode_part(record, is_key=False)
+        return ResultRecord.parse(record.partition, key, value, headers)
 
-    def _decoded(self, record: ConsumerRecord, *, is_key: bool) -> str | None:
+    def _decode_part(self, record: ConsumerRecord, *, is_key: bool) -> str | None:
         content = record.key if is_key else record.value
         with contextlib.suppress(Undecodable):
             if self._values and (
                 decoded := self._values.decode(content, record.headers, is_key=is_key)
             ):
                 content = decoded.json()
-        return _text(content)
+        return _decode_utf8(content)
 
 
-def _text(content: bytes | None) -> str | None:
+def _decode_utf8(content: bytes | None) -> str | None:
     return None if content is None else content.decode(errors="backslashreplace")

@@ -19,9 +19,9 @@ from kcluster.cluster.faults import BegunFault
 from kcluster.errors import KclusterError
 from kcluster.tools.trials import dead_letters
 from kcluster.tools.trials.feeders import Item
-from kcluster.tools.trials.reference import Portions, Reference
-from kcluster.tools.trials.results import Result
-from kcluster.tools.trials.run import QUIET_S, Run
+from kcluster.tools.trials.reference import Baseline, InputPortions
+from kcluster.tools.trials.results import ResultRecord
+from kcluster.tools.trials.run import QUIET_S, ProgramRun
 
 COMMITS: Final = ("OffsetCommit", "TxnOffsetCommit")
 ACKNOWLEDGEMENTS: Final = ("ShareAcknowledge", "ShareFetch")
@@ -33,7 +33,7 @@ UNTIL_HEALED_S: Final = 3600
 Faults = contextlib.AbstractContextManager[list[BegunFault]]
 
 
-class NotProvoked(KclusterError):
+class NotTriggered(KclusterError):
     """A trial could not trigger its failure. The message says why."""
 
 
@@ -41,13 +41,13 @@ class NotApplicable(KclusterError):
     """The failure cannot happen to this program. The message says why."""
 
 
-class Stage(msgspec.Struct):
+class TrialContext(msgspec.Struct):
     """What the function of a trial works with: the running program, its input, and steps to inject
     faults and wait."""
 
-    run: Run
-    reference: Reference
-    portions: Portions
+    run: ProgramRun
+    reference: Baseline
+    portions: InputPortions
     output: str
     """The output whose writes fail, or the dependency."""
     is_second_try: bool
@@ -56,7 +56,7 @@ class Stage(msgspec.Struct):
     """Whether the trial itself has sent the portion that comes after the fault."""
     outlasted_s: float = 0
     """The length of a refusal at whose end the program had not given up yet."""
-    results_under_fault: dict[str, list[Result]] | None = None
+    results_under_fault: dict[str, list[ResultRecord]] | None = None
     """The results at the end of a dependency's failure, if the program has committed its input."""
 
     @property
@@ -66,12 +66,12 @@ class Stage(msgspec.Struct):
         return self.is_second_try or self.portions.is_single
 
     @property
-    def middle(self) -> list[Item]:
-        return self.run.encoded(self.portions.under)
+    def fault_input(self) -> list[Item]:
+        return self.run.encoded_records(self.portions.under)
 
     @property
-    def rest(self) -> list[Item]:
-        return self.run.encoded(self.portions.after)
+    def later_input(self) -> list[Item]:
+        return self.run.encoded_records(self.portions.after)
 
     @property
     def commit_limit_s(self) -> float:
@@ -85,69 +85,71 @@ class Stage(msgspec.Struct):
 
     @property
     def partition(self) -> TopicPartition:
-        return self.reference.busiest(self.output)
+        return self.reference.busiest_partition(self.output)
 
     @property
-    def place(self) -> str:
+    def fault_target(self) -> str:
         return self.output if self.fails_all_partitions else str(self.partition)
 
     def begin(self) -> None:
         """Start the program, and let it process and commit the first portion."""
         run = self.run
-        run.begin()
+        run.start_first_time()
         run.check_first_state()
-        run.send(run.encoded(self.portions.before))
+        run.send(run.encoded_records(self.portions.before))
         # The only record under the fault must also be the only one whose results are on their way.
         if not run.wait(
             lambda: run.is_done(run.plan.settle if self.portions.is_single else QUIET_S)
         ):
-            raise run.failure(f"the program has confirmed only {run.feeder.position_text}")
-        run.note(f"confirmed: {run.feeder.position_text}")
+            raise run.failure_error(f"the program has confirmed only {run.feeder.position_text}")
+        run.log_step(f"confirmed: {run.feeder.position_text}")
 
     # --- faults ---------------------------------------------------------------------------
 
-    def one_write(self, **effect: Any) -> Faults:
+    def fail_output_writes(self, **effect: Any) -> Faults:
         """Return a context manager that injects a fault into the Produce requests for the output's
         busiest partition."""
         partition = None if self.fails_all_partitions else self.partition.partition
-        return self.faults(self._of_writes([self.output], partition=partition, **effect))
+        return self.inject_faults(
+            self._produce_faults([self.output], partition=partition, **effect)
+        )
 
-    def writes(self, **effect: Any) -> Faults:
-        return self.faults(self._of_writes(self.reference.topics, **effect))
+    def fail_all_writes(self, **effect: Any) -> Faults:
+        return self.inject_faults(self._produce_faults(self.reference.topics, **effect))
 
-    def _of_writes(self, topics: Iterable[str], **effect: Any) -> Iterator[dict[str, Any]]:
+    def _produce_faults(self, topics: Iterable[str], **effect: Any) -> Iterator[dict[str, Any]]:
         """Yield the arguments of a Produce fault for each topic. If the program writes to its own
         input, only its own clients get the fault there."""
         for topic in topics:
             is_input = topic in self.run.plan.inputs
-            for client_id in self.run.writers(topic) if is_input else [None]:
+            for client_id in self.run.writer_client_ids(topic) if is_input else [None]:
                 yield {"api": "Produce", "topic": topic, "client_id": client_id, **effect}
 
-    def commits(self, **effect: Any) -> Faults:
+    def fail_commits(self, **effect: Any) -> Faults:
         apis = ACKNOWLEDGEMENTS if self.reference.first.is_share_group else COMMITS
-        return self.faults({"api": api, **effect} for api in apis)
+        return self.inject_faults({"api": api, **effect} for api in apis)
 
     @contextlib.contextmanager
-    def faults(self, wanted: Iterable[dict[str, Any]]) -> Iterator[list[BegunFault]]:
+    def inject_faults(self, wanted: Iterable[dict[str, Any]]) -> Iterator[list[BegunFault]]:
         with contextlib.ExitStack() as stack:
             yield [
                 stack.enter_context(self.run.cluster.fault.request(**options)) for options in wanted
             ]
 
     @contextlib.contextmanager
-    def at_work(self) -> Iterator[None]:
+    def hold_mid_work(self) -> Iterator[None]:
         """Give the program the portion under the fault, and keep it from finishing that. Its writes
         wait, or its commit if it writes no topic."""
-        hold = self.writes if self.has_topic else self.commits
+        hold = self.fail_all_writes if self.has_topic else self.fail_commits
         with hold(delay=UNTIL_HEALED_S) as faults:
-            self.run.send(self.middle)
+            self.run.send(self.fault_input)
             self.await_write(faults) if self.has_topic else self.await_commit(faults)
-            self.run.note(f"its {'write' if self.has_topic else 'commit'} waits")
+            self.run.log_step(f"its {'write' if self.has_topic else 'commit'} waits")
             yield
 
     # --- waiting --------------------------------------------------------------------------
 
-    def provoke(self, is_provoked: Callable[[], object], missing: str) -> None:
+    def await_fault(self, is_provoked: Callable[[], object], missing: str) -> None:
         """Wait until the program has met the fault. Raises NotTriggered if it is done first."""
         run = self.run
         run.wait(
@@ -155,19 +157,21 @@ class Stage(msgspec.Struct):
             what="the program to meet the fault",
         )
         if not is_provoked():
-            raise NotProvoked(missing)
+            raise NotTriggered(missing)
 
     def await_write(self, faults: list[BegunFault]) -> None:
-        self.provoke(lambda: hits(faults), f"the program wrote nothing to {self.place} in time")
+        self.await_fault(
+            lambda: count_hits(faults), f"the program wrote nothing to {self.fault_target} in time"
+        )
 
     def await_commit(self, faults: list[BegunFault]) -> None:
-        self.provoke(lambda: hits(faults), "the program did not commit in time")
+        self.await_fault(lambda: count_hits(faults), "the program did not commit in time")
 
     def allow_commit(self) -> None:
         """Give a program that does not wait for its writes the time to commit its input."""
         run = self.run
         run.wait(lambda: run.feeder.is_confirmed, self.commit_limit_s, "a commit that is too early")
-        run.note(f"confirmed meanwhile: {run.feeder.position_text}")
+        run.log_step(f"confirmed meanwhile: {run.feeder.position_text}")
 
     def outlast_retries(self, refused: Callable[[], int]) -> None:
         """Wait until the program gives up a write that is refused: until it has committed all input
@@ -183,11 +187,16 @@ class Stage(msgspec.Struct):
         def has_given_up() -> bool:
             nonlocal hit_s, hit_count, diverted_count
             now_s, old_hits, old_diverted = time.monotonic(), hit_count, diverted_count
-            hit_count, diverted_count = refused(), sum(self._diverted_ends().values())
+            hit_count, diverted_count = refused(), sum(self._dead_letter_ends().values())
             if hit_count > old_hits:
                 hit_s = now_s
             has_letters = diverted_count > old_diverted
-            if has_letters and dead_letters.sources(self.diverted(), run.setup.inputs).inputs:
+            if (
+                has_letters
+                and dead_letters.match_dead_letters(
+                    self.dead_letter_records(), run.setup.inputs
+                ).inputs
+            ):
                 return True
             # A pause of an exponential backoff is about as long as all earlier ones together.
             has_stopped = now_s - hit_s > hit_s - begun_s + 2 * run.plan.settle
@@ -197,21 +206,21 @@ class Stage(msgspec.Struct):
         if not (is_over or run.feeder.is_confirmed) and run.instance.exit_code is None:
             self.outlasted_s = run.plan.refuse_for
 
-    def _diverted_ends(self) -> dict[TopicPartition, int]:
+    def _dead_letter_ends(self) -> dict[TopicPartition, int]:
         used = {tp.topic for tp, end in self.reference.first.ends.items() if end}
         used |= {*self.run.plan.inputs}
         return {
             tp: end
             for tp, end in self.run.ends.items()
-            if end and tp.topic not in used and not self.run.is_inner(tp.topic)
+            if end and tp.topic not in used and not self.run.is_library_topic(tp.topic)
         }
 
-    def diverted(self) -> list[Result]:
+    def dead_letter_records(self) -> list[ResultRecord]:
         """The records in topics that are empty without faults, such as dead-letter topics."""
-        topics = sorted({tp.topic for tp in self._diverted_ends()})
-        return [result for topic in topics for result in self.run.results(topic)]
+        topics = sorted({tp.topic for tp in self._dead_letter_ends()})
+        return [result for topic in topics for result in self.run.read_results(topic)]
 
 
-def hits(faults: list[BegunFault]) -> int:
+def count_hits(faults: list[BegunFault]) -> int:
     """Return how many requests have triggered these faults."""
     return sum(fault.struck for fault in faults)

@@ -15,18 +15,18 @@ import msgspec
 from msgspec.structs import replace
 
 from kcluster.tools.trials import causes, classic_trials, dependency_trials, operation_trials
-from kcluster.tools.trials.dependencies import REGISTRY, Route
-from kcluster.tools.trials.reference import Reference
-from kcluster.tools.trials.relay import Failure
-from kcluster.tools.trials.results import Kind
-from kcluster.tools.trials.run import STATE, Setup
-from kcluster.tools.trials.stage import NotApplicable, Stage
+from kcluster.tools.trials.dependencies import REGISTRY, DependencyAccess
+from kcluster.tools.trials.reference import Baseline
+from kcluster.tools.trials.relay import RelayFailure
+from kcluster.tools.trials.results import FindingKind
+from kcluster.tools.trials.run import STATE, SharedSetup
+from kcluster.tools.trials.stage import NotApplicable, TrialContext
 
 TOPICS_MAX: Final = 5
 """A trial is repeated for at most this many output topics."""
 
 
-class Need(enum.Enum):
+class TrialRequirement(enum.Enum):
     """What a trial needs of a program. The value says why it does not apply to other programs."""
 
     INPUT_TOPIC = "the program reads no topic"
@@ -37,23 +37,23 @@ class Need(enum.Enum):
     GROUP = "the program assigns its partitions itself, so no other instance takes them over"
 
 
-class Trial(msgspec.Struct, frozen=True):
+class TrialSpec(msgspec.Struct, frozen=True):
     """Describes one trial: the fault that it triggers, what it can find, and the programs it
     applies to. A copy with `output` or `is_single` set describes one run of it."""
 
     name: str
     about: str
-    provoke: Callable[[Stage], None]
-    finds: Kind | None
+    provoke: Callable[[TrialContext], None]
+    finds: FindingKind | None
     """If another trial finds this, the verdict does not need this one. None if it always does."""
-    needs: Collection[Need] = ()
-    is_safe: Callable[[causes.Usage], bool] = lambda usage: False
+    needs: Collection[TrialRequirement] = ()
+    is_safe: Callable[[causes.ClientUsage], bool] = lambda usage: False
     """If this is true of all clients, the verdict does not need the trial either."""
     is_optional: bool = False
     """Whether the verdict never needs the trial to be triggered."""
     variant: str = ""
     """Rows with the same name, output and variant are reported as one trial."""
-    routes: Collection[Route] = ()
+    routes: Collection[DependencyAccess] = ()
     """If set, the trial runs once for each dependency with one of these routes."""
     fails_output: bool = False
     """Whether the trial looks for lost writes. It runs once for each output, because a program may
@@ -71,27 +71,27 @@ class Trial(msgspec.Struct, frozen=True):
     """Whether input has to follow the fault, even if its results could hide a loss."""
     has_malformed_record: bool = False
     """Whether the input has a malformed record, which may have a result of its own."""
-    surplus: Kind | None = None
+    surplus: FindingKind | None = None
     """If set, the records under the fault are never committed, and their results are this."""
-    cause_of_loss: causes.Cause = causes.IGNORED_ERROR
+    cause_of_loss: causes.FindingCause = causes.IGNORED_ERROR
     losing_acks: Collection[int] = (0,)
     """With these values of `acks`, the producer itself is the cause of a loss."""
-    findings_of_resending: Collection[Kind] = (Kind.REORDERED,)
+    findings_of_resending: Collection[FindingKind] = (FindingKind.REORDERED,)
     """The findings that a producer without idempotence causes when it sends a batch again."""
-    cause_of_repetition: causes.Cause | None = None
+    cause_of_repetition: causes.FindingCause | None = None
     """The cause of duplicates and wrong totals, if it is not that input is read again."""
-    cause_of_stall: causes.Cause = causes.HANGS
-    cause_of_crash_loop: causes.Cause = causes.ENDS
+    cause_of_stall: causes.FindingCause = causes.HANGS
+    cause_of_crash_loop: causes.FindingCause = causes.ENDS
 
     output: str = ""
     """Which dependency, or which of several outputs, this run is for."""
     is_single: bool = False
     """Whether this is the run with a single record under the fault."""
 
-    def runs(self, reference: Reference) -> list[Trial]:
+    def expand_runs(self, reference: Baseline) -> list[TrialSpec]:
         """The runs of which the trial consists for this program."""
         names = reference.topics[:TOPICS_MAX]
-        if Need.OUTPUT_TOPIC not in self.needs and STATE in reference.first.results:
+        if TrialRequirement.OUTPUT_TOPIC not in self.needs and STATE in reference.first.results:
             names.append(STATE)
         is_repeated = self.fails_output and len(names) > 1
         runs = [replace(self, output=name) for name in names] if is_repeated else [self]
@@ -106,79 +106,89 @@ class Trial(msgspec.Struct, frozen=True):
             replace(run, is_single=True)
             for run in runs
             if self.can_end_before_commit
-            or (self.has_single_run and reference.covering & run.watched(reference))
+            or (self.has_single_run and reference.covering & run.watched_outputs(reference))
         ]
 
-    def watched(self, reference: Reference) -> set[str]:
+    def watched_outputs(self, reference: Baseline) -> set[str]:
         """The outputs in which this run has to be able to show a loss."""
         names = {output.name for output in reference.outputs}
         if self.routes:
             return {self.output} & names or {STATE} & names or names
         return {self.output or reference.main_output} if self.fails_output else names
 
-    def failing(self, reference: Reference) -> str:
+    def failing_target(self, reference: Baseline) -> str:
         """The topic or the dependency whose writes fail in this run; empty for none."""
         name = self.output or reference.main_output
         return name if self.fails_output and (self.routes or name in reference.topics) else ""
 
-    def check_applies(self, setup: Setup, reference: Reference) -> None:
+    def check_applies(self, setup: SharedSetup, reference: Baseline) -> None:
         """Raise NotApplicable if the program does not meet a requirement of this trial."""
         plan, output = setup.plan, self.output or reference.main_output
         is_met = {
-            Need.INPUT_TOPIC: not plan.feed,
-            Need.OUTPUT_TOPIC: output in reference.topics,
-            Need.OTHER_TOPIC: output not in plan.inputs,
-            Need.JSON: all(file.is_json for file in setup.inputs),
-            Need.SERVICE: not setup.is_job,
-            Need.GROUP: reference.first.has_group,
+            TrialRequirement.INPUT_TOPIC: not plan.feed,
+            TrialRequirement.OUTPUT_TOPIC: output in reference.topics,
+            TrialRequirement.OTHER_TOPIC: output not in plan.inputs,
+            TrialRequirement.JSON: all(file.is_json for file in setup.inputs),
+            TrialRequirement.SERVICE: not setup.is_job,
+            TrialRequirement.GROUP: reference.first.has_group,
         }
         # Without a topic or a dependency, only a commit shows when the program stores its results.
         has_no_commits = (plan.feed or not setup.commits) and not self.routes
-        for need in (*self.needs, *([Need.OUTPUT_TOPIC] if has_no_commits else [])):
+        for need in (*self.needs, *([TrialRequirement.OUTPUT_TOPIC] if has_no_commits else [])):
             if not is_met[need]:
                 raise NotApplicable(need.value)
 
 
-RESENT: Final = (Kind.DUPLICATES, Kind.WRONG_TOTALS, Kind.REORDERED, Kind.STALE)
+RESENT: Final = (
+    FindingKind.DUPLICATES,
+    FindingKind.WRONG_TOTALS,
+    FindingKind.REORDERED,
+    FindingKind.STALE,
+)
 
-RELAYED: Final = (Route.TCP, Route.HTTP)
+RELAYED: Final = (DependencyAccess.TCP, DependencyAccess.HTTP)
 
-_HOLD_ONE: Final = Trial(
-    "hold-one", "killed while one write waits", classic_trials.hold_one, None,
+_HOLD_ONE: Final = TrialSpec(
+    "hold-one", "killed while one write waits", classic_trials.kill_during_write, None,
     fails_output=True, can_skip_input=True, has_single_run=True, cause_of_loss=causes.EARLY_COMMIT,
 )  # fmt: skip
 _HOLD_REQUESTS: Final = replace(
-    _HOLD_ONE, provoke=dependency_trials.hold_one, routes=RELAYED, losing_acks=(),
+    _HOLD_ONE, provoke=dependency_trials.kill_during_request, routes=RELAYED, losing_acks=(),
     cause_of_loss=causes.COMMIT_BEFORE_RESPONSE, cause_of_stall=causes.NO_RECONNECTION,
 )  # fmt: skip
 # A client may report the first failed write in a way that the program ignores, and raise an error
 # at the next one. librdkafka does, and so does a database driver with a closed connection.
-_REFUSE: Final = Trial(
-    "refuse", "one write fails for good", classic_trials.refuse, Kind.LOST, [Need.OUTPUT_TOPIC],
+_REFUSE: Final = TrialSpec(
+    "refuse", "one write fails for good", classic_trials.refuse_writes, FindingKind.LOST,
+    [TrialRequirement.OUTPUT_TOPIC],
     fails_output=True, can_skip_input=True, can_end_before_commit=True, findings_of_resending=(),
 )  # fmt: skip
 _REFUSE_CONNECTIONS: Final = replace(
-    _REFUSE, about="connections are reset and refused", provoke=dependency_trials.refuse, needs=(),
+    _REFUSE, about="connections are reset and refused", provoke=dependency_trials.fail_requests,
+    needs=(),
     routes=RELAYED, losing_acks=(), cause_of_loss=causes.IGNORED_FAILURE,
     cause_of_stall=causes.NO_RECONNECTION,
 )  # fmt: skip
-_GARBAGE: Final = Trial(
-    "garbage", "one record is malformed", classic_trials.garbage, Kind.CRASH_LOOP,
-    [Need.INPUT_TOPIC, Need.JSON],
+_GARBAGE: Final = TrialSpec(
+    "garbage", "one record is malformed", classic_trials.send_malformed_record,
+    FindingKind.CRASH_LOOP,
+    [TrialRequirement.INPUT_TOPIC, TrialRequirement.JSON],
     can_skip_input=True, has_single_run=True, has_malformed_record=True, losing_acks=(),
     cause_of_loss=causes.TAKES_OTHERS, cause_of_stall=causes.MALFORMED,
     cause_of_crash_loop=causes.MALFORMED,
 )  # fmt: skip
-_DEPLOY: Final = Trial(
-    "deploy", "replaced while one write waits", operation_trials.deploy, Kind.LOST,
-    [Need.INPUT_TOPIC, Need.SERVICE, Need.GROUP, Need.OUTPUT_TOPIC],
+_DEPLOY: Final = TrialSpec(
+    "deploy", "replaced while one write waits", operation_trials.deploy_during_write,
+    FindingKind.LOST,
+    [TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE, TrialRequirement.GROUP,
+        TrialRequirement.OUTPUT_TOPIC],
     is_optional=True, has_single_run=True, cause_of_loss=causes.COMMIT_AT_SHUTDOWN,
 )  # fmt: skip
 # A rebalance can take from the first instance what it would have committed at SIGTERM.
 _SIGTERM: Final = replace(
     _DEPLOY, about="stopped while one write waits", variant="SIGTERM",
-    provoke=partial(operation_trials.deploy, overlaps=False),
-    needs=[Need.INPUT_TOPIC, Need.SERVICE, Need.OUTPUT_TOPIC],
+    provoke=partial(operation_trials.deploy_during_write, overlaps=False),
+    needs=[TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE, TrialRequirement.OUTPUT_TOPIC],
     can_skip_input=True, has_single_run=False,
 )  # fmt: skip
 
@@ -186,92 +196,104 @@ ROWS: Final = (
     _HOLD_ONE,
     _HOLD_REQUESTS,
     replace(
-        _HOLD_REQUESTS, about="killed while it is broken", routes=[Route.COMMANDS],
+        _HOLD_REQUESTS, about="killed while it is broken", routes=[DependencyAccess.COMMANDS],
         provoke=dependency_trials.kill_while_broken, cause_of_loss=causes.UNSTORED,
     ),
-    Trial(
-        "no-commit", "killed between write and commit", classic_trials.no_commit, None,
-        [Need.INPUT_TOPIC], cause_of_loss=causes.EARLY_COMMIT,
+    TrialSpec(
+        "no-commit", "killed between write and commit", classic_trials.kill_before_commit, None,
+        [TrialRequirement.INPUT_TOPIC], cause_of_loss=causes.EARLY_COMMIT,
     ),
     _REFUSE,
     _REFUSE_CONNECTIONS,
     replace(
         _REFUSE_CONNECTIONS, about="requests get the status 503", variant="503",
-        provoke=partial(dependency_trials.refuse, failure=Failure.UNAVAILABLE),
-        routes=[Route.HTTP], cause_of_loss=causes.IGNORED_STATUS,
+        provoke=partial(dependency_trials.fail_requests, failure=RelayFailure.UNAVAILABLE),
+        routes=[DependencyAccess.HTTP], cause_of_loss=causes.IGNORED_STATUS,
     ),
     replace(
         _REFUSE_CONNECTIONS, about="requests get no response", variant="timeout",
-        provoke=partial(dependency_trials.refuse, failure=Failure.HOLD),
+        provoke=partial(dependency_trials.fail_requests, failure=RelayFailure.HOLD),
     ),
     replace(
-        _REFUSE_CONNECTIONS, about="broken until the program gives up", routes=[Route.COMMANDS],
+        _REFUSE_CONNECTIONS, about="broken until the program gives up",
+        routes=[DependencyAccess.COMMANDS],
         provoke=dependency_trials.refuse_while_broken, cause_of_loss=causes.UNSTORED,
     ),
     _GARBAGE,
     replace(
-        _GARBAGE, about="one record has no value", provoke=classic_trials.tombstone,
-        needs=[Need.INPUT_TOPIC],
+        _GARBAGE, about="one record has no value", provoke=classic_trials.send_tombstone,
+        needs=[TrialRequirement.INPUT_TOPIC],
         cause_of_stall=causes.TOMBSTONE, cause_of_crash_loop=causes.TOMBSTONE,
     ),
-    Trial(
-        "aborted", "the input has an aborted transaction", classic_trials.aborted, Kind.ABORTED,
-        [Need.INPUT_TOPIC],
-        is_safe=lambda usage: usage.isolation_level != "read_uncommitted", surplus=Kind.ABORTED,
+    TrialSpec(
+        "aborted", "the input has an aborted transaction", classic_trials.send_aborted_records,
+        FindingKind.ABORTED,
+        [TrialRequirement.INPUT_TOPIC],
+        is_safe=lambda usage: usage.isolation_level != "read_uncommitted",
+        surplus=FindingKind.ABORTED,
     ),
-    Trial(
-        "leader", "a leader dies ahead of its follower", classic_trials.leader, Kind.LOST,
-        [Need.OUTPUT_TOPIC, Need.OTHER_TOPIC],
+    TrialSpec(
+        "leader", "a leader dies ahead of its follower", classic_trials.kill_leader,
+        FindingKind.LOST,
+        [TrialRequirement.OUTPUT_TOPIC, TrialRequirement.OTHER_TOPIC],
         is_safe=lambda usage: usage.acks in (None, -1),
         fails_output=True, can_skip_input=True, has_single_run=True, losing_acks=(0, 1),
         findings_of_resending=RESENT,
     ),
-    Trial(
-        "overtake", "one write is late and fails once", classic_trials.overtake, Kind.REORDERED,
-        [Need.OUTPUT_TOPIC, Need.SERVICE], findings_of_resending=RESENT,
+    TrialSpec(
+        "overtake", "one write is late and fails once", classic_trials.delay_and_fail_write,
+        FindingKind.REORDERED,
+        [TrialRequirement.OUTPUT_TOPIC, TrialRequirement.SERVICE], findings_of_resending=RESENT,
     ),
-    Trial(
-        "lost-answer", "one response is lost", classic_trials.lost_answer, Kind.DUPLICATES,
-        [Need.OUTPUT_TOPIC], findings_of_resending=RESENT,
+    TrialSpec(
+        "lost-answer", "one response is lost", classic_trials.drop_write_response,
+        FindingKind.DUPLICATES,
+        [TrialRequirement.OUTPUT_TOPIC], findings_of_resending=RESENT,
     ),
-    Trial(
-        "lost-answer", "one response is lost", dependency_trials.lost_answer, Kind.DUPLICATES,
+    TrialSpec(
+        "lost-answer", "one response is lost", dependency_trials.drop_response,
+        FindingKind.DUPLICATES,
         routes=RELAYED, fails_output=True, losing_acks=(), findings_of_resending=(),
         cause_of_loss=causes.IGNORED_FAILURE, cause_of_repetition=causes.REPEATED_REQUEST,
         cause_of_stall=causes.NO_RECONNECTION,
     ),
-    Trial(
-        "zombie", "replaced while it stands still", classic_trials.zombie, Kind.DUPLICATES,
-        [Need.INPUT_TOPIC, Need.SERVICE, Need.GROUP],
+    TrialSpec(
+        "zombie", "replaced while it stands still", classic_trials.resume_zombie,
+        FindingKind.DUPLICATES,
+        [TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE, TrialRequirement.GROUP],
         needs_later_input=True, cause_of_loss=causes.EARLY_COMMIT,
     ),
-    Trial(
-        "first-commit", "killed before its first commit", classic_trials.first_commit, Kind.LOST,
-        [Need.INPUT_TOPIC, Need.SERVICE],
+    TrialSpec(
+        "first-commit", "killed before its first commit", classic_trials.kill_before_first_commit,
+        FindingKind.LOST,
+        [TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE],
         can_skip_input=True, cause_of_loss=causes.LATEST, losing_acks=(),
     ),
     _DEPLOY,
     _SIGTERM,
     replace(
-        _DEPLOY, provoke=dependency_trials.deploy, routes=RELAYED, losing_acks=(),
-        needs=[Need.INPUT_TOPIC, Need.SERVICE, Need.GROUP],
+        _DEPLOY, provoke=dependency_trials.deploy_during_request, routes=RELAYED, losing_acks=(),
+        needs=[TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE, TrialRequirement.GROUP],
     ),
     replace(
-        _SIGTERM, provoke=partial(dependency_trials.deploy, overlaps=False), routes=RELAYED,
-        losing_acks=(), needs=[Need.INPUT_TOPIC, Need.SERVICE],
+        _SIGTERM, provoke=partial(dependency_trials.deploy_during_request, overlaps=False),
+        routes=RELAYED,
+        losing_acks=(), needs=[TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE],
     ),
     replace(
         _SIGTERM, about="stopped while it is broken", provoke=dependency_trials.stop_while_broken,
-        routes=[Route.COMMANDS], losing_acks=(), needs=[Need.INPUT_TOPIC, Need.SERVICE],
+        routes=[DependencyAccess.COMMANDS], losing_acks=(),
+        needs=[TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE],
     ),
-    Trial(
-        "outage", "all brokers stop and return", operation_trials.outage, Kind.STUCK,
+    TrialSpec(
+        "outage", "all brokers stop and return", operation_trials.kill_all_brokers,
+        FindingKind.STUCK,
         is_optional=True, can_skip_input=True, has_single_run=True, needs_later_input=True,
         losing_acks=(0, 1),
     ),
-    Trial(
-        "evict", "removed from its group", operation_trials.evict, Kind.STUCK,
-        [Need.INPUT_TOPIC, Need.SERVICE, Need.GROUP],
+    TrialSpec(
+        "evict", "removed from its group", operation_trials.evict_from_group, FindingKind.STUCK,
+        [TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE, TrialRequirement.GROUP],
         is_optional=True, can_skip_input=True, cause_of_loss=causes.COMMIT_AT_SHUTDOWN,
     ),
 )  # fmt: skip

@@ -6,74 +6,91 @@ from collections.abc import Collection, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.tools.trials import causes, dead_letters
-from kcluster.tools.trials.recovery import Tried
-from kcluster.tools.trials.reference import Reference
+from kcluster.tools.trials.recovery import TrialResult
+from kcluster.tools.trials.reference import Baseline
 from kcluster.tools.trials.report import (
     DependencyReport,
-    Finding,
     OutputReport,
     Report,
+    TrialFinding,
     TrialReport,
 )
-from kcluster.tools.trials.results import Difference, Kind, Output, Result, compare, has_new_values
-from kcluster.tools.trials.run import STATE, Setup
-from kcluster.tools.trials.trials import NAMES, Trial
+from kcluster.tools.trials.results import (
+    Difference,
+    ExpectedOutput,
+    FindingKind,
+    ResultRecord,
+    compare_results,
+    has_new_values,
+)
+from kcluster.tools.trials.run import STATE, SharedSetup
+from kcluster.tools.trials.trials import NAMES, TrialSpec
 
 
-def needs_third_reference(reference: Reference, tried: Tried) -> bool:
+def needs_third_reference(reference: Baseline, tried: TrialResult) -> bool:
     """Whether a trial has new values, which may vary without a fault too."""
-    outputs = map(tried.reference_for, reference.outputs)
-    return any(has_new_values(output, _results(output, tried)) for output in outputs)
+    outputs = map(tried.expected_output, reference.outputs)
+    return any(has_new_values(output, _comparable_results(output, tried)) for output in outputs)
 
 
-def _results(output: Output, tried: Tried) -> list[Result]:
+def _comparable_results(output: ExpectedOutput, tried: TrialResult) -> list[ResultRecord]:
     """Return a trial's results in an output, without the one that a malformed record may have: the
     first that is new."""
     results = tried.results.get(output.name, [])
     if not tried.trial.has_malformed_record or output.by_last_value:
         return results
-    known, rows = output.marks(output.results), {*map(output.row, output.results)}
+    known, rows = output.signatures(output.results), {*map(output.row_identity, output.results)}
 
-    def is_new(result: Result) -> bool:
-        return output.row(result) not in rows if output.trends else output.mark(result) not in known
+    def is_new(result: ResultRecord) -> bool:
+        return (
+            output.row_identity(result) not in rows
+            if output.trends
+            else output.signature(result) not in known
+        )
 
     new = next(filter(is_new, results), None)
     return [result for result in results if result is not new]
 
 
-def _differences(trial: Trial, output: Output, tried: Tried) -> Iterator[Difference]:
-    output = tried.reference_for(output)
+def _output_differences(
+    trial: TrialSpec, output: ExpectedOutput, tried: TrialResult
+) -> Iterator[Difference]:
+    output = tried.expected_output(output)
     if not (trial.can_skip_input or trial.is_single):
         output = replace(output, trends={}, earlier=frozenset())
-    results = _results(output, tried)
+    results = _comparable_results(output, tried)
     demanded = None if tried.demanded is None else tried.demanded.get(output.name, [])
-    differences = {one.kind: one for one in compare(output, results, demanded)}
+    differences = {one.kind: one for one in compare_results(output, results, demanded)}
     if tried.diverted:
         # A dead letter may also be a result that could not be written.
-        known = output.marks(output.results)
-        results = results + [letter for letter in tried.diverted if output.mark(letter) in known]
-        if lost := _losses(output, results, demanded):
-            differences[Kind.LOST] = lost[0]
+        known = output.signatures(output.results)
+        results = results + [
+            letter for letter in tried.diverted if output.signature(letter) in known
+        ]
+        if lost := _find_losses(output, results, demanded):
+            differences[FindingKind.LOST] = lost[0]
         else:
-            differences.pop(Kind.LOST, None)
-            missing = _losses(output, _results(output, tried), None)
-            yield from (replace(one, kind=Kind.DEAD_LETTERS) for one in missing)
+            differences.pop(FindingKind.LOST, None)
+            missing = _find_losses(output, _comparable_results(output, tried), None)
+            yield from (replace(one, kind=FindingKind.DEAD_LETTERS) for one in missing)
     for kind, difference in differences.items():
         # A program that counts records also counts the malformed one.
-        if not (trial.has_malformed_record and kind is Kind.WRONG_TOTALS):
-            is_surplus = kind in (Kind.DUPLICATES, Kind.WRONG_TOTALS)
+        if not (trial.has_malformed_record and kind is FindingKind.WRONG_TOTALS):
+            is_surplus = kind in (FindingKind.DUPLICATES, FindingKind.WRONG_TOTALS)
             yield replace(difference, kind=trial.surplus or kind) if is_surplus else difference
 
 
-def _losses(
-    output: Output, results: list[Result], demanded: list[Result] | None
+def _find_losses(
+    output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None
 ) -> list[Difference]:
-    return [one for one in compare(output, results, demanded) if one.kind is Kind.LOST]
+    return [
+        one for one in compare_results(output, results, demanded) if one.kind is FindingKind.LOST
+    ]
 
 
-def compared(setup: Setup, reference: Reference, tried: Tried) -> TrialReport:
+def make_trial_report(setup: SharedSetup, reference: Baseline, tried: TrialResult) -> TrialReport:
     """Compare one run of a trial with the runs without faults, and return its report with the
     findings."""
     report, trial = tried.report, tried.trial
@@ -82,25 +99,29 @@ def compared(setup: Setup, reference: Reference, tried: Tried) -> TrialReport:
     if tried.unfinished is not None:
         report, differences = replace(report, is_compared=False), [tried.unfinished]
     else:
-        differences = [one for out in reference.outputs for one in _differences(trial, out, tried)]
+        differences = [
+            one for out in reference.outputs for one in _output_differences(trial, out, tried)
+        ]
         differences += filter(None, [tried.stall])
     findings = []
     for difference in differences:
         is_topic = difference.output in reference.topics
-        cause = cause_of(trial, difference, tried.usages, is_topic, has_feed=bool(setup.plan.feed))
+        cause = diagnose_difference(
+            trial, difference, tried.usages, is_topic, has_feed=bool(setup.plan.feed)
+        )
         if cause in (causes.REPLAY, causes.OUTSIDE) and tried.had_confirmed_all:
             cause = causes.WRITTEN_AGAIN
         # Input that is processed again gives a result of its own no other values.
         if (
             trial.routes
-            and difference.kind is Kind.WRONG_TOTALS
+            and difference.kind is FindingKind.WRONG_TOTALS
             and difference.output not in reference.covering
         ):
             cause = causes.FALLBACK
-        explained = causes.explain(cause, tried.usages, reference.first.is_share_group)
+        explained = causes.explain_cause(cause, tried.usages, reference.first.is_share_group)
         fails = setup.plan.fails_at(difference.kind)
         findings.append(
-            Finding(
+            TrialFinding(
                 difference.kind,
                 fails,
                 difference.output,
@@ -110,46 +131,47 @@ def compared(setup: Setup, reference: Reference, tried: Tried) -> TrialReport:
             )
         )
     report = replace(report, outcome="differs" if findings else "same", findings=findings)
-    return _with_unknown_letters(setup, reference, tried, report)
+    return _apply_dead_letters(setup, reference, tried, report)
 
 
-def _with_unknown_letters(
-    setup: Setup, reference: Reference, tried: Tried, report: TrialReport
+def _apply_dead_letters(
+    setup: SharedSetup, reference: Baseline, tried: TrialResult, report: TrialReport
 ) -> TrialReport:
     """Make the report inconclusive if dead letters may explain its losses. Records that went to an
     otherwise empty topic may refer to their input in a way that kcluster does not know. If there
     are enough of them for the missing results, these may be lost or not."""
-    losses = {one.output: one.count for one in report.findings if one.kind is Kind.LOST}
+    losses = {one.output: one.count for one in report.findings if one.kind is FindingKind.LOST}
     if not (losses and tried.diverted):
         return report
-    unknown = len(dead_letters.sources(tried.diverted, setup.inputs).others)
+    unknown = len(dead_letters.match_dead_letters(tried.diverted, setup.inputs).others)
     unknown -= tried.trial.has_malformed_record
     for output in reference.outputs:
         if losses.get(output.name, 0) > max(unknown, 0) * -(-len(output.results) // setup.records):
             return report
     reason = (
-        f"results are missing, and the {counted(unknown, 'record')} that went to a topic that is"
+        f"results are missing, and the {pluralize(unknown, 'record')} that went to a topic that is"
         " empty without faults have neither them nor their input"
     )
-    findings = [finding for finding in report.findings if finding.kind is not Kind.LOST]
+    findings = [finding for finding in report.findings if finding.kind is not FindingKind.LOST]
     return replace(report, outcome="inconclusive", reason=reason, findings=findings)
 
 
-def cause_of(
-    trial: Trial, difference: Difference, usages: Collection[causes.Usage], is_topic: bool,
+def diagnose_difference(
+    trial: TrialSpec, difference: Difference, usages: Collection[causes.ClientUsage],
+    is_topic: bool,
     *, has_feed: bool,
-) -> causes.Cause:  # fmt: skip
+) -> causes.FindingCause:  # fmt: skip
     """Return the likely cause of a difference that a trial has found. `is_topic` says whether the
     difference is in a topic."""
     kind = difference.kind
     writers = [usage for usage in usages if usage.acks is not None]
-    if kind in (Kind.STUCK, Kind.CRASH_LOOP):
-        return trial.cause_of_stall if kind is Kind.STUCK else trial.cause_of_crash_loop
-    if kind is Kind.DEAD_LETTERS:
+    if kind in (FindingKind.STUCK, FindingKind.CRASH_LOOP):
+        return trial.cause_of_stall if kind is FindingKind.STUCK else trial.cause_of_crash_loop
+    if kind is FindingKind.DEAD_LETTERS:
         return causes.DEAD_LETTERS
-    if kind is Kind.ABORTED:
+    if kind is FindingKind.ABORTED:
         return causes.UNCOMMITTED
-    if kind is Kind.LOST:
+    if kind is FindingKind.LOST:
         if is_topic and any(usage.acks in trial.losing_acks for usage in writers):
             return causes.WEAK_ACKS
         if has_feed:
@@ -161,24 +183,24 @@ def cause_of(
     is_resent = kind in trial.findings_of_resending
     if is_resent and not all(usage.is_idempotent for usage in writers):
         return causes.NO_IDEMPOTENCE
-    if kind is Kind.REORDERED:
+    if kind is FindingKind.REORDERED:
         return causes.OUT_OF_TURN
     return causes.OUTSIDE if any(usage.is_transactional for usage in writers) else causes.REPLAY
 
 
-def _merged(runs: Sequence[TrialReport]) -> TrialReport:
+def _merge_run_reports(runs: Sequence[TrialReport]) -> TrialReport:
     """Choose one report for the runs of a trial, such as that with many records under the fault and
     that with a single one. The trial has passed only if all of them have that apply."""
     runs = [run for run in runs if run.outcome != "not-applicable"] or runs
     has_failed = [run for run in runs if any(finding.fails for finding in run.findings)]
-    has_lost = [run for run in runs if any(one.kind is Kind.LOST for one in run.findings)]
+    has_lost = [run for run in runs if any(one.kind is FindingKind.LOST for one in run.findings)]
     unfinished = [run for run in runs if not run.is_compared]
     unclear = [run for run in runs if run.reason]
     passed = sorted(runs, key=lambda run: not run.findings)
     return (has_lost or has_failed or unfinished or unclear or passed)[0]
 
 
-def described(report: Report, setup: Setup, reference: Reference) -> Report:
+def with_baseline(report: Report, setup: SharedSetup, reference: Baseline) -> Report:
     """Return the report with what the runs without faults have shown about the program."""
     outputs = [
         OutputReport(
@@ -190,12 +212,14 @@ def described(report: Report, setup: Setup, reference: Reference) -> Report:
     first = reference.first
     return replace(
         report, groups=first.groups, commit_s=round(setup.commit_s, 1), outputs=outputs,
-        clients=causes.seen(first.usages), commits=setup.commits,
+        clients=causes.describe_clients(first.usages), commits=setup.commits,
         uncompared_topics=[topic for topic in first.written if topic not in reference.topics],
     )  # fmt: skip
 
 
-def judged(report: Report, setup: Setup, reference: Reference, tried: list[Tried]) -> Report:
+def with_verdict(
+    report: Report, setup: SharedSetup, reference: Baseline, tried: list[TrialResult]
+) -> Report:
     """Return the report with the outcome of each trial and the overall verdict."""
     runs: dict[str, list[TrialReport]] = {}
     for result in tried:
@@ -205,9 +229,11 @@ def judged(report: Report, setup: Setup, reference: Reference, tried: list[Tried
             and result.trial.is_single
             and result.report.outcome == "not-provoked"
         ):
-            runs.setdefault(result.report.title, []).append(compared(setup, reference, result))
+            runs.setdefault(result.report.title, []).append(
+                make_trial_report(setup, reference, result)
+            )
     rows = {one.report.title: one.trial for one in tried}
-    trials = [*map(_merged, runs.values())]
+    trials = [*map(_merge_run_reports, runs.values())]
     findings = [finding for trial in trials for finding in trial.findings]
 
     def is_needed(trial: TrialReport) -> bool:
@@ -222,18 +248,22 @@ def judged(report: Report, setup: Setup, reference: Reference, tried: list[Tried
             return False  # A topic with few results may get none while the fault lasts.
         return row.finds not in {finding.kind for finding in findings}
 
-    def failed_in(name: str) -> list[str]:
+    def trials_failing(name: str) -> list[str]:
         passed = [trial for trial in trials if trial.is_compared and not trial.reason]
-        names = [trial.name for trial in passed if rows[trial.title].failing(reference) == name]
+        names = [
+            trial.name for trial in passed if rows[trial.title].failing_target(reference) == name
+        ]
         return [*dict.fromkeys(names)]
 
     trials = [replace(trial, is_needed=is_needed(trial)) for trial in trials]
     report = replace(
         report,
         trials=trials,
-        outputs=[replace(output, failed_in=failed_in(output.name)) for output in report.outputs],
+        outputs=[
+            replace(output, failed_in=trials_failing(output.name)) for output in report.outputs
+        ],
         dependencies=[
-            DependencyReport(name, failed_in(name)) for name in reference.first.dependencies
+            DependencyReport(name, trials_failing(name)) for name in reference.first.dependencies
         ],
         omitted_trials=[name for name in NAMES if all(trial.name != name for trial in trials)],
     )

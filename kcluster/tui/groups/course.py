@@ -37,7 +37,7 @@ KEEPS_UP_S: Final = 2.0
 """A group keeps up if its lag falls to what producers write in this time."""
 
 
-class Sample(NamedTuple):
+class OffsetSample(NamedTuple):
     at_ms: int
     """Monotonic time."""
     committed: Mapping[TopicPartition, int]
@@ -53,7 +53,7 @@ class Sample(NamedTuple):
     unfinished: Mapping[TopicPartition, int] = {}
     """The lag of a share group, as the brokers count it."""
 
-    def reached(self, tp: TopicPartition) -> int:
+    def reached_offset(self, tp: TopicPartition) -> int:
         """Return the group's committed offset in a partition. A share group finishes records in any
         order, and Kafka stores its start offset late, so it gets the offset from which a consumer
         group has the same lag."""
@@ -63,14 +63,14 @@ class Sample(NamedTuple):
 
     def position(self, tp: TopicPartition) -> int:
         """Return the first offset of a partition that the group can still read."""
-        return max(self.reached(tp), self.starts.get(tp, 0))
+        return max(self.reached_offset(tp), self.starts.get(tp, 0))
 
     def lag_of(self, tp: TopicPartition) -> int | None:
         if tp not in self.committed or tp not in self.ends:
             return None
         return max(0, self.ends[tp] - self.position(tp))
 
-    def read_since(self, before: Sample, partitions: Iterable[TopicPartition]) -> int:
+    def read_since(self, before: OffsetSample, partitions: Iterable[TopicPartition]) -> int:
         """Return how many records of these partitions the group has read since the sample `before`.
 
         An offset that moves below the log start is no jump: the member reads records that it
@@ -78,12 +78,16 @@ class Sample(NamedTuple):
         read = 0
         for tp in partitions:
             if tp in self.committed and tp in before.committed:
-                was, at, start = before.reached(tp), self.reached(tp), self.starts.get(tp, 0)
+                was, at, start = (
+                    before.reached_offset(tp),
+                    self.reached_offset(tp),
+                    self.starts.get(tp, 0),
+                )
                 read += at - (start if was < start <= at else was)
         return read
 
 
-class Outlook(NamedTuple):
+class CatchUpEstimate(NamedTuple):
     """When the group will have caught up at its present rate."""
 
     brief: str
@@ -91,12 +95,12 @@ class Outlook(NamedTuple):
     style: str = ""
 
 
-NOBODY_READS: Final = Outlook("never", "never: nothing is read", "bad")
+NOBODY_READS: Final = CatchUpEstimate("never", "never: nothing is read", "bad")
 
 
-class Course:
+class LagHistory:
     def __init__(self) -> None:
-        self.samples: deque[Sample] = deque()
+        self.samples: deque[OffsetSample] = deque()
         """The samples of the last WINDOW_MS, oldest first."""
         self._cells: deque[tuple[int, int]] = deque(maxlen=CELLS_MAX)
         """The bars of the lag graph, as (time // CELL_MS, lowest lag)."""
@@ -124,7 +128,7 @@ class Course:
         ):
             self._append(last._replace(at_ms=at_ms))  # The samples share their offsets.
             return
-        now = Sample(at_ms, committed, ends, starts, unfinished=unfinished)
+        now = OffsetSample(at_ms, committed, ends, starts, unfinished=unfinished)
         lag = sum(now.lag_of(tp) or 0 for tp in committed)
         read = written = 0
         if last is not None:
@@ -138,7 +142,7 @@ class Course:
                 )
         self._append(now._replace(lag=lag, read=read, written=written))
 
-    def _append(self, sample: Sample) -> None:
+    def _append(self, sample: OffsetSample) -> None:
         at_ms, lag = sample.at_ms, sample.lag
         self.samples.append(sample)
         while (
@@ -179,10 +183,10 @@ class Course:
         if not self.samples:
             return {}
         last = self.samples[-1]
-        counts = ((tp, last.position(tp) - last.reached(tp)) for tp in last.committed)
+        counts = ((tp, last.position(tp) - last.reached_offset(tp)) for tp in last.committed)
         return {tp: count for tp, count in counts if count}
 
-    def cells(self, count: int) -> list[int | None]:
+    def graph_values(self, count: int) -> list[int | None]:
         """Return the lag for the last `count` bars of the graph, the newest last. A bar without a
         sample is None."""
         if not self._cells:
@@ -202,7 +206,7 @@ class Course:
 
     @property
     def read_per_s(self) -> float | None:
-        return _rate([(sample.at_ms, sample.read) for sample in self.samples])
+        return _records_per_s([(sample.at_ms, sample.read) for sample in self.samples])
 
     @property
     def written_per_s(self) -> float | None:
@@ -210,7 +214,7 @@ class Course:
             return None
         return 1000 * (self.samples[-1].written - self.samples[0].written) / self._length_ms
 
-    def read_of(self, *partitions: TopicPartition) -> float | None:
+    def read_rate(self, *partitions: TopicPartition) -> float | None:
         """Return the rate at which the group reads these partitions together, in records a second.
         A member often reads one after the other, so the sum of their rates would be too high."""
         samples = [
@@ -218,7 +222,9 @@ class Course:
         ]
         steps = (now.read_since(before, partitions) for before, now in itertools.pairwise(samples))
         totals = itertools.accumulate(steps, initial=0)
-        return _rate([(sample.at_ms, read) for sample, read in zip(samples, totals, strict=False)])
+        return _records_per_s(
+            [(sample.at_ms, read) for sample, read in zip(samples, totals, strict=False)]
+        )
 
     def is_stuck(self, tp: TopicPartition) -> bool:
         """Whether nobody reads this partition although it has unread records."""
@@ -260,31 +266,31 @@ class Course:
         lowest = min((sample.lag for sample in half), default=0)
         return lowest <= KEEPS_UP_S * (self.written_per_s or 0) and bool(self.read_per_s)
 
-    def outlook(self) -> Outlook:
+    def outlook(self) -> CatchUpEstimate:
         lag = self.lag
         if lag is None:
-            return Outlook("", "it has not committed an offset yet", "dim")
+            return CatchUpEstimate("", "it has not committed an offset yet", "dim")
         if lag == 0 and self.deleted:
-            return Outlook("none left", "no records are left for it to read", "warn")
+            return CatchUpEstimate("none left", "no records are left for it to read", "warn")
         if self.keeps_up and self.read_per_s:
-            return Outlook("keeps up", "it keeps up with the producers", "good")
+            return CatchUpEstimate("keeps up", "it keeps up with the producers", "good")
         if lag == 0:
-            return Outlook("caught up", "it has read everything", "good")
+            return CatchUpEstimate("caught up", "it has read everything", "good")
         if not self.is_measured:
-            return Outlook("…", "not known yet: its rate is being measured", "dim")
+            return CatchUpEstimate("…", "not known yet: its rate is being measured", "dim")
         if not self.read_per_s:
             return NOBODY_READS
         growth = self.growth_per_s
         if growth > self._steady_per_s:
-            return Outlook("never", "never: it reads slower than producers write", "bad")
+            return CatchUpEstimate("never", "never: it reads slower than producers write", "bad")
         if growth >= -self._steady_per_s:
             text = "not at this rate: it reads as fast as producers write"
-            return Outlook("not yet", text, "warn")
+            return CatchUpEstimate("not yet", text, "warn")
         time = duration_text(1000 * max(1, lag / -growth), decimals=0)
-        return Outlook(f"in {time}", f"in {time}", "warn")
+        return CatchUpEstimate(f"in {time}", f"in {time}", "warn")
 
 
-def _rate(points: Sequence[tuple[int, int]]) -> float | None:
+def _records_per_s(points: Sequence[tuple[int, int]]) -> float | None:
     """Return the rate in records per second, or None while it is not known. `points` has (time in
     ms, offset) for each sample.
 

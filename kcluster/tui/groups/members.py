@@ -61,25 +61,30 @@ class StartedMembers:
 
     def start(self, cluster: str, group: str, arguments: Sequence[str]) -> StartedMember | None:
         """Start a member and return it. Return None if MEMBERS_MAX members are running already."""
-        if len(self._running()) >= MEMBERS_MAX:
+        if len(self._running_members()) >= MEMBERS_MAX:
             return None
         member = StartedMember(f"screen-{next(self._numbers)}", cluster, group, arguments)
         self._members.append(member)
         return member
 
-    def of(self, group: str) -> list[StartedMember]:
+    def in_group(self, group: str) -> list[StartedMember]:
         """Return the running members of this group, the newest last."""
-        return [member for member in self._running() if member.group == group]
+        return [member for member in self._running_members() if member.group == group]
 
     def find(self, member: GroupMember) -> StartedMember | None:
         return next(
-            (started for started in self._running() if started.client_id == member.client_id), None
+            (
+                started
+                for started in self._running_members()
+                if started.client_id == member.client_id
+            ),
+            None,
         )
 
     def end(self) -> None:
         for member in self._members:
             member.end()
 
-    def _running(self) -> list[StartedMember]:
+    def _running_members(self) -> list[StartedMember]:
         self._members = [member for member in self._members if member.is_running]
         return self._members

@@ -6,24 +6,30 @@ import textwrap
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from kcluster.basics.model import TopicPartition, counted, duration_text, process_name
+from kcluster.basics.model import TopicPartition, duration_text, pluralize, streams_instance_name
 from kcluster.client_core.results import NOT_READY, GroupMember, Tasks
-from kcluster.core.rebalance_texts import range_text
-from kcluster.tui.groups.course import CELL_MS, Course
+from kcluster.core.rebalance_texts import format_range
+from kcluster.tui.groups.course import CELL_MS, LagHistory
 from kcluster.tui.groups.watch import REBALANCES, GroupWatch, WatchedGroup
-from kcluster.tui.groups.why import deleted, idle, is_idle, name, why
+from kcluster.tui.groups.why import (
+    explain_deleted,
+    explain_idle,
+    explain_lag,
+    is_idle,
+    member_label,
+)
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import (
     Line,
     Row,
     clean,
-    cut_partition,
-    labelled,
+    labelled_lines,
     left,
     right,
+    shorten_partition,
     width_of,
 )
-from kcluster.tui.widgets.symbols import Symbols, block
+from kcluster.tui.widgets.symbols import Symbols, bar_character
 
 if TYPE_CHECKING:
     from kcluster.wire.bus.monitoring import ShareRange
@@ -51,7 +57,7 @@ OFFSET, LAG, RATE = 13, 8, 9
 # --- parts --------------------------------------------------------------------------------
 
 
-def state(group: WatchedGroup) -> tuple[str, str]:
+def state_label(group: WatchedGroup) -> tuple[str, str]:
     """Return the state of a group as a word, and the style in which to draw it."""
     if group.state in REBALANCES:
         return "rebalances", "warn"
@@ -60,9 +66,9 @@ def state(group: WatchedGroup) -> tuple[str, str]:
     return group.state.lower(), {"Stable": "good", "Empty": "dim"}.get(group.state, "bad")
 
 
-def graph(course: Course, width: int, symbols: Symbols, height: int = 1) -> list[Line]:
+def lag_graph(course: LagHistory, width: int, symbols: Symbols, height: int = 1) -> list[Line]:
     """Draw the lag of the last minutes as bars of this height, the newest on the right."""
-    cells = course.cells(width)
+    cells = course.graph_values(width)
     highest = max(LOW, *(lag or 0 for lag in cells)) if cells else LOW
     style = "warn" if course.is_growing else "graph"
     lines: list[Line] = []
@@ -70,72 +76,74 @@ def graph(course: Course, width: int, symbols: Symbols, height: int = 1) -> list
         # The share of this line that each bar fills. The lowest line always shows something.
         shares = [None if lag is None else lag / highest * height - above for lag in cells]
         bars = "".join(
-            " " if share is None or (above and share <= 0) else block(symbols.blocks, min(1, share))
+            " "
+            if share is None or (above and share <= 0)
+            else bar_character(symbols.blocks, min(1, share))
             for share in shares
         )
         lines.append(((bars, style),))
     return lines
 
 
-def whole_minutes(width: int) -> int:
+def graph_width(width: int) -> int:
     """Return the width of a graph that shows whole minutes and fits into `width` cells."""
     minute = 60_000 // CELL_MS
     return max(0, min(GRAPH_MAX, width) // minute * minute)
 
 
-def rate(per_s: float | None) -> str:
+def format_rate(per_s: float | None) -> str:
     if per_s is None:
         return figures.NONE
-    return f"{per_s:.1f}" if 0 < per_s < 0.95 else figures.count(round(per_s))
+    return f"{per_s:.1f}" if 0 < per_s < 0.95 else figures.short_count(round(per_s))
 
 
 # --- the summary --------------------------------------------------------------------------
 
 
-def summary(
+def summary_lines(
     group: WatchedGroup, watch: GroupWatch, width: int, symbols: Symbols, *, tall: int = 1
 ) -> list[Line]:
     """Draw the summary of a group: its state and lag, when it will catch up, why it is behind, what
     it has missed, and why members are idle. `tall` is the height of the graph."""
-    word, style = state(group)
+    word, style = state_label(group)
     course = group.course
     assignor = clean(group.described.protocol) if group.described is not None else ""
     facts = [
-        "members not known" if group.described is None else counted(len(group.members), "member"),
+        "members not known" if group.described is None else pluralize(len(group.members), "member"),
         f"coordinator: broker {group.coordinator}",
         f"protocol: {clean(group.listing.type) or 'classic'}",
     ]
     if group.described is not None and (processes := group.described.processes):
-        facts[0] += f" in {counted(processes, 'process')}"
+        facts[0] += f" in {pluralize(processes, 'process')}"
     if assignor and width >= ASSIGNOR_FROM:
         facts.append(f"assignor: {assignor}")
     rows: list[Line] = [
         Row().add(left(" state", LABEL), "label").add(word, style)
         .add("   " + "   ".join(facts)).line()
     ]  # fmt: skip
-    minutes = whole_minutes(width - LABEL - 7 - 14)
-    for place, bars in enumerate(graph(course, minutes, symbols, tall)):
+    minutes = graph_width(width - LABEL - 7 - 14)
+    for place, bars in enumerate(lag_graph(course, minutes, symbols, tall)):
         row = Row().add(left("" if place else " lag", LABEL), "label")
-        count = "" if place else figures.count(course.lag)
+        count = "" if place else figures.short_count(course.lag)
         row.add(left(count, 7), course.lag_style).extend(bars)
         if place == tall - 1:
             row.add(f"  last {minutes * CELL_MS // 60_000} min", "dim")
         rows.append(row.line())
     outlook = group.outlook()
-    rows += _labelled("catches up", outlook.text, width, outlook.style)
-    if text := why(group, watch):
-        rows += _labelled("why", text, width)
-    if text := deleted(group):
-        rows += _labelled("missed", text, width, "warn")
-    if text := idle(group):
-        rows += _labelled("idle", text, width)
+    rows += _wrap_with_label("catches up", outlook.text, width, outlook.style)
+    if text := explain_lag(group, watch):
+        rows += _wrap_with_label("why", text, width)
+    if text := explain_deleted(group):
+        rows += _wrap_with_label("missed", text, width, "warn")
+    if text := explain_idle(group):
+        rows += _wrap_with_label("idle", text, width)
     return rows
 
 
-def _labelled(label: str, text: str, width: int, style: str = "") -> list[Line]:
+def _wrap_with_label(label: str, text: str, width: int, style: str = "") -> list[Line]:
     """Wrap the text into lines, and put the label in front of the first."""
     parts = textwrap.wrap(clean(text), max(20, width - LABEL - 1)) or [""]
-    return labelled((left(f" {label}", LABEL), "label"), parts, style)
+    return labelled_lines((left(f" {label}", LABEL), "label"), parts, style)
 
 
 # --- members and partitions ---------------------------------------------------------------
@@ -158,11 +166,11 @@ class GroupRow(NamedTuple):
     """In the row below a member of a streams group: its tasks."""
 
 
-def by_member(group: WatchedGroup) -> list[GroupRow]:
+def rows_by_member(group: WatchedGroup) -> list[GroupRow]:
     """Return a row for each member with its partitions below it, and then the partitions without a
     member."""
     if group.is_shared:
-        return _shared(group, group.partitions)
+        return _share_group_rows(group, group.partitions)
     rows = []
     for member in group.members:
         rows.append(GroupRow(member, partitions=member.partitions))
@@ -177,23 +185,23 @@ def by_member(group: WatchedGroup) -> list[GroupRow]:
     return rows
 
 
-def by_lag(group: WatchedGroup) -> list[GroupRow]:
+def rows_by_lag(group: WatchedGroup) -> list[GroupRow]:
     """Return a row for each partition, those with the largest lag first."""
     owners, course = group.owners(), group.course
     ordered = sorted(group.partitions, key=lambda tp: (-(course.lag_of(tp) or 0), tp))
     if group.is_shared:
-        return _shared(group, ordered)
+        return _share_group_rows(group, ordered)
     return [GroupRow(owners.get(tp), tp) for tp in ordered]
 
 
-def _shared(group: WatchedGroup, partitions: Sequence[TopicPartition]) -> list[GroupRow]:
+def _share_group_rows(group: WatchedGroup, partitions: Sequence[TopicPartition]) -> list[GroupRow]:
     """Return the rows of a share group: each partition with its unfinished records, and then the
     members."""
-    from kcluster.observe.shares import unfinished  # noqa: PLC0415 - few have share groups
+    from kcluster.observe.shares import unfinished_ranges  # noqa: PLC0415 - few have share groups
 
     rows = []
     for tp in partitions:
-        ranges = unfinished(group.in_flight[tp]) if tp in group.in_flight else []
+        ranges = unfinished_ranges(group.in_flight[tp]) if tp in group.in_flight else []
         rows += [GroupRow(None, tp), *(GroupRow(None, tp, (), r) for r in ranges[:RANGES_MAX])]
         if len(ranges) > RANGES_MAX:
             rows.append(GroupRow(None, tp, more=len(ranges) - RANGES_MAX))
@@ -202,7 +210,7 @@ def _shared(group: WatchedGroup, partitions: Sequence[TopicPartition]) -> list[G
 
 def longest_name(group: WatchedGroup) -> int:
     """The width that the names of the members and the indented partitions need."""
-    names = [*map(name, group.members), *(f"  {tp} " for tp in group.partitions)]
+    names = [*map(member_label, group.members), *(f"  {tp} " for tp in group.partitions)]
     return max(map(width_of, names), default=0)
 
 
@@ -212,14 +220,14 @@ def _name_width(width: int, longest: int) -> int:
     return max(NAME_MIN, min(NAME_USUAL, rest - 12), min(longest, rest))
 
 
-def head(width: int, longest: int, *, is_shared: bool = False) -> Line:
+def header_line(width: int, longest: int, *, is_shared: bool = False) -> Line:
     names, at = ("PARTITION, MEMBER", "START") if is_shared else ("MEMBER, PARTITION", "COMMITTED")
     row = Row().add(left(names, _name_width(width, longest)))
     row.add(right(at, OFFSET)).add(right("LOG END", OFFSET))
     return row.add(right("LAG", LAG)).add(right("READS/s", RATE)).line(base="dim")
 
 
-def line(
+def draw_row(
     row: GroupRow,
     group: WatchedGroup,
     watch: GroupWatch,
@@ -233,7 +241,7 @@ def line(
     adds the member to the row of a partition."""
     wide = _name_width(width, longest)
     if group.is_shared and (row.tp is None or row.records is not None or row.more):
-        return _shared_line(row, group, wide)
+        return _share_group_line(row, group, wide)
     if row.member is not None and row.tasks is not None:
         return _tasks_line(row.member, row.tasks)
     if row.tp is None:
@@ -242,7 +250,7 @@ def line(
     committed = course.samples[-1].committed.get(tp) if course.samples else None
     end, lag = watch.high_watermark(tp), course.lag_of(tp)
     indent = "" if with_member or group.is_shared else "  "
-    text = Row().add(left(indent + cut_partition(*tp, wide - len(indent) - 1), wide))
+    text = Row().add(left(indent + shorten_partition(*tp, wide - len(indent) - 1), wide))
     text.add(right(figures.NONE if committed is None else str(committed), OFFSET))
     if end is None:
         status = watch.partitions.get(tp)
@@ -250,10 +258,10 @@ def line(
         text.add(right(reason, OFFSET), "bad")
     else:
         text.add(right(str(end), OFFSET))
-    text.add(right(figures.count(lag), LAG), "warn" if lag else "")
-    text.add(right(rate(course.read_of(tp)), RATE))
+    text.add(right(figures.short_count(lag), LAG), "warn" if lag else "")
+    text.add(right(format_rate(course.read_rate(tp)), RATE))
     if with_member and not group.is_shared:
-        member = "no member" if row.member is None else name(row.member)
+        member = "no member" if row.member is None else member_label(row.member)
         text.add(f"  {member}", "warn" if row.member is None else "dim")
     elif (spare := width - text.width - 2) >= 8 and course.lag:
         text.add("  " + symbols.fill * round(min(spare, BAR_MAX) * (lag or 0) / course.lag), "bar")
@@ -264,22 +272,22 @@ def _member_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
     """Draw the row of a member. `wide` is the width of the name column; long details also use the
     space that the name leaves free."""
     course, member, partitions = group.course, row.member, row.partitions
-    who, style = ("no member", "warn") if member is None else (name(member), "title")
+    who, style = ("no member", "warn") if member is None else (member_label(member), "title")
     host = f"  {clean(member.host)}" if member is not None and member.host else ""
     works = member is None or not is_idle(member)
-    facts = f"  {counted(len(partitions), 'partition')}{host}" if works else f"  idle{host}"
+    facts = f"  {pluralize(len(partitions), 'partition')}{host}" if works else f"  idle{host}"
     taken = max(0, min(width_of(facts) - 2 * OFFSET, wide - width_of(who)))
     text = Row().add(left(who, wide - taken), style)
     text.add(left(facts, 2 * OFFSET + taken), "" if works else "warn")
     lags = [lag for tp in partitions if (lag := course.lag_of(tp)) is not None]
     lag = sum(lags) if lags else None
-    text.add(right(figures.count(lag), LAG), "warn" if lag else "")
-    text.add(right(rate(course.read_of(*partitions) if partitions else 0), RATE))
+    text.add(right(figures.short_count(lag), LAG), "warn" if lag else "")
+    text.add(right(format_rate(course.read_rate(*partitions) if partitions else 0), RATE))
     return text.line()
 
 
 def _tasks_line(member: GroupMember, tasks: Tasks) -> Line:
-    text = Row().add("  process ", "dim").add(clean(process_name(member.process_id)))
+    text = Row().add("  process ", "dim").add(clean(streams_instance_name(member.process_id)))
     roles = {"active": tasks.active, "standby": tasks.standby, "warm-up": tasks.warmup}
     for role, names in roles.items():
         if names:
@@ -287,35 +295,35 @@ def _tasks_line(member: GroupMember, tasks: Tasks) -> Line:
     return text.line()
 
 
-def _shared_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
+def _share_group_line(row: GroupRow, group: WatchedGroup, wide: int) -> Line:
     """The line of a member of a share group, or of records in flight."""
     from kcluster.observe import shares  # noqa: PLC0415 - few have share groups
 
     if (member := row.member) is not None:
-        facts = counted(len(row.partitions), "partition")
+        facts = pluralize(len(row.partitions), "partition")
         if group.in_flight:
             ranges = (span for state in group.in_flight.values() for span in state.ranges)
-            held = shares.count(span for span in ranges if span.member_id == member.member)
-            facts += f", holds {counted(held, 'record')}"
-        text = Row().add(left(name(member), wide), "title")
+            held = shares.count_offsets(span for span in ranges if span.member_id == member.member)
+            facts += f", holds {pluralize(held, 'record')}"
+        text = Row().add(left(member_label(member), wide), "title")
         return text.add(f"  {facts}  {clean(member.host)}").line()
     if row.records is None or row.tp is None:
-        return ((f"  and {counted(row.more, 'more range')}", "dim"),)
+        return ((f"  and {pluralize(row.more, 'more range')}", "dim"),)
     records, limit = row.records, group.in_flight[row.tp].delivery_limit
     is_held = records.state == shares.ACQUIRED
-    text = Row().add(f"  {range_text(records.first_offset, records.last_offset):<12} ")
+    text = Row().add(f"  {format_range(records.first_offset, records.last_offset):<12} ")
     deliveries = f"delivery {records.delivery_count} of {limit}"
     text.add(deliveries, "warn" if records.delivery_count > is_held else "")
     if not is_held:
         awaited = "a member"
         if records.state == shares.ARCHIVING:
-            awaited = clean(shares.letter_text(group.in_flight[row.tp]))
+            awaited = clean(shares.describe_dead_letter_write(group.in_flight[row.tp]))
         return text.add(f" has ended; waits for {awaited}", "dim").line()
     lock = duration_text(records.lock_left_ms)
-    return text.add(f"  lock {lock:>6}  held by {clean(shares.holder(records))}").line()
+    return text.add(f"  lock {lock:>6}  held by {clean(shares.lock_holder(records))}").line()
 
 
-def shown(rows: Sequence[GroupRow], room: int) -> tuple[Sequence[GroupRow], int]:
+def rows_that_fit(rows: Sequence[GroupRow], room: int) -> tuple[Sequence[GroupRow], int]:
     """Return the rows that fit into `room` lines, and how many are left out."""
     if len(rows) <= room:
         return rows, 0

@@ -22,7 +22,7 @@ from kcluster.client_core import group_operations as ops
 from kcluster.client_core import results
 from kcluster.client_core.results import Group, GroupListing, GroupMember
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
-from kcluster.tui.groups.course import NOBODY_READS, Course, Outlook
+from kcluster.tui.groups.course import NOBODY_READS, CatchUpEstimate, LagHistory
 from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.view import View
 
@@ -93,14 +93,16 @@ class GroupFeed:
             if listing.group in shown or listing.group not in known
         ]
         asked = self._listed if is_whole else wanted
-        committed = admin.do(ops.committed_by_listed(asked))
+        committed = admin.do(ops.committed_offsets_by_group(asked))
         shared = [listing for listing in asked if listing.type == results.SHARE]
         unfinished = {}
-        for name, starts in (admin.do(ops.starts_by_listed(shared)) if shared else {}).items():
+        for name, starts in (admin.do(ops.share_starts_by_group(shared)) if shared else {}).items():
             committed[name] = {tp: at for tp, (at, _) in starts.items() if at is not None}
             unfinished[name] = {tp: lag for tp, (_, lag) in starts.items() if lag is not None}
         described = admin.do(ops.describe_listed(wanted))
-        in_flight = self._in_flight([listing.group for listing in shared if listing.group in shown])
+        in_flight = self._fetch_in_flight(
+            [listing.group for listing in shared if listing.group in shown]
+        )
         now_s, used_s = time.monotonic(), time.thread_time() - began_s
         if is_whole and not is_first:  # The first call also connects to the brokers.
             self._whole_at = now_s + max(min(used_s / SHARE, LIST_S_MAX), used_s / WHOLE_SHARE)
@@ -108,19 +110,21 @@ class GroupFeed:
         self.every_s = max(least_s, used_s / SHARE if not is_whole else 0)
         return FetchedGroups(int(now_s * 1000), listed, committed, described, unfinished, in_flight)
 
-    def _in_flight(self, names: list[str]) -> dict[str, InFlight]:
+    def _fetch_in_flight(self, names: list[str]) -> dict[str, InFlight]:
         if not names or self._view.is_external:
             return {}
-        from kcluster.observe.shares import in_flight  # noqa: PLC0415 - few have share groups
+        from kcluster.observe.shares import request_in_flight  # noqa: PLC0415 - few have share groups
 
-        by_group = in_flight(*self.connections.processes(), names[0] if len(names) == 1 else None)
+        by_group = request_in_flight(
+            *self.connections.processes(), names[0] if len(names) == 1 else None
+        )
         return {name: by_group.get(name, {}) for name in names}
 
 
 @dataclass(slots=True)
 class WatchedGroup:
     listing: GroupListing
-    course: Course = field(default_factory=Course)
+    course: LagHistory = field(default_factory=LagHistory)
     described: Group | None = None
     """The group's description with its members, or None until it has been fetched."""
     state: str = ""
@@ -132,7 +136,7 @@ class WatchedGroup:
     """The records in flight. They are known only for a share group that is shown, in a local
     cluster."""
 
-    def describe(self, group: Group) -> None:
+    def set_description(self, group: Group) -> None:
         before = self.described
         if (
             before is None
@@ -155,7 +159,7 @@ class WatchedGroup:
     def members(self) -> list[GroupMember]:
         return self.described.members if self.described is not None else []
 
-    def outlook(self) -> Outlook:
+    def outlook(self) -> CatchUpEstimate:
         """When the group will have caught up."""
         if self.described is not None and not self.members and self.course.lag:
             return NOBODY_READS
@@ -190,7 +194,7 @@ class GroupWatch:
         the TUI asks for that several times a second."""
         self._worst_first: list[WatchedGroup] | None = None
 
-    def take(self, found: FetchedGroups, snapshot: ClusterSnapshot | None) -> None:
+    def apply_fetched(self, found: FetchedGroups, snapshot: ClusterSnapshot | None) -> None:
         self.now_ms = found.at_ms
         self.looks += 1
         self._worst_first = None
@@ -210,10 +214,10 @@ class GroupWatch:
                 self.groups[listing.group].state = listing.state
         for group in found.described:
             if (watched := self.groups.get(group.group)) is not None:
-                watched.describe(group)
+                watched.set_description(group)
                 watched.in_flight = found.in_flight.get(group.group, {})
         read = {tp for offsets in found.committed.values() for tp in offsets}
-        logs = {tp: log for tp in read if (log := self._leader(tp)) is not None}
+        logs = {tp: log for tp in read if (log := self._leader_replica(tp)) is not None}
         ends = {tp: at for tp, log in logs.items() if (at := log.high_watermark) is not None}
         starts = {tp: log.log_start for tp, log in logs.items() if log.log_start}
         for name, committed in found.committed.items():
@@ -237,20 +241,20 @@ class GroupWatch:
         """Return the groups sorted by urgency: first those that have members but fall behind, then
         those with the largest lag."""
 
-        def key(group: WatchedGroup) -> tuple[bool, int, str]:
+        def urgency(group: WatchedGroup) -> tuple[bool, int, str]:
             is_losing = group.course.is_growing and bool(group.members)
             return not is_losing, -(group.course.lag or 0), group.name
 
         if self._worst_first is None:
-            self._worst_first = sorted(self.groups.values(), key=key)
+            self._worst_first = sorted(self.groups.values(), key=urgency)
         return self._worst_first
 
     def high_watermark(self, tp: TopicPartition) -> int | None:
         """Return the high watermark of a partition, or None while it has no leader that
         responds."""
-        leader = self._leader(tp)
+        leader = self._leader_replica(tp)
         return leader.high_watermark if leader is not None else None
 
-    def _leader(self, tp: TopicPartition) -> ReplicaStatus | None:
+    def _leader_replica(self, tp: TopicPartition) -> ReplicaStatus | None:
         status = self.partitions.get(tp)
         return None if status is None else status.leader_replica

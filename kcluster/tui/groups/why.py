@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from kcluster.basics.model import TopicPartition, counted, deleted_unread, member_name
+from kcluster.basics.model import TopicPartition, deleted_unread_text, member_name, pluralize
 from kcluster.client_core.group_types import KNOWN_TYPES
 from kcluster.client_core.results import NOT_READY, GroupMember, Tasks
 from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
@@ -17,39 +17,47 @@ LONG_REBALANCE_MS: Final = 10_000
 members when a group is new (`group.initial.rebalance.delay.ms`)."""
 
 
-def why(group: WatchedGroup, watch: GroupWatch) -> str:
+def explain_lag(group: WatchedGroup, watch: GroupWatch) -> str:
     """Return why the group is behind: the first known cause that applies, with the most certain
     causes checked first. Return "" while the rates are being measured."""
-    stopped = _held_up if group.is_shared else _stopped_members
-    causes = _no_leader, _not_ready, _rebalance, _no_members, _transaction, stopped, _unowned
+    stopped = _explain_stuck_records if group.is_shared else _explain_stuck_members
+    causes = (
+        _explain_no_leader,
+        _explain_not_ready,
+        _explain_rebalance,
+        _explain_no_members,
+        _explain_open_transaction,
+        stopped,
+        _explain_unassigned,
+    )
     for cause in causes:
         if (reason := cause(group, watch)) is not None:
             return clean(reason)
-    return _speed(group)
+    return _explain_rates(group)
 
 
-def _offline(group: WatchedGroup, watch: GroupWatch) -> list[TopicPartition]:
+def _offline_partitions(group: WatchedGroup, watch: GroupWatch) -> list[TopicPartition]:
     return [
         tp for tp in group.partitions if tp in watch.partitions and watch.partitions[tp].is_offline
     ]
 
 
-def _no_leader(group: WatchedGroup, watch: GroupWatch) -> str | None:
-    offline = _offline(group, watch)
+def _explain_no_leader(group: WatchedGroup, watch: GroupWatch) -> str | None:
+    offline = _offline_partitions(group, watch)
     if not offline:
         return None
     verb = "has" if len(offline) == 1 else "have"
-    return f"{names(offline)} {verb} no leader, so nobody can read there"
+    return f"{format_partitions(offline)} {verb} no leader, so nobody can read there"
 
 
-def _not_ready(group: WatchedGroup, watch: GroupWatch) -> str | None:
+def _explain_not_ready(group: WatchedGroup, watch: GroupWatch) -> str | None:
     """Explain that the topology of a streams group cannot be set up (KIP-1071), or return None."""
     if group.described is None or not group.described.why_not_ready:
         return "it is not ready" if group.state == NOT_READY else None
     return f"it is not ready: {group.described.why_not_ready}"
 
 
-def _rebalance(group: WatchedGroup, watch: GroupWatch) -> str | None:
+def _explain_rebalance(group: WatchedGroup, watch: GroupWatch) -> str | None:
     since_ms = group.rebalances_since_ms
     if since_ms is None:
         return None
@@ -60,13 +68,13 @@ def _rebalance(group: WatchedGroup, watch: GroupWatch) -> str | None:
         member for member in group.members if member.epoch is not None and not member.is_reconciled
     ]
     if whose:
-        cause = f"{name(whose[0])} has not given up or taken over its partitions yet"
+        cause = f"{member_label(whose[0])} has not given up or taken over its partitions yet"
     else:
         cause = "a member has not joined again yet"
     return f"it has been rebalancing for {lasts_ms // 1000} s: {cause}"
 
 
-def _no_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
+def _explain_no_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
     if group.described is None or group.members:
         return None
     if group.course.lag:
@@ -74,7 +82,7 @@ def _no_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
     return "it has no members now"
 
 
-def _transaction(group: WatchedGroup, watch: GroupWatch) -> str | None:
+def _explain_open_transaction(group: WatchedGroup, watch: GroupWatch) -> str | None:
     """Name a partition in which the group has read up to the first open transaction, or return
     None."""
     committed = group.course.samples[-1].committed if group.course.samples else {}
@@ -88,7 +96,7 @@ def _transaction(group: WatchedGroup, watch: GroupWatch) -> str | None:
     return None
 
 
-def _stopped_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
+def _explain_stuck_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
     """Name the members that commit nothing although there are records to read, or return None."""
     course = group.course
     stopped, moving = [], False
@@ -96,7 +104,7 @@ def _stopped_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
         stuck = [tp for tp in member.partitions if course.samples and course.is_stuck(tp)]
         if stuck and not any(map(course.lag_of, set(member.partitions).difference(stuck))):
             stopped.append((member, stuck))
-        elif not moving and any(course.read_of(tp) for tp in member.partitions):
+        elif not moving and any(course.read_rate(tp) for tp in member.partitions):
             moving = True
     if not stopped:
         return None
@@ -107,28 +115,34 @@ def _stopped_members(group: WatchedGroup, watch: GroupWatch) -> str | None:
     more = f" and {len(stopped) - 1} more" if len(stopped) > 1 else ""
     verb = "have" if more else "has"
     return (
-        f"{name(member)}{more} {verb} stopped reading: {names(stuck)} did not move for {seconds} s,"
+        f"{member_label(member)}{more} {verb} stopped reading: {format_partitions(stuck)}"
+        f" did not move for {seconds} s,"
         " while others did"
     )
 
 
-def _held_up(group: WatchedGroup, watch: GroupWatch) -> str | None:
+def _explain_stuck_records(group: WatchedGroup, watch: GroupWatch) -> str | None:
     """Describe the records that keep the start offsets of a share group from moving, or return
     None."""
-    from kcluster.observe.shares import full_text, repeated_text  # noqa: PLC0415 - few have any
+    from kcluster.observe.shares import describe_full_partition, describe_most_redelivered  # noqa: PLC0415 - few have any
 
     states, course = group.in_flight.values(), group.course
     owners = group.owners()
     stuck = [tp for tp in sorted(owners) if course.samples and course.is_stuck(tp)]
-    if text := "; ".join(filter(None, (repeated_text(states), full_text(states)))):
+    if text := "; ".join(
+        filter(None, (describe_most_redelivered(states), describe_full_partition(states)))
+    ):
         return text
     if not stuck:
         return None
     seconds = (course.samples[-1].at_ms - course.samples[0].at_ms) // 1000
-    return f"the first unfinished record of {names(stuck)} was not accepted for {seconds} s"
+    return (
+        f"the first unfinished record of {format_partitions(stuck)} was"
+        f" not accepted for {seconds} s"
+    )
 
 
-def _unowned(group: WatchedGroup, watch: GroupWatch) -> str | None:
+def _explain_unassigned(group: WatchedGroup, watch: GroupWatch) -> str | None:
     """Name the partitions with lag that no member reads, for example after a change of the
     subscription, or return None."""
     if group.listing.type not in KNOWN_TYPES:
@@ -139,17 +153,22 @@ def _unowned(group: WatchedGroup, watch: GroupWatch) -> str | None:
         return None
     lag = sum(group.course.lag_of(tp) or 0 for tp in free)
     verb = "has" if len(free) == 1 else "have"
-    return f"{names(free)} {verb} no member, which is {figures.count(lag)} of its lag"
+    return (
+        f"{format_partitions(free)} {verb} no member, which is"
+        f" {figures.short_count(lag)} of its lag"
+    )
 
 
-def _speed(group: WatchedGroup) -> str:
+def _explain_rates(group: WatchedGroup) -> str:
     course = group.course
     if not course.is_measured:
         return ""
     read, written = course.read_per_s or 0.0, course.written_per_s or 0.0
     if not read and not written:
         return "producers write nothing"
-    rates = f"it reads {per_s(read)}, and producers write {per_s(written)}"
+    rates = (
+        f"it reads {format_record_rate(read)}, and producers write {format_record_rate(written)}"
+    )
     if not course.is_growing:
         return rates
     working = sum(1 for member in group.members if member.partitions)
@@ -160,17 +179,21 @@ def _speed(group: WatchedGroup) -> str:
     if group.is_shared:
         advice = "more members can help, also more than there are partitions"
     elif working < count:
-        advice = f"more members can help: {counted(working, 'member')} for {count} {unit}s"
+        advice = f"more members can help: {pluralize(working, 'member')} for {count} {unit}s"
     else:
         advice = f"more members cannot help: each {unit} has one"
     return f"{rates}; {advice}"
 
 
-def deleted(group: WatchedGroup) -> str:
+def explain_deleted(group: WatchedGroup) -> str:
     """Say how many records retention or `topic trim` deleted before the group read them. Return ""
     if there are none."""
     counts = group.course.deleted
-    return f"{deleted_unread(sum(counts.values()))}: {names(sorted(counts))}" if counts else ""
+    return (
+        f"{deleted_unread_text(sum(counts.values()))}: {format_partitions(sorted(counts))}"
+        if counts
+        else ""
+    )
 
 
 def is_idle(member: GroupMember) -> bool:
@@ -179,7 +202,7 @@ def is_idle(member: GroupMember) -> bool:
     return not member.partitions and member.tasks in (None, Tasks())
 
 
-def idle(group: WatchedGroup) -> str:
+def explain_idle(group: WatchedGroup) -> str:
     """Say why some members have no partitions. Return "" if all have some."""
     members = group.members
     without = sum(1 for member in members if is_idle(member))
@@ -191,7 +214,8 @@ def idle(group: WatchedGroup) -> str:
         return f"{without} of {len(members)} members {verb} no task"
     if assigned == len(members) - without:
         return (
-            f"{counted(assigned, 'partition')}, so {without} of {len(members)} members {verb} none"
+            f"{pluralize(assigned, 'partition')}, so {without} of"
+            f" {len(members)} members {verb} none"
         )
     return f"{without} of {len(members)} members {verb} no partition"
 
@@ -199,11 +223,11 @@ def idle(group: WatchedGroup) -> str:
 # --- words --------------------------------------------------------------------------------
 
 
-def name(member: GroupMember) -> str:
+def member_label(member: GroupMember) -> str:
     return clean(member_name(member.member, member.client_id, member.instance_id))
 
 
-def names(partitions: Iterable[TopicPartition]) -> str:
+def format_partitions(partitions: Iterable[TopicPartition]) -> str:
     """Format partitions as "orders-0", "orders-0 and orders-1" or "orders-0 and 3 more"."""
     listed = list(partitions)
     if len(listed) <= 2:
@@ -211,7 +235,7 @@ def names(partitions: Iterable[TopicPartition]) -> str:
     return f"{listed[0]} and {len(listed) - 1} more"
 
 
-def per_s(rate: float) -> str:
+def format_record_rate(rate: float) -> str:
     """Format a rate, such as "12 records/s", "9.1k records/s" or "0.4 records/s"."""
-    text = f"{rate:.1f}" if 0 < rate < 9.95 else figures.count(round(rate))
+    text = f"{rate:.1f}" if 0 < rate < 9.95 else figures.short_count(round(rate))
     return f"{text.removesuffix('.0')} records/s"

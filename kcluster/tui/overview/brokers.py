@@ -5,26 +5,26 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from kcluster.basics.model import COORDINATOR, address_text, counted
+from kcluster.basics.model import COORDINATOR, format_address, pluralize
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, CoordinatorStatus
-from kcluster.tui.overview.history import Traffic
-from kcluster.tui.overview.panels import percent, state_of
+from kcluster.tui.overview.history import TrafficHistory
+from kcluster.tui.overview.panels import cpu_percent, state_label
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import (
     Line,
     Row,
     Span,
-    beside,
-    box,
     clean,
-    cut,
+    draw_box,
+    join_columns,
     left,
     right,
+    shorten,
     width_of,
 )
-from kcluster.tui.widgets.places import Places
-from kcluster.tui.widgets.symbols import Symbols, block
+from kcluster.tui.widgets.places import ClickableRow
+from kcluster.tui.widgets.symbols import Symbols, bar_character
 
 CARD_HEIGHT = 8
 CARD_WIDTH_MIN = 30
@@ -40,11 +40,11 @@ GRAPH_MIN, GRAPH_MAX = 8, 40
 """The widths of the graph in the table of an external cluster."""
 
 
-def one_line(view: View, width: int) -> Places[int]:
+def status_line(view: View, width: int) -> ClickableRow[int]:
     """One line with the state of all processes, for pages that do not show them."""
     snapshot = view.snapshot
     assert snapshot is not None
-    row: Places[int] = Places()
+    row: ClickableRow[int] = ClickableRow()
     statuses: list[tuple[int, str, BrokerStatus | CoordinatorStatus]] = [
         (broker.id, f"{broker.id}", broker) for broker in snapshot.brokers
     ]
@@ -52,12 +52,12 @@ def one_line(view: View, width: int) -> Places[int]:
         statuses.append((COORDINATOR, f"{view.coordinator_key} coordinator", snapshot.coordinator))
     elif sum(len(name) + ONE_LINE_REST for _, name, _ in statuses) > width:
         statuses = [(b.id, f"{b.id}", b) for b in snapshot.brokers if not view.is_reachable(b)]
-        row.add(f" {counted(len(snapshot.brokers) - len(statuses), 'broker')} ")
+        row.add(f" {pluralize(len(snapshot.brokers) - len(statuses), 'broker')} ")
         row.add(f"{view.symbols.up} up  ", "good")
     for id, name, status in statuses:
-        symbol, state, style = _seen_state(id, status, snapshot, view.symbols)
+        symbol, state, style = _observed_state(id, status, snapshot, view.symbols)
         is_selected = view.selected == id
-        row.place(
+        row.add_cell(
             id,
             ((view.symbols.cursor if is_selected else " ", "focus"),
              (f"{name} ", "title" if is_selected else ""), (f"{symbol} {state}", style)),
@@ -66,40 +66,45 @@ def one_line(view: View, width: int) -> Places[int]:
     return row
 
 
-def _seen_state(
+def _observed_state(
     id: int, status: BrokerStatus | CoordinatorStatus, snapshot: ClusterSnapshot, symbols: Symbols
 ) -> tuple[str, str, str]:
     """Return the result of `state_label`, or "no response" for a listed broker that the TUI cannot
     reach."""
     if status.state == "running" and snapshot.external and id in snapshot.external.silent:
         return symbols.warns, "no response", "warn"
-    return state_of(status, snapshot.at_ms, symbols)
+    return state_label(status, snapshot.at_ms, symbols)
 
 
-def cards(view: View, width: int) -> list[Line]:
+def draw_cards(view: View, width: int) -> list[Line]:
     snapshot = view.snapshot
     assert snapshot is not None
     brokers = snapshot.brokers
     card_width = width // len(brokers)
     widths = [card_width] * (len(brokers) - 1) + [width - card_width * (len(brokers) - 1)]
-    return beside(
-        [_card(view, snapshot, broker, wide) for broker, wide in zip(brokers, widths, strict=True)]
+    return join_columns(
+        [
+            _draw_card(view, snapshot, broker, wide)
+            for broker, wide in zip(brokers, widths, strict=True)
+        ]
     )
 
 
-def _card(view: View, snapshot: ClusterSnapshot, broker: BrokerStatus, width: int) -> list[Line]:
+def _draw_card(
+    view: View, snapshot: ClusterSnapshot, broker: BrokerStatus, width: int
+) -> list[Line]:
     symbols = view.symbols
     traffic = view.traffic[broker.id]
     inner = width - 4
     is_selected = view.selected == broker.id
-    symbol, state, style = state_of(broker, snapshot.at_ms, symbols)
+    symbol, state, style = state_label(broker, snapshot.at_ms, symbols)
     if broker.pid:
         first = (
-            f"pid {broker.pid}  :{broker.port}  cpu {percent(traffic)}"
+            f"pid {broker.pid}  :{broker.port}  cpu {cpu_percent(traffic)}"
             f"  rss {figures.size(broker.rss)}"
         )
         if len(first) > inner:
-            first = f":{broker.port} cpu {percent(traffic)} rss {figures.size(broker.rss)}"
+            first = f":{broker.port} cpu {cpu_percent(traffic)} rss {figures.size(broker.rss)}"
         words: Line = ((first, ""),)
     else:
         end = clean(broker.last_end) or state
@@ -108,17 +113,17 @@ def _card(view: View, snapshot: ClusterSnapshot, broker: BrokerStatus, width: in
     graph = max(4, inner - 17)
     rows = [
         words,
-        _flow("in ", list(traffic.bytes_in), traffic, graph, symbols),
-        _flow("out", list(traffic.bytes_out), traffic, graph, symbols),
-        _disk(broker, graph, symbols),
+        _traffic_line("in ", list(traffic.bytes_in), traffic, graph, symbols),
+        _traffic_line("out", list(traffic.bytes_out), traffic, graph, symbols),
+        _disk_line(broker, graph, symbols),
         (
             (f"leads {broker.leads} of {broker.replicas}{' replicas' * (inner >= 36)}", ""),
             ("  max lag ", ""),
-            (figures.count(broker.max_lag), "warn" if broker.max_lag else ""),
+            (figures.short_count(broker.max_lag), "warn" if broker.max_lag else ""),
         ),
         ((_logs_and_clients(broker, inner), "dim"),),
     ]
-    lines = box(
+    lines = draw_box(
         f"{broker.id} {symbol} {state}",
         [((" ", ""), *row) for row in rows],
         width,
@@ -138,42 +143,48 @@ def _logs_and_clients(broker: BrokerStatus, width: int) -> str:
     logs = f"logs {figures.size(broker.size)}"
     counters = broker.counters
     if counters is None or not broker.pid:
-        held = counted(broker.segments or 0, "segment")
+        held = pluralize(broker.segments or 0, "segment")
         return "" if broker.size is None else f"{logs} in {held}"
     clients = f"{counters.connections} TCP, {counters.bus_clients} ZeroMQ"
     choices = (f"{logs}   clients {clients}", f"clients {clients}", clients)
     return next((text for text in choices if len(text) <= width), clients)
 
 
-def _flow(name: str, samples: list[float], traffic: Traffic, width: int, symbols: Symbols) -> Line:
-    text = figures.rate(samples[-1] if samples else None)
-    return ((f"{name} ", "label"), *spark(samples, traffic, width, symbols), (f"  {text:>10}", ""))
+def _traffic_line(
+    name: str, samples: list[float], traffic: TrafficHistory, width: int, symbols: Symbols
+) -> Line:
+    text = figures.byte_rate(samples[-1] if samples else None)
+    return (
+        (f"{name} ", "label"),
+        *sparkline(samples, traffic, width, symbols),
+        (f"  {text:>10}", ""),
+    )
 
 
-def spark(samples: list[float], traffic: Traffic, width: int, symbols: Symbols) -> Line:
+def sparkline(samples: list[float], traffic: TrafficHistory, width: int, symbols: Symbols) -> Line:
     """Draw a bar for each of the last seconds, with its height relative to the highest sample."""
     samples = samples[-width:]
     running = list(traffic.was_running)[-width:]
     top = max(samples, default=0.0) or 1.0
     text = "".join(
-        block(symbols.blocks, value / top) if value or is_running else symbols.none
+        bar_character(symbols.blocks, value / top) if value or is_running else symbols.none
         for value, is_running in zip(samples, running, strict=True)
     )
     return ((" " * (width - len(text)), ""), (text, "graph"))
 
 
-def _disk(broker: BrokerStatus, width: int, symbols: Symbols) -> Line:
+def _disk_line(broker: BrokerStatus, width: int, symbols: Symbols) -> Line:
     """Draw how full the file system with the broker's data is. A broker fails when it is full."""
     share = broker.disk_share
     full = round(width * (share or 0))
     return (
         ("disk ", "label"),
         (symbols.fill * full, _disk_style(share) or "bar"), (symbols.rest * (width - full), "dim"),
-        (f" {_percent_of(share) + ' full':>10}", _disk_style(share)),
+        (f" {_format_percent(share) + ' full':>10}", _disk_style(share)),
     )  # fmt: skip
 
 
-def _percent_of(share: float | None) -> str:
+def _format_percent(share: float | None) -> str:
     return figures.NONE if share is None else f"{share:.0%}"
 
 
@@ -181,7 +192,7 @@ def _disk_style(share: float | None) -> str:
     return "bad" if (share or 0) >= DISK_BAD else "warn" if (share or 0) >= DISK_WARNS else ""
 
 
-def table(view: View, width: int, height: int, *, with_coordinator: bool) -> list[Line]:
+def draw_table(view: View, width: int, height: int, *, with_coordinator: bool) -> list[Line]:
     """A table with a row for each broker, for screens that are too small for cards."""
     snapshot = view.snapshot
     assert snapshot is not None
@@ -201,11 +212,11 @@ def table(view: View, width: int, height: int, *, with_coordinator: bool) -> lis
     rows = [head.line(base="dim")]
     if with_coordinator:
         rows.append(_coordinator_row(view, snapshot))
-    shown = _shown_in_table(view, height - 2 - len(rows))
+    shown = _visible_brokers(view, height - 2 - len(rows))
     rows += [_broker_row(view, broker, graph, has_process=has_process) for broker in shown]
     hidden = len(snapshot.brokers) - len(shown)
     hint = f"{hidden} more" if hidden > 0 else ""
-    return box("brokers", rows, width, height, view.symbols, hint=hint)
+    return draw_box("brokers", rows, width, height, view.symbols, hint=hint)
 
 
 class _Column(NamedTuple):
@@ -219,7 +230,7 @@ class _Column(NamedTuple):
         """The width includes the gap between two columns."""
         return 2 + max([len(self.name), *(width_of(text) for text, _ in self.cells)])
 
-    def fitted(self, text: str, width: int) -> str:
+    def align_text(self, text: str, width: int) -> str:
         return right(text, width) if self.is_number else left(f"  {text}", width)
 
 
@@ -228,21 +239,27 @@ def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: i
     column is left out when nothing in it is known, or when the terminal is too narrow."""
     brokers, symbols = snapshot.brokers, view.symbols
 
-    def column(name: str, texts: Iterable[str], *, is_number: bool = True) -> _Column:
+    def plain_column(name: str, texts: Iterable[str], *, is_number: bool = True) -> _Column:
         return _Column(name, [(text, "") for text in texts], is_number)
 
-    states = [_seen_state(b.id, b, snapshot, symbols) for b in brokers]
-    addresses = (clean(address_text(b.host, b.port)) if b.host else figures.NONE for b in brokers)
+    states = [_observed_state(b.id, b, snapshot, symbols) for b in brokers]
+    addresses = (clean(format_address(b.host, b.port)) if b.host else figures.NONE for b in brokers)
     columns = [
         _Column("STATE", [(f"{mark} {text}", style) for mark, text, style in states], False),
-        column("ADDRESS", (cut(text, width // 3) for text in addresses), is_number=False),
-        column("RACK", (clean(b.rack or figures.NONE) for b in brokers), is_number=False),
-        column("REC/S", (figures.records_rate(view.traffic[b.id].records_per_s) for b in brokers)),
-        _Column("DISK", [(_percent_of(b.disk_share), _disk_style(b.disk_share)) for b in brokers]),
-        column("LOGS", (figures.size(b.size) for b in brokers)),
-        column("LEADS", (str(b.leads) for b in brokers)),
-        column("REPLICAS", (str(b.replicas) for b in brokers)),
-        _Column("LAG", [(figures.count(b.max_lag), "warn" if b.max_lag else "") for b in brokers]),
+        plain_column("ADDRESS", (shorten(text, width // 3) for text in addresses), is_number=False),
+        plain_column("RACK", (clean(b.rack or figures.NONE) for b in brokers), is_number=False),
+        plain_column(
+            "REC/S", (figures.records_rate(view.traffic[b.id].records_per_s) for b in brokers)
+        ),
+        _Column(
+            "DISK", [(_format_percent(b.disk_share), _disk_style(b.disk_share)) for b in brokers]
+        ),
+        plain_column("LOGS", (figures.size(b.size) for b in brokers)),
+        plain_column("LEADS", (str(b.leads) for b in brokers)),
+        plain_column("REPLICAS", (str(b.replicas) for b in brokers)),
+        _Column(
+            "LAG", [(figures.short_count(b.max_lag), "warn" if b.max_lag else "") for b in brokers]
+        ),
     ]
     columns = [col for col in columns if any(text != figures.NONE for text, _ in col.cells)]
     digits = max([2, *(len(str(b.id)) for b in brokers)])
@@ -253,27 +270,29 @@ def _external_table(view: View, snapshot: ClusterSnapshot, width: int, height: i
     widths = [col.width for col in columns]
     graph = min(GRAPH_MAX, room - sum(widths) - 2)
     head = Row().add(f" {'ID':<{digits}}")
-    shown = _shown_in_table(view, height - 3)
+    shown = _visible_brokers(view, height - 3)
     rows = {broker.id: Row() for broker in shown}
     for id, row in rows.items():
         row.add(symbols.cursor if id == view.selected else " ", "focus")
         row.add(f"{id:<{digits}}", "title" if id == view.selected else "")
     for col, wide in zip(columns, widths, strict=True):
         has_graph = col.name == "REC/S" and graph >= GRAPH_MIN
-        head.add(" " * (graph + 2) * has_graph + col.fitted(col.name, wide))
+        head.add(" " * (graph + 2) * has_graph + col.align_text(col.name, wide))
         for broker, (text, style) in zip(brokers, col.cells, strict=True):
             if (own := rows.get(broker.id)) is None:
                 continue
             if has_graph:
                 traffic = view.traffic[broker.id]
-                own.add("  ").extend(spark(list(traffic.records_in), traffic, graph, symbols))
-            own.add(col.fitted(text, wide), style)
+                own.add("  ").extend(sparkline(list(traffic.records_in), traffic, graph, symbols))
+            own.add(col.align_text(text, wide), style)
     hidden = len(brokers) - len(shown)
     lines = [head.line(base="dim"), *(row.line() for row in rows.values())]
-    return box("brokers", lines, width, height, symbols, hint=f"n N: {hidden} more" * (hidden > 0))
+    return draw_box(
+        "brokers", lines, width, height, symbols, hint=f"n N: {hidden} more" * (hidden > 0)
+    )
 
 
-def _shown_in_table(view: View, room: int) -> Sequence[BrokerStatus]:
+def _visible_brokers(view: View, room: int) -> Sequence[BrokerStatus]:
     """Return the brokers that fit into `room` rows, including the selected one."""
     brokers = view.brokers
     at = next((at for at, broker in enumerate(brokers) if broker.id == view.selected), 0)
@@ -283,7 +302,7 @@ def _shown_in_table(view: View, room: int) -> Sequence[BrokerStatus]:
 
 def table_row_at(view: View, height: int, y: int, *, with_coordinator: bool) -> int | None:
     """Return the id of the process in line `y` of the table, or None if there is none."""
-    ids = [broker.id for broker in _shown_in_table(view, height - 3 - with_coordinator)]
+    ids = [broker.id for broker in _visible_brokers(view, height - 3 - with_coordinator)]
     ids = [COORDINATOR, *ids] if with_coordinator else ids
     return ids[y - 2] if 0 <= y - 2 < len(ids) else None
 
@@ -297,7 +316,7 @@ def card_at(view: View, width: int, x: int) -> int:
 def _coordinator_row(view: View, snapshot: ClusterSnapshot) -> Line:
     status = snapshot.coordinator
     row = _row_head(view, COORDINATOR, view.coordinator_key, status)
-    row.add(right(percent(view.traffic.get(COORDINATOR)), 5))
+    row.add(right(cpu_percent(view.traffic.get(COORDINATOR)), 5))
     row.add(right(figures.size(status.rss) if status.pid else "-", 6)).add("  coordinator", "dim")
     if status.metadata_offset is not None:
         row.add(f", metadata offset {status.metadata_offset}", "dim")
@@ -307,7 +326,7 @@ def _coordinator_row(view: View, snapshot: ClusterSnapshot) -> Line:
 def _row_head(view: View, id: int, name: str, status: BrokerStatus | CoordinatorStatus) -> Row:
     """The first columns of the row of a process: the cursor, its id and its state."""
     assert view.snapshot is not None
-    symbol, state, style = state_of(status, view.snapshot.at_ms, view.symbols)
+    symbol, state, style = state_label(status, view.snapshot.at_ms, view.symbols)
     row = Row().add(view.symbols.cursor if view.selected == id else " ", "focus")
     row.add(f"{name:<3}", "title" if view.selected == id else "")
     return row.add(left(f"{symbol} {state.removesuffix(' ago')}", STATE), style)
@@ -317,15 +336,15 @@ def _broker_row(view: View, broker: BrokerStatus, graph: int, *, has_process: bo
     traffic = view.traffic[broker.id]
     row = _row_head(view, broker.id, str(broker.id), broker)
     if has_process:
-        row.add(right(percent(traffic) if broker.pid else "-", 5))
+        row.add(right(cpu_percent(traffic) if broker.pid else "-", 5))
         row.add(right(figures.size(broker.rss) if broker.pid else "-", 6))
     if graph:
-        row.add(" ").extend(spark(list(traffic.bytes_in), traffic, graph - 1, view.symbols))
+        row.add(" ").extend(sparkline(list(traffic.bytes_in), traffic, graph - 1, view.symbols))
     row.add(right(figures.short_rate(traffic.rate_in), 6))
     row.add(right(figures.short_rate(traffic.rate_out), 6))
     if has_process:
-        row.add(right(_percent_of(broker.disk_share), 6), _disk_style(broker.disk_share))
-    row.add(right(figures.size(broker.size), 6)).add(right(figures.count(broker.segments), 5))
+        row.add(right(_format_percent(broker.disk_share), 6), _disk_style(broker.disk_share))
+    row.add(right(figures.size(broker.size), 6)).add(right(figures.short_count(broker.segments), 5))
     row.add(right(str(broker.leads), 6))
-    row.add(right(figures.count(broker.max_lag), 7), "warn" if broker.max_lag else "")
+    row.add(right(figures.short_count(broker.max_lag), 7), "warn" if broker.max_lag else "")
     return row.line()

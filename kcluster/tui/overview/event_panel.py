@@ -8,7 +8,16 @@ from collections.abc import Sequence
 from kcluster.basics.model import COORDINATOR
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import Line, Row, box, clean, cut, cut_partition, left, width_of
+from kcluster.tui.widgets.lines import (
+    Line,
+    Row,
+    clean,
+    draw_box,
+    left,
+    shorten,
+    shorten_partition,
+    width_of,
+)
 from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 
 FOLD_MS = 1_000
@@ -38,14 +47,16 @@ STYLES = {
 }  # fmt: skip
 
 
-def command(seq: int, text: str, broker: int = NO_BROKER, at_ms: int | None = None) -> ClusterEvent:
+def command_event(
+    seq: int, text: str, broker: int = NO_BROKER, at_ms: int | None = None
+) -> ClusterEvent:
     """Create the event for an action of this TUI. `text` is the equivalent command line."""
     now_ns = time.time_ns()
     at_ms = now_ns // 1_000_000 if at_ms is None else at_ms
     return ClusterEvent(seq, at_ms, now_ns, -1, 0, COMMAND, "Command", text, broker=broker)
 
 
-def folded(events: Sequence[ClusterEvent], wanted: int) -> list[tuple[ClusterEvent, int]]:
+def collapse_events(events: Sequence[ClusterEvent], wanted: int) -> list[tuple[ClusterEvent, int]]:
     """Merge similar events that are close in time, and return the last `wanted` lines, oldest
     first. Each is (event, number of further events on its line)."""
     lines: list[tuple[ClusterEvent, int]] = []
@@ -67,15 +78,18 @@ def folded(events: Sequence[ClusterEvent], wanted: int) -> list[tuple[ClusterEve
 
 def event_panel(view: View, width: int, height: int, *, is_active: bool) -> list[Line]:
     inner = width - 2
-    lines = [line_of(view, event, inner, more) for event, more in folded(view.events(), height - 2)]
+    lines = [
+        event_line(view, event, inner, more)
+        for event, more in collapse_events(view.events(), height - 2)
+    ]
     if not lines:
         lines = [((" nothing yet", "dim"),)]
     hint = f"v shows: {view.level}   e all events" if width >= 100 else f"v: {view.level}"
     title = f"{view.symbols.cursor} events" if is_active else "events"
-    return box(title, lines, width, height, view.symbols, hint=hint, is_active=is_active)
+    return draw_box(title, lines, width, height, view.symbols, hint=hint, is_active=is_active)
 
 
-def line_of(view: View, event: ClusterEvent, width: int, more: int = 0) -> Line:
+def event_line(view: View, event: ClusterEvent, width: int, more: int = 0) -> Line:
     is_wide = width >= 90
     style = STYLES.get(event.type, "")
     row = Row().add(f" {figures.clock(event.at_ms, with_ms=True)} ", "dim")
@@ -92,9 +106,9 @@ def line_of(view: View, event: ClusterEvent, width: int, more: int = 0) -> Line:
     subject, usual = clean(subject), SUBJECT if is_wide else SUBJECT_NARROW
     wide = max(usual, min(width_of(subject), width - row.width - 1 - width_of(text + after)))
     if event.topic and event.partition >= 0:
-        subject = cut_partition(event.topic, event.partition, wide)
+        subject = shorten_partition(event.topic, event.partition, wide)
     row.add(left(subject, wide) + " ")
-    row.add(cut(text, max(8, width - row.width - len(after)), view.symbols.more),
+    row.add(shorten(text, max(8, width - row.width - len(after)), view.symbols.more),
             "cursor" if event.type == COMMAND else "")  # fmt: skip
     row.add(after, "dim")
     return row.line()

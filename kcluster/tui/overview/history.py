@@ -17,7 +17,7 @@ its own, which would make a share over one second wrong."""
 
 
 @dataclass(slots=True)
-class Traffic:
+class TrafficHistory:
     """The traffic of one process in bytes per second: one sample a second, the newest last."""
 
     bytes_in: deque[float] = field(default_factory=lambda: deque(maxlen=SAMPLES_MAX))

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from kcluster.tools.chaos.load.published import Figures, PublishedLoad, PublishedVerdict
+from kcluster.tools.chaos.load.published import PublishedFigures, PublishedLoad, PublishedVerdict
 
 
 @dataclass(slots=True)
@@ -14,14 +14,14 @@ class LoadState:
     phase: str = "off"
     """The phase of the load: off, starting, running, ending (it reads all records back), over or
     failed."""
-    figures: Figures | None = None
+    figures: PublishedFigures | None = None
     rate: float | None = None
     """Records per second. None until the load has reported twice."""
     report: PublishedVerdict | None = None
     problem: str = ""
     command: str = ""
 
-    def update(self, latest: Figures | PublishedVerdict) -> None:
+    def update(self, latest: PublishedFigures | PublishedVerdict) -> None:
         if isinstance(latest, PublishedVerdict):
             self.phase, self.report = "over", latest
             return

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
 from kcluster.tui.overview.partition_rows import PartitionRows
-from kcluster.tui.overview.segment_bar import Axis, axis_of, log_bytes, segment_bar
+from kcluster.tui.overview.segment_bar import SegmentAxis, axis_of, log_bytes, segment_bar
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import Line, Row, box, clean, cut_partition, left, right
+from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, left, right, shorten_partition
 from kcluster.tui.widgets.symbols import Symbols
 
 ROLES = {
@@ -37,28 +37,30 @@ WITH_SIZE = 70
 """From this width on, a row without the sizes of its replicas has that of its leader."""
 
 
-def matrix(
+def draw_matrix(
     view: View, partitions: PartitionRows, width: int, height: int, *, is_active: bool
 ) -> list[Line]:
     snapshot = view.snapshot
     assert snapshot is not None
     inner = width - 2
-    rows = partitions.all()
-    first, room, at = _window(partitions, rows, height)
+    rows = partitions.sorted_rows()
+    first, room, at = _scroll_window(partitions, rows, height)
     with_legend, has_segments = height >= WITH_LEGEND, snapshot.external is None
     cursor = rows[at] if rows and is_active else None
     if has_segments:
-        brokers, first_broker, name, cell = _columns(view, rows, inner)
-        lines = [_head(view, brokers, name, cell)]
+        brokers, first_broker, name, cell = _column_layout(view, rows, inner)
+        lines = [_header_line(view, brokers, name, cell)]
         visible = rows[first : first + room]
         largest_bytes = max(map(log_bytes, visible), default=0)
         for row in visible:
             axis = axis_of(row, largest_bytes, _bar_width(cell))
-            lines.append(_row(view, row, brokers, name, cell, axis, is_cursor=row is cursor))
+            lines.append(
+                _partition_line(view, row, brokers, name, cell, axis, is_cursor=row is cursor)
+            )
         part = f", brokers {first_broker + 1}-{first_broker + len(brokers)}"
         part *= len(brokers) < len(snapshot.brokers)
     else:
-        lines = _external_rows(view, rows[first : first + room], cursor, _longest(rows), inner)
+        lines = _external_rows(view, rows[first : first + room], cursor, _longest_name(rows), inner)
         part = ""
     if not rows:
         nothing = "no partition matches the filter" if partitions.filter else "no topics yet"
@@ -77,10 +79,10 @@ def matrix(
     order = f"o order: {partitions.order}"
     inside = "why, segments" if has_segments else "logs, changes"
     hint = f"/ filter   {order}   enter: {inside}" if width >= 100 else f"/ filter  {order}"
-    return box(title, lines, width, height, view.symbols, hint=hint, is_active=is_active)
+    return draw_box(title, lines, width, height, view.symbols, hint=hint, is_active=is_active)
 
 
-def _window(
+def _scroll_window(
     partitions: PartitionRows, rows: Sequence[PartitionStatus], height: int
 ) -> tuple[int, int, int]:
     """Return the index of the first visible row, the number of rows that fit, and the index of the
@@ -92,8 +94,8 @@ def _window(
 
 def shown_rows(partitions: PartitionRows, height: int) -> list[PartitionStatus]:
     """The partitions that a matrix of this height shows."""
-    rows = partitions.all()
-    first, room, _ = _window(partitions, rows, height)
+    rows = partitions.sorted_rows()
+    first, room, _ = _scroll_window(partitions, rows, height)
     return rows[first : first + room]
 
 
@@ -103,18 +105,18 @@ def row_at(partitions: PartitionRows, height: int, y: int) -> PartitionStatus | 
     return shown[y - 2] if 0 <= y - 2 < len(shown) else None
 
 
-def _longest(rows: Sequence[PartitionStatus]) -> int:
+def _longest_name(rows: Sequence[PartitionStatus]) -> int:
     """Return the width of the longest partition name."""
     return max((len(row.topic) + len(str(row.partition)) + 1 for row in rows), default=0)
 
 
-def _columns(
+def _column_layout(
     view: View, rows: list[PartitionStatus], inner: int
 ) -> tuple[list[int], int, int, int]:
     """Return the ids of the brokers that fit, the index of the first one, the width of the names,
     and the width of a cell."""
     ids = [broker.id for broker in view.brokers]
-    longest = _longest(rows)
+    longest = _longest_name(rows)
     room = inner - 2 - HIGH_WATERMARK
     # The cells get the largest form that fits beside short names. Long names get the rest.
     forms = (FULL, WITHOUT_SIZE + 2, WITHOUT_SIZE, WITHOUT_BAR)
@@ -129,7 +131,7 @@ def _columns(
     return ids[first : first + shown], first, name, cell
 
 
-def _head(view: View, brokers: list[int], name: int, cell: int) -> Line:
+def _header_line(view: View, brokers: list[int], name: int, cell: int) -> Line:
     row = Row().add("  ").add(left("PARTITION", name) + right("HIGH-WM ", HIGH_WATERMARK), "dim")
     for id in brokers:
         style = "title" if id == view.selected else "dim"
@@ -145,14 +147,15 @@ def _head(view: View, brokers: list[int], name: int, cell: int) -> Line:
     return row.line()
 
 
-def _row(
-    view: View, partition: PartitionStatus, brokers: list[int], name: int, cell: int, axis: Axis,
+def _partition_line(
+    view: View, partition: PartitionStatus, brokers: list[int], name: int, cell: int,
+    axis: SegmentAxis,
     *, is_cursor: bool,
 ) -> Line:  # fmt: skip
-    row = _name_and_end(view.symbols, partition, name, is_cursor=is_cursor)
+    row = _first_columns(view.symbols, partition, name, is_cursor=is_cursor)
     replicas = {replica.broker: replica for replica in partition.replicas}
     for id in brokers:
-        _cell(row, replicas.get(id), axis, cell, view.symbols)
+        _add_replica_cell(row, replicas.get(id), axis, cell, view.symbols)
     return row.line()
 
 
@@ -184,40 +187,42 @@ def _external_rows(
         head.add("  REPLICAS")
     lines = [head.line(base="dim")]
     for partition in rows:
-        row = _name_and_end(view.symbols, partition, name, is_cursor=partition is cursor)
+        row = _first_columns(view.symbols, partition, name, is_cursor=partition is cursor)
         row.add(right(figures.records_rate(view.records_per_s(partition)), RATE))
         row.add(right(figures.size(partition.leader_replica.size), total))
         for replica in partition.replicas:
             letter, style = ROLES[replica.role]
             row.add(left(f"  {letter} {replica.broker}", bare), style)
             row.add(right(figures.size(replica.size), size))
-            row.add(right(figures.count(replica.lag), lag), _lag_style(replica))
+            row.add(right(figures.short_count(replica.lag), lag), _lag_style(replica))
         lines.append(row.line())
     return lines
 
 
-def _name_and_end(
+def _first_columns(
     symbols: Symbols, partition: PartitionStatus, name: int, *, is_cursor: bool
 ) -> Row:
     """Start a row with the name of the partition and its high watermark."""
     row = Row().add(f"{symbols.cursor} " if is_cursor else "  ", "focus")
-    text = cut_partition(partition.topic, partition.partition, name, symbols.more)
+    text = shorten_partition(partition.topic, partition.partition, name, symbols.more)
     style = "bad" if partition.is_offline else "warn" if partition.is_under_replicated else ""
     row.add(left(text, name), "cursor" if is_cursor else style)
-    return row.add(right(_high_watermark(partition), HIGH_WATERMARK - 1) + " ")
+    return row.add(right(_high_watermark_text(partition), HIGH_WATERMARK - 1) + " ")
 
 
-def _high_watermark(partition: PartitionStatus) -> str:
+def _high_watermark_text(partition: PartitionStatus) -> str:
     leader = partition.leader_replica
     if partition.is_offline:
         return "no leader"
     if leader.high_watermark is None:
         return figures.NONE
     text = f"{leader.high_watermark:,}"
-    return text if len(text) < HIGH_WATERMARK else figures.count(leader.high_watermark)
+    return text if len(text) < HIGH_WATERMARK else figures.short_count(leader.high_watermark)
 
 
-def _cell(row: Row, replica: ReplicaStatus | None, axis: Axis, cell: int, symbols: Symbols) -> None:
+def _add_replica_cell(
+    row: Row, replica: ReplicaStatus | None, axis: SegmentAxis, cell: int, symbols: Symbols
+) -> None:
     if replica is None:
         row.add(" " * cell)
         return
@@ -230,7 +235,7 @@ def _cell(row: Row, replica: ReplicaStatus | None, axis: Axis, cell: int, symbol
         row.extend(segment_bar(replica, axis, _bar_width(cell), symbols)).add(" ")
     if cell >= FULL:
         row.add(right(figures.size(replica.size), 5) + " ")
-    lag = right(figures.count(replica.lag), 4 if cell >= WITHOUT_SIZE else cell - 4)
+    lag = right(figures.short_count(replica.lag), 4 if cell >= WITHOUT_SIZE else cell - 4)
     row.add(f"{lag} ", _lag_style(replica))
 
 

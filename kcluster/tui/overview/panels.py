@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from kcluster.basics.model import COORDINATOR, counted
-from kcluster.observe.held_back_texts import by_transaction
+from kcluster.basics.model import COORDINATOR, pluralize
+from kcluster.observe.held_back_texts import partitions_by_transaction
 from kcluster.observe.snapshot import (
     BrokerStatus,
     ClusterSnapshot,
     CoordinatorStatus,
     ExternalStatus,
 )
-from kcluster.tui.overview.history import Traffic
+from kcluster.tui.overview.history import TrafficHistory
 from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import Line, Row, Span, clean, cut, width_of
+from kcluster.tui.widgets.lines import Line, Row, Span, clean, shorten, width_of
 from kcluster.tui.widgets.symbols import Symbols
 from kcluster.wire.bus.faults import ActiveFault
 
@@ -33,9 +33,9 @@ RARE_MS = 5_000
 """The TUI says so when offsets of an external cluster can be older than this."""
 
 
-def health(view: View, width: int) -> Line:
+def health_line(view: View, width: int) -> Line:
     snapshot = view.snapshot
-    name = cut(clean(view.name), width // 4) if view.is_external else clean(view.name)
+    name = shorten(clean(view.name), width // 4) if view.is_external else clean(view.name)
     row = Row().add(f" {name}  ", "title")
     if snapshot is None:
         return row.add(view.problem or "connecting to the cluster…", "warn").line(width)
@@ -54,7 +54,7 @@ def health(view: View, width: int) -> Line:
     row.add(f"  {'brokers ' if is_wide else ''}{running}/{len(snapshot.brokers)}")
     row.add("" if is_wide else " up")
     if snapshot.external is None:
-        mark, state, state_style = state_of(snapshot.coordinator, snapshot.at_ms, symbols)
+        mark, state, state_style = state_label(snapshot.coordinator, snapshot.at_ms, symbols)
         row.add("  coordinator " if is_wide else "  coord ")
         row.add(f"{mark} {state}" if is_wide or state != "up" else mark, state_style)
     row.add(f"  URP {under}", "warn" if under else "")
@@ -69,45 +69,47 @@ def health(view: View, width: int) -> Line:
     else:
         end = _records_and_interval(view, snapshot.external, width - row.width - 2)
     if snapshot.faults:
-        row.add(f"  {_faults(snapshot.faults, width - row.width - end.width - 4)}", "warn")
+        row.add(f"  {_faults_text(snapshot.faults, width - row.width - end.width - 4)}", "warn")
     if row.width + 2 + end.width <= width:
-        row.gap(width - end.width).extend(end.line())
+        row.pad_to(width - end.width).extend(end.line())
     return row.line(width)
 
 
 def _bytes_and_uptime(view: View, snapshot: ClusterSnapshot, *, is_wide: bool) -> Row:
-    total_in = _total(view.traffic[b.id].rate_in for b in snapshot.brokers)
-    total_out = _total(view.traffic[b.id].rate_out for b in snapshot.brokers)
+    total_in = _total_rate(view.traffic[b.id].rate_in for b in snapshot.brokers)
+    total_out = _total_rate(view.traffic[b.id].rate_out for b in snapshot.brokers)
     if is_wide:
-        text = f"in {figures.rate(total_in)}  out {figures.rate(total_out)}  up "
+        text = f"in {figures.byte_rate(total_in)}  out {figures.byte_rate(total_out)}  up "
     else:
         text = f"in {figures.short_rate(total_in)} out {figures.short_rate(total_out)}/s  "
-    return Row().add(f"{text}{figures.uptime(snapshot.up_ms)} ")
+    return Row().add(f"{text}{figures.format_uptime(snapshot.up_ms)} ")
 
 
 def _records_and_interval(view: View, external: ExternalStatus, width: int) -> Row:
     """Draw how often an external cluster is polled, preceded by its record rate if both fit."""
     every = f"every {round(external.every_ms / 1000, 1):g}s "
-    total = _total(traffic.records_per_s for traffic in view.traffic.values())
+    total = _total_rate(traffic.records_per_s for traffic in view.traffic.values())
     rate = "" if total is None else f"in {figures.records_rate(total)} rec/s  "
     texts = (f"{rate}looks {every}", f"looks {every}")
     return Row().add(next((text for text in texts if len(text) <= width), every))
 
 
-def _total(rates: Iterable[float | None]) -> float | None:
+def _total_rate(rates: Iterable[float | None]) -> float | None:
     """The sum of the rates that are known; None if none is."""
     known = [rate for rate in rates if rate is not None]
     return sum(known) if known else None
 
 
-def _faults(faults: Sequence[ActiveFault], width: int) -> str:
+def _faults_text(faults: Sequence[ActiveFault], width: int) -> str:
     """The number of active faults, and as many of them as fit."""
     text = f"{len(faults)} faults" if len(faults) > 1 else "fault"
-    which = _joined([f"{fault.kind} {fault.target}" for fault in faults], width - len(text) - 2)
+    which = _join_to_fit(
+        [f"{fault.kind} {fault.target}" for fault in faults], width - len(text) - 2
+    )
     return f"{text}: {which}" if width_of(which) + len(text) + 2 <= width else text
 
 
-def coordinator(view: View, width: int) -> Line:
+def coordinator_line(view: View, width: int) -> Line:
     """Draw one line about the coordinator, followed by active faults, the problems of the cluster,
     and transactions that hold consumers back. The coordinator's figures are left out if these need
     the space. For an external cluster, the line begins with its controller and its id."""
@@ -118,7 +120,7 @@ def coordinator(view: View, width: int) -> Line:
         when = figures.clock(snapshot.at_ms, with_ms=False)
         return Row().add(f" no updates: this is the state at {when}").line(width)
     if snapshot.external is None:
-        row, details = _coordinator(view, snapshot)
+        row, details = _coordinator_status(view, snapshot)
     else:
         controller = snapshot.external.controller
         row = Row().add(" cluster" if controller is None else f" controller {controller}")
@@ -126,21 +128,21 @@ def coordinator(view: View, width: int) -> Line:
         if (others_ms := snapshot.external.offsets_every_ms) > RARE_MS:
             details.insert(0, f"offsets of rows that are not shown: every {others_ms // 1000}s")
     faults = [f"fault {fault.number}: {fault.text}" for fault in snapshot.faults]
-    problems = [*faults, *snapshot.problems, *_waits(snapshot)]
+    problems = [*faults, *snapshot.problems, *_blocking_transactions(snapshot)]
     needed = 3 + width_of("; ".join(problems)) if problems else 0
     for detail in details:
         if row.width + 2 + len(detail) + needed > width:
             break
         row.add(f"  {detail}")
     if problems:
-        row.add(f"   {_joined(problems, width - row.width - 3)}", "warn")
+        row.add(f"   {_join_to_fit(problems, width - row.width - 3)}", "warn")
     return row.line(width)
 
 
-def _coordinator(view: View, snapshot: ClusterSnapshot) -> tuple[Row, list[str]]:
+def _coordinator_status(view: View, snapshot: ClusterSnapshot) -> tuple[Row, list[str]]:
     """The state of the coordinator, and its figures."""
     status = snapshot.coordinator
-    symbol, state, style = state_of(status, snapshot.at_ms, view.symbols)
+    symbol, state, style = state_label(status, snapshot.at_ms, view.symbols)
     is_selected = view.selected == COORDINATOR
     row = Row().add(view.symbols.cursor if is_selected else " ", "focus")
     row.add(f"{view.coordinator_key} coordinator ", "title" if is_selected else "")
@@ -148,7 +150,7 @@ def _coordinator(view: View, snapshot: ClusterSnapshot) -> tuple[Row, list[str]]
         f"metadata offset {status.metadata_offset if status.metadata_offset is not None else '?'}"
     ]
     if status.pid:
-        cpu = percent(view.traffic.get(COORDINATOR))
+        cpu = cpu_percent(view.traffic.get(COORDINATOR))
         details[:0] = [f"pid {status.pid}", f"cpu {cpu}", f"rss {figures.size(status.rss)}"]
     return row.add(f"{symbol} {state}", style), details
 
@@ -161,28 +163,28 @@ def unknown_texts(view: View) -> list[str]:
     return [clean(f"{names}: {reason}") for reason, names in parts.items()]
 
 
-def unknown(view: View, width: int, height: int) -> list[Line]:
+def unknown_lines(view: View, width: int, height: int) -> list[Line]:
     """Draw which information an external cluster did not provide, in `height` lines. The help page
     has what does not fit."""
     texts, lines = unknown_texts(view), []
     for place in range(height):
         row = Row().add(" " * 11 if place else " not known ", "warn")
         parts = texts[place:] if place == height - 1 else [texts[place]]
-        lines.append(row.add(_joined(parts, width - row.width), "dim").line(width))
+        lines.append(row.add(_join_to_fit(parts, width - row.width), "dim").line(width))
     return lines
 
 
-def _waits(snapshot: ClusterSnapshot) -> list[str]:
+def _blocking_transactions(snapshot: ClusterSnapshot) -> list[str]:
     """Describe each open transaction that blocks consumers with read_committed. The page of a
     partition has the details."""
     return [
-        f"readers wait {figures.age(snapshot.at_ms - held.since_ms)} for transaction"
+        f"readers wait {figures.format_age(snapshot.at_ms - held.since_ms)} for transaction"
         f" {held.transactional_id or f'of producer {held.producer_id}'}"
-        for held, _ in by_transaction(snapshot)
+        for held, _ in partitions_by_transaction(snapshot)
     ]
 
 
-def _joined(problems: Sequence[str], width: int) -> str:
+def _join_to_fit(problems: Sequence[str], width: int) -> str:
     """Join as many problems as fit, the last perhaps shortened, and add the number of the others.
     The text is wider than `width` if not even a part of the first one fits."""
     text = ""
@@ -193,16 +195,16 @@ def _joined(problems: Sequence[str], width: int) -> str:
         if width_of(problem) > room:
             if text and room < PART_MIN:
                 return f"{text} (+{len(problems) - count + 1} more)"
-            return before + cut(problem, max(room, PART_MIN)) + more
+            return before + shorten(problem, max(room, PART_MIN)) + more
         text = before + problem
     return text
 
 
-def state_of(
+def state_label(
     status: BrokerStatus | CoordinatorStatus, now_ms: int, symbols: Symbols
 ) -> tuple[str, str, str]:
     """Return the symbol, the text and the style that show the state of a process."""
-    since = figures.age(now_ms - status.since_ms)
+    since = figures.format_age(now_ms - status.since_ms)
     match status.state:
         case "running" if getattr(status, "is_fenced", False):
             return symbols.warns, "fenced", "warn"
@@ -221,7 +223,7 @@ def state_of(
     return symbols.warns, status.state, "warn"
 
 
-def percent(traffic: Traffic | None) -> str:
+def cpu_percent(traffic: TrafficHistory | None) -> str:
     if traffic is None or traffic.cpu is None:
         return figures.NONE
     return f"{traffic.cpu * 100:.0f}%"
@@ -230,16 +232,16 @@ def percent(traffic: Traffic | None) -> str:
 # --- load ---------------------------------------------------------------------------------
 
 
-def load(view: View, state: LoadState, width: int) -> Line:
+def load_line(view: View, state: LoadState, width: int) -> Line:
     """Draw as many statistics of a load as fit, the most important first."""
     row = Row()
-    for place, (text, style) in enumerate(_load(view, state)):
+    for place, (text, style) in enumerate(_load_spans(view, state)):
         if not place or row.width + len(text.rstrip()) <= width:
             row.add(text, style)
     return row.line(width)
 
 
-def _load(view: View, state: LoadState) -> list[Span]:
+def _load_spans(view: View, state: LoadState) -> list[Span]:
     latest = state.figures
     match state.phase:
         case "off":
@@ -252,7 +254,7 @@ def _load(view: View, state: LoadState) -> list[Span]:
             report = state.report
             style = "good" if report.verdict == "ok" else "bad"
             count = report.faults_struck
-            struck = f" {counted(count, 'fault') if count else 'no fault'} struck "
+            struck = f" {pluralize(count, 'fault') if count else 'no fault'} struck "
             return [
                 *([] if count is None else [(struck, "" if count else "warn")]),
                 (f" {report.verdict.upper()}  lost {report.lost:,}  ", style),
@@ -260,23 +262,23 @@ def _load(view: View, state: LoadState) -> list[Span]:
                 (f"duplicated {report.duplicated:,}  ", ""),
                 (f"reordered {report.reordered:,}  ", ""),
                 (f"acknowledged {report.acknowledged:,}  ", ""),
-                (f"longest gap {figures.latency(report.longest_gap_ms)}", ""),
+                (f"longest gap {figures.format_latency(report.longest_gap_ms)}", ""),
             ]
     spans: list[Span] = []
     if state.phase == "ending":
-        spans.append((f" {_ending(view)}   ", "warn"))
+        spans.append((f" {_ending_text(view)}   ", "warn"))
     if latest is None:
         return spans or [(f" {state.phase}", "warn")]
     if state.phase != "ending":
         rate = None if state.rate is None else round(state.rate)
-        spans.append((f" {figures.count(rate)} rec/s   ", ""))
+        spans.append((f" {figures.short_count(rate)} rec/s   ", ""))
     spans.append((f"acknowledged {latest.acknowledged:,}   ", ""))
     if latest.failed or latest.unknown:
         spans.append((f"failed {latest.failed:,} unknown {latest.unknown:,}   ", "warn"))
     spans += [
-        (f"longest gap {figures.latency(latest.longest_gap_ms)}   ", ""),
-        (f"p50 {figures.latency(latest.p50_ms)}   ", ""),
-        (f"p99 {figures.latency(latest.p99_ms)}   ", ""),
+        (f"longest gap {figures.format_latency(latest.longest_gap_ms)}   ", ""),
+        (f"p50 {figures.format_latency(latest.p50_ms)}   ", ""),
+        (f"p99 {figures.format_latency(latest.p99_ms)}   ", ""),
     ]
     if state is not view.load:
         spans.append((clean(state.command), "dim"))
@@ -285,7 +287,7 @@ def _load(view: View, state: LoadState) -> list[Span]:
     return spans
 
 
-def _ending(view: View) -> str:
+def _ending_text(view: View) -> str:
     """Say what a load that has stopped writing is doing before it reports."""
     if any(partition.is_under_replicated for partition in view.partitions):
         return "waiting for full ISRs"

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui.overview.history import STEP_MS
 from kcluster.tui.overview.segment_bar import log_bytes
-from kcluster.tui.view import View, next_of
+from kcluster.tui.view import View, next_in_cycle
 
 NOISE = 100
 """A replica in the ISR is always behind by a few records. Up to this number they do not change the
@@ -29,7 +29,7 @@ class PartitionRows:
         self._rows_of: list[PartitionStatus] = []
         """The partitions of the snapshot from which `_rows` are."""
 
-    def all(self) -> list[PartitionStatus]:
+    def sorted_rows(self) -> list[PartitionStatus]:
         """The partitions that match the filter, in order. They are sorted at most once a second, so
         that rows can be read."""
         snapshot = self._view.snapshot
@@ -40,7 +40,7 @@ class PartitionRows:
         is_new = order_of != self._order_of
         if is_new:
             order = _ORDERS[self.order]
-            chosen = [at for at, status in enumerate(partitions) if self._matches(status)]
+            chosen = [at for at, status in enumerate(partitions) if self._matches_filter(status)]
             self._order = sorted(chosen, key=lambda at: order(partitions[at]))
             self._order_of = order_of
         if is_new or partitions is not self._rows_of:
@@ -48,29 +48,31 @@ class PartitionRows:
             self._rows_of = partitions
         return self._rows
 
-    def _matches(self, partition: PartitionStatus) -> bool:
+    def _matches_filter(self, partition: PartitionStatus) -> bool:
         if not self.filter:
             return True
         name = f"{partition.topic}-{partition.partition}".lower()
         return all(word in name for word in self.filter.lower().split())
 
-    def chosen(self) -> PartitionStatus | None:
+    def selected_row(self) -> PartitionStatus | None:
         """The partition under the cursor."""
-        rows = self.all()
+        rows = self.sorted_rows()
         return rows[self.cursor_index()] if rows else None
 
     def cursor_index(self) -> int:
         """Return the index of the cursor in `sorted_rows`, or 0 if its partition is not there."""
-        places = (at for at, p in enumerate(self.all()) if (p.topic, p.partition) == self.cursor)
+        places = (
+            at for at, p in enumerate(self.sorted_rows()) if (p.topic, p.partition) == self.cursor
+        )
         return 0 if self.cursor is None else next(places, 0)
 
     def move(self, by: int) -> None:
-        if rows := self.all():
+        if rows := self.sorted_rows():
             row = rows[max(0, min(len(rows) - 1, self.cursor_index() + by))]
             self.cursor = row.topic, row.partition
 
     def reorder(self) -> None:
-        self.order = next_of(list(_ORDERS), self.order)
+        self.order = next_in_cycle(list(_ORDERS), self.order)
 
 
 def worst_lag(partition: PartitionStatus) -> int:

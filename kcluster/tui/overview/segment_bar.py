@@ -15,7 +15,7 @@ from kcluster.tui.widgets.lines import Line, Span
 from kcluster.tui.widgets.symbols import Symbols
 
 
-class Axis(NamedTuple):
+class SegmentAxis(NamedTuple):
     """The range of offsets that the bars of one partition share, and its length in columns."""
 
     start: int
@@ -34,17 +34,17 @@ def log_bytes(partition: PartitionStatus) -> int:
     return max((replica.size or 0 for replica in partition.replicas), default=0)
 
 
-def axis_of(partition: PartitionStatus, largest_bytes: int, width: int) -> Axis:
+def axis_of(partition: PartitionStatus, largest_bytes: int, width: int) -> SegmentAxis:
     """Return the axis for the segment bars of a partition. A partition of `largest_bytes` fills the
     whole width, and a smaller one a part of it."""
     known = [replica for replica in partition.replicas if replica.segments]
     start = min((replica.segments[0][0] for replica in known), default=0)
     end = max((replica.log_end or 0 for replica in known), default=0)
     columns = math.ceil((width - 1) * log_bytes(partition) / max(largest_bytes, 1))
-    return Axis(min(start, end - 1), end, columns)
+    return SegmentAxis(min(start, end - 1), end, columns)
 
 
-def segment_bar(replica: ReplicaStatus, axis: Axis, width: int, symbols: Symbols) -> Line:
+def segment_bar(replica: ReplicaStatus, axis: SegmentAxis, width: int, symbols: Symbols) -> Line:
     """Return the bar of a replica. Its first column is for the symbol of deleted segments."""
     if not replica.segments or replica.log_end is None:
         return ((" " * width, ""),)

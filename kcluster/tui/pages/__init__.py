@@ -33,12 +33,12 @@ ONLY_LOCAL = frozenset({"Faults", "Learn"})
 """The pages that need a local cluster."""
 
 
-def bar_of(view: View) -> tuple[str, ...]:
+def pages_in_bar(view: View) -> tuple[str, ...]:
     """The pages in the bar that are offered for the cluster of this view."""
     return tuple(name for name in BAR if not (view.is_external and name in ONLY_LOCAL))
 
 
-def load(name: str) -> type[Page]:
+def import_page(name: str) -> type[Page]:
     """Import a page of the bar. This happens when it is first opened, because many pages need a
     Kafka client, whose import would delay the start of the TUI."""
     page: type[Page] = getattr(importlib.import_module(f"{__name__}.{name.lower()}"), name)

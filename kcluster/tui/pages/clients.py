@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from kcluster.observe.clients import HEAD, ClientRow, client_rows, connected_clients
 from kcluster.tui.keys import FILTER
 from kcluster.tui.list_page import ListPage
-from kcluster.tui.page import Host
+from kcluster.tui.page import PageHost
 from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.widgets.lines import Line, Row, clean, left, right, width_of
 from kcluster.wire.bus.monitoring import ClientConnection
@@ -32,7 +32,7 @@ class Clients(ListPage[ClientRow]):
     nothing = "no client is connected; kcluster's own commands do not count"
     every_s = 2.0
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: PageHost) -> None:
         super().__init__(host)
         self._found: dict[ClientRow, list[int]] = {}
         """The broker of each connection."""
@@ -45,7 +45,7 @@ class Clients(ListPage[ClientRow]):
     def fetch(self) -> dict[int, list[ClientConnection]]:
         return connected_clients(*self._connections.processes())
 
-    def fetched(self, found: dict[int, list[ClientConnection]]) -> None:
+    def apply_fetched(self, found: dict[int, list[ClientConnection]]) -> None:
         if not self.view.is_frozen:
             self._found = client_rows(found)
 
@@ -63,16 +63,16 @@ class Clients(ListPage[ClientRow]):
     def text_of(self, row: ClientRow) -> str:
         return " ".join(row)
 
-    def head(self, width: int) -> Line:
-        self._widths = _widths([HEAD, *self._found], width - CONNECTIONS - BROKERS)
-        return self._row(HEAD, "CONN", "BROKERS", "dim")
+    def header_line(self, width: int) -> Line:
+        self._widths = _column_widths([HEAD, *self._found], width - CONNECTIONS - BROKERS)
+        return self._table_line(HEAD, "CONN", "BROKERS", "dim")
 
-    def line(self, row: ClientRow, width: int) -> Line:
+    def row_line(self, row: ClientRow, width: int) -> Line:
         brokers = self._found.get(row, [])
         shown = ",".join(map(str, sorted(set(brokers))))
-        return self._row(row, str(len(brokers)), shown)
+        return self._table_line(row, str(len(brokers)), shown)
 
-    def _row(self, client: ClientRow, count: str, brokers: str, style: str = "") -> Line:
+    def _table_line(self, client: ClientRow, count: str, brokers: str, style: str = "") -> Line:
         row = Row()
         for text, wide in zip(client, self._widths, strict=True):
             if wide:
@@ -80,7 +80,7 @@ class Clients(ListPage[ClientRow]):
         return row.add(right(count, CONNECTIONS)).add(f"  {brokers}").line(base=style)
 
 
-def _widths(clients: Sequence[ClientRow], room: int) -> list[int]:
+def _column_widths(clients: Sequence[ClientRow], room: int) -> list[int]:
     """Return the width of each field with the two blanks after it. Where they do not fit, the
     DISPENSABLE ones are left out, and then the widest are shortened. The first of `clients` is the
     head."""

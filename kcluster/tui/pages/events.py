@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from kcluster.tui.keys import FILTER
 from kcluster.tui.list_page import ListPage
-from kcluster.tui.overview.event_panel import line_of
+from kcluster.tui.overview.event_panel import event_line
 from kcluster.tui.widgets.lines import Line
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -29,12 +29,12 @@ class Events(ListPage[ClusterEvent]):
     def text_of(self, row: ClusterEvent) -> str:
         return f"{row.type} {row.subject} {row.text}"
 
-    def line(self, row: ClusterEvent, width: int) -> Line:
-        return line_of(self.view, row, width)
+    def row_line(self, row: ClusterEvent, width: int) -> Line:
+        return event_line(self.view, row, width)
 
     def enter(self) -> None:
         """Open the partition that the event is about."""
-        event = self.chosen()
+        event = self.selected_row()
         if event is None or event.partition < 0:
             self.view.show_note("this event is not about a partition")
         else:

@@ -5,17 +5,17 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 
-from kcluster.observe.outage_texts import facts, sentence, subject
+from kcluster.observe.outage_texts import describe_outage, describe_trigger, outage_effects
 from kcluster.observe.outages import Outage
 from kcluster.tui import actions
-from kcluster.tui.keys import FILTER, Key
+from kcluster.tui.keys import FILTER, KeyBinding
 from kcluster.tui.list_page import ListPage
-from kcluster.tui.page import Host
+from kcluster.tui.page import PageHost
 from kcluster.tui.pages.events import Events
-from kcluster.tui.partitions.why import wrapped
+from kcluster.tui.partitions.why import wrap_lines
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import Line, Row, box, clean
+from kcluster.tui.widgets.lines import Line, Row, clean, draw_box
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import ActiveFault
 
@@ -28,7 +28,7 @@ LIST_MIN = 3
 class Faults(ListPage[ActiveFault | Outage]):
     name = "Faults"
     keys = (
-        Key("d", "end", "d", "bring back",
+        KeyBinding("d", "end", "d", "bring back",
             "end the fault, or resume or start the brokers of the outage", breaks=True),
         FILTER,
     )  # fmt: skip
@@ -46,9 +46,13 @@ class Faults(ListPage[ActiveFault | Outage]):
         return row.number if isinstance(row, ActiveFault) else ("outage", row.begun.seq)
 
     def text_of(self, row: ActiveFault | Outage) -> str:
-        return f"fault {row.number} {row.text}" if isinstance(row, ActiveFault) else sentence(row)
+        return (
+            f"fault {row.number} {row.text}"
+            if isinstance(row, ActiveFault)
+            else describe_outage(row)
+        )
 
-    def line(self, row: ActiveFault | Outage, width: int) -> Line:
+    def row_line(self, row: ActiveFault | Outage, width: int) -> Line:
         if isinstance(row, Outage):
             return outage_line(self.view, row, width)
         line = Row().add(f"{figures.clock(row.since_ms, with_ms=False)} ", "dim")
@@ -57,34 +61,36 @@ class Faults(ListPage[ActiveFault | Outage]):
         )
         if row.ends_ms is not None and self.view.snapshot is not None:
             left_ms = max(0, row.ends_ms - self.view.snapshot.at_ms)
-            line.add(f", ends in {figures.age(left_ms)}")
+            line.add(f", ends in {figures.format_age(left_ms)}")
         return line.line()
 
-    def foot(self, width: int, height: int) -> list[Line]:
-        row = self.chosen()
+    def footer_lines(self, width: int, height: int) -> list[Line]:
+        row = self.selected_row()
         if not isinstance(row, Outage) or height < DETAILS_FROM:
             return []
-        return _facts_box(self.view, clean(subject(row)), facts(row), width, height)
+        return _facts_box(
+            self.view, clean(describe_trigger(row)), outage_effects(row), width, height
+        )
 
     # --- keys -----------------------------------------------------------------------------
 
     def enter(self) -> None:
-        row = self.chosen()
+        row = self.selected_row()
         if isinstance(row, Outage):
             self.host.open(OutageEvents(self.host, row))
         elif row is not None and self.host.may_change():
             self.on_end()
 
     def on_end(self) -> None:
-        row = self.chosen()
+        row = self.selected_row()
         if isinstance(row, ActiveFault):
-            self.host.do(actions.heal(self.view, row.number))
+            self.host.perform_action(actions.heal(self.view, row.number))
         elif row is not None and row.is_over:
             self.view.show_note("this outage is over already")
         elif row is not None and row.returned_ns:
             self.view.show_note("its brokers run again, and will be in sync soon")
         elif row is not None:
-            self.host.do(actions.end_outage(self.view, row))
+            self.host.perform_action(actions.end_outage(self.view, row))
 
 
 class OutageEvents(Events):
@@ -94,18 +100,18 @@ class OutageEvents(Events):
     hint = "/ filter   enter: partition   esc back"
     is_tail = False
 
-    def __init__(self, host: Host, outage: Outage) -> None:
+    def __init__(self, host: PageHost, outage: Outage) -> None:
         super().__init__(host)
         self._outage = outage
 
     def title(self) -> str:
-        return clean(subject(self._outage))
+        return clean(describe_trigger(self._outage))
 
     def rows(self) -> Sequence[ClusterEvent]:
         return sorted(self._outage.events, key=lambda event: event.monotonic_ns)
 
-    def foot(self, width: int, height: int) -> list[Line]:
-        texts = list(facts(self._outage))
+    def footer_lines(self, width: int, height: int) -> list[Line]:
+        texts = list(outage_effects(self._outage))
         if self._outage.more:
             texts.append(f"{self._outage.more:,} further events are not listed")
         return _facts_box(self.view, "what followed", texts, width, height)
@@ -116,9 +122,9 @@ def _facts_box(view: View, title: str, texts: Sequence[str], width: int, height:
     rows: list[Line] = [
         ((f"{'   ' if place else ' '}{part}", ""),)
         for text in texts
-        for place, part in enumerate(wrapped(clean(text), width - 5))
+        for place, part in enumerate(wrap_lines(clean(text), width - 5))
     ]
-    return box(title, rows, width, min(len(rows) + 2, height - LIST_MIN), view.symbols)
+    return draw_box(title, rows, width, min(len(rows) + 2, height - LIST_MIN), view.symbols)
 
 
 def outage_line(view: View, outage: Outage, width: int, *, has_time: bool = True) -> Line:
@@ -130,4 +136,4 @@ def outage_line(view: View, outage: Outage, width: int, *, has_time: bool = True
         row.add(f"{symbols.up} ", "good")
     else:
         row.add(f"{symbols.ended} ", "bad")
-    return row.add(clean(sentence(outage, width - row.width))).line()
+    return row.add(clean(describe_outage(outage, width - row.width))).line()

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Hashable, Sequence
 from pathlib import Path
 
-from kcluster.observe.rebalances import GroupHistory, is_about
+from kcluster.observe.rebalances import GroupHistory, is_about_group
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui import keys
 from kcluster.tui.groups import actions
@@ -17,28 +17,29 @@ from kcluster.tui.groups.members import StartedMembers
 from kcluster.tui.groups.rebalances import event_rows, group_journal, history_rows
 from kcluster.tui.groups.rows import GroupRow
 from kcluster.tui.groups.watch import FetchedGroups, GroupFeed, GroupWatch, WatchedGroup
-from kcluster.tui.groups.why import name
-from kcluster.tui.keys import Key
+from kcluster.tui.groups.why import member_label
+from kcluster.tui.keys import KeyBinding
 from kcluster.tui.list_page import ListPage, R
-from kcluster.tui.page import Host
+from kcluster.tui.page import PageHost
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.view import View
-from kcluster.tui.widgets.lines import Line, box, clean
+from kcluster.tui.widgets.lines import Line, clean, draw_box
 
 TALL_FROM, TALL = 30, 5
 """From which height of the page the graph is higher than a line, and how high."""
 
 GROUP_KEYS = (
-    Key("m", "reset", "m", "move offsets", "move the committed offsets of the group", True),
-    Key("a", "add", "a", "add member", "start a member that reads in the background", True,
+    KeyBinding("m", "reset", "m", "move offsets", "move the committed offsets of the group", True),
+    KeyBinding("a", "add", "a", "add member", "start a member that reads in the background", True,
         "local"),
-    Key("x", "end", "x", "stop member", "stop or kill a member that this TUI has started", True,
+    KeyBinding("x", "end", "x", "stop member", "stop or kill a member that this TUI has started",
+        True,
         "local"),
-    Key("d", "delete", "d", "delete", "delete the group", True),
+    KeyBinding("d", "delete", "d", "delete", "delete the group", True),
 )  # fmt: skip
 """The keys of both pages about groups."""
 
-WHY = Key("w", "why", "w", "rebalances", "show why the group has rebalanced, each time")
+WHY = KeyBinding("w", "why", "w", "rebalances", "show why the group has rebalanced, each time")
 
 SHARE_HISTORY = "records that came back, and changes of members"
 
@@ -70,17 +71,19 @@ class RebalanceRows:
         history = self._history
         if history is None:
             events = self._view.recent_events if self._view.is_external else ()
-            return event_rows([event for event in events if is_about(event, self.group)], width)
+            return event_rows(
+                [event for event in events if is_about_group(event, self.group)], width
+            )
         if self._made is None or self._made[0] is not history or self._made[1] != width:
             self._made = history, width, history_rows(history, width)
         return self._made[2]
 
 
-class Rebalances(ScrollPage):
+class RebalancesPage(ScrollPage):
     name = "Rebalances"
     every_s = 1.0
 
-    def __init__(self, host: Host, rows: RebalanceRows, *, is_shared: bool = False) -> None:
+    def __init__(self, host: PageHost, rows: RebalanceRows, *, is_shared: bool = False) -> None:
         super().__init__(host)
         self._rows = rows
         self._is_shared = is_shared
@@ -93,7 +96,7 @@ class Rebalances(ScrollPage):
     def fetch(self) -> None:
         self._rows.fetch()
 
-    def text(self, width: int) -> list[Line]:
+    def content_lines(self, width: int) -> list[Line]:
         return self._rows.lines(width - 1) or [((" no rebalances are known", "dim"),)]
 
 
@@ -102,7 +105,7 @@ class GroupPage(ListPage[R]):
 
     every_s = 1.0
 
-    def __init__(self, host: Host, watch: GroupWatch, members: StartedMembers) -> None:
+    def __init__(self, host: PageHost, watch: GroupWatch, members: StartedMembers) -> None:
         super().__init__(host)
         self.watch, self.members = watch, members
         self._feed = GroupFeed(self.view)
@@ -123,9 +126,9 @@ class GroupPage(ListPage[R]):
         self.every_s = self._feed.every_s
         return fetched
 
-    def fetched(self, found: FetchedGroups) -> None:
+    def apply_fetched(self, found: FetchedGroups) -> None:
         if not self.view.is_frozen:
-            self.watch.take(found, self.view.snapshot)
+            self.watch.apply_fetched(found, self.view.snapshot)
 
     def end_fetch(self) -> None:
         self._feed.connections.close()
@@ -142,16 +145,18 @@ class GroupPage(ListPage[R]):
 
     def on_delete(self) -> None:
         if (group := self.group) is not None:
-            actions.delete(self.host, group)
+            actions.ask_to_delete(self.host, group)
 
 
-class OneGroup(GroupPage[GroupRow]):
+class GroupDetailPage(GroupPage[GroupRow]):
     name = "Group"
     keys = (*GROUP_KEYS, WHY, keys.FILTER, keys.ORDER)
     hint = "o order   / filter   enter: partition"
     nothing = "no members, and no committed offsets"
 
-    def __init__(self, host: Host, watch: GroupWatch, members: StartedMembers, group: str) -> None:
+    def __init__(
+        self, host: PageHost, watch: GroupWatch, members: StartedMembers, group: str
+    ) -> None:
         super().__init__(host, watch, members)
         self._name, self._described = group, {group}
         self._rebalances = RebalanceRows(self.view, group)
@@ -185,7 +190,9 @@ class OneGroup(GroupPage[GroupRow]):
         group = self.group
         if group is None:
             return ()
-        return group_rows.by_lag(group) if self._is_by_lag else group_rows.by_member(group)
+        return (
+            group_rows.rows_by_lag(group) if self._is_by_lag else group_rows.rows_by_member(group)
+        )
 
     def key_of(self, row: GroupRow) -> Hashable:
         if row.records is not None or row.more:
@@ -196,17 +203,17 @@ class OneGroup(GroupPage[GroupRow]):
 
     def text_of(self, row: GroupRow) -> str:
         member = row.member
-        whose = f"{name(member)} {member.host}" if member is not None else "no member"
+        whose = f"{member_label(member)} {member.host}" if member is not None else "no member"
         if self._is_shared and member is None:
             whose = row.records.client_id if row.records is not None else ""
         return f"{row.tp or ''} {whose}"
 
-    def head(self, width: int) -> Line:
-        return group_rows.head(width, self._longest, is_shared=self._is_shared)
+    def header_line(self, width: int) -> Line:
+        return group_rows.header_line(width, self._longest, is_shared=self._is_shared)
 
-    def line(self, row: GroupRow, width: int) -> Line:
+    def row_line(self, row: GroupRow, width: int) -> Line:
         assert self.group is not None
-        return group_rows.line(
+        return group_rows.draw_row(
             row, self.group, self.watch, width, self._longest, self.view.symbols,
             with_member=self._is_by_lag,
         )  # fmt: skip
@@ -214,32 +221,34 @@ class OneGroup(GroupPage[GroupRow]):
     def draw(self, width: int, height: int) -> list[Line]:
         past = self._rebalances.lines(width - 3)
         if self._is_outdated(width, height, self._is_by_lag, past):
-            self._lines = self._draw(width, height)
+            self._lines = self._draw_uncached(width, height)
         return self._lines
 
-    def _draw(self, width: int, height: int) -> list[Line]:
+    def _draw_uncached(self, width: int, height: int) -> list[Line]:
         group = self.group
         if group is None:
             lines: list[Line] = [((" this group does not exist any more", "warn"),)]
         else:
             self._longest = group_rows.longest_name(group)
             tall = TALL if height >= TALL_FROM else 1
-            lines = group_rows.summary(group, self.watch, width - 2, self.view.symbols, tall=tall)
+            lines = group_rows.summary_lines(
+                group, self.watch, width - 2, self.view.symbols, tall=tall
+            )
         self._summary = len(lines) + 2
         title = f"group {clean(self._name)}"
-        top = box(title, lines, width, self._summary, self.view.symbols, hint="esc back")
+        top = draw_box(title, lines, width, self._summary, self.view.symbols, hint="esc back")
         return top + super().draw(width, height - self._summary)
 
-    def foot(self, width: int, height: int) -> list[Line]:
+    def footer_lines(self, width: int, height: int) -> list[Line]:
         """Draw the latest rebalances. They get the space that the list does not need, or a third of
         the page."""
         lines = self._rebalances.lines(width - 3)
-        spare = height - max(LIST_MIN, len(self.found()) + 3)
+        spare = height - max(LIST_MIN, len(self.matching_rows()) + 3)
         tall = min(len(lines) + 2, max(spare, height // 3, REBALANCES_MIN))
         if not lines or height - tall < LIST_MIN:
             return []
         title = SHARE_HISTORY if self._is_shared else "rebalances, newest first"
-        return box(title, lines[: tall - 2], width, tall, self.view.symbols, hint="w all")
+        return draw_box(title, lines[: tall - 2], width, tall, self.view.symbols, hint="w all")
 
     # --- keys -----------------------------------------------------------------------------
 
@@ -247,27 +256,27 @@ class OneGroup(GroupPage[GroupRow]):
         super().click(x, y - self._summary)
 
     def partition(self) -> PartitionStatus | None:
-        row = self.chosen()
+        row = self.selected_row()
         return self.watch.partitions.get(row.tp) if row is not None and row.tp else None
 
     def on_reset(self) -> None:
-        row = self.chosen()
+        row = self.selected_row()
         if self.group is not None:
-            actions.reset(self.host, self.group, row.tp if row is not None else None)
+            actions.ask_to_reset(self.host, self.group, row.tp if row is not None else None)
 
     def on_end(self) -> None:
-        row = self.chosen()
+        row = self.selected_row()
         if self.group is not None:
             member = row.member if row is not None else None
             actions.end_member(self.host, self.members, self.group, member)
 
     def on_why(self) -> None:
-        self.host.open(Rebalances(self.host, self._rebalances, is_shared=self._is_shared))
+        self.host.open(RebalancesPage(self.host, self._rebalances, is_shared=self._is_shared))
 
     def on_order(self) -> None:
         self._is_by_lag = not self._is_by_lag
 
     def enter(self) -> None:
-        row = self.chosen()
+        row = self.selected_row()
         if row is not None and row.tp is not None:
             self.host.open_partition(*row.tp)

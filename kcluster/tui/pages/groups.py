@@ -5,18 +5,18 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 
-from kcluster.basics.command_hints import typed
+from kcluster.basics.command_hints import rewrite_commands
 from kcluster.tui import keys
 from kcluster.tui.groups import actions
 from kcluster.tui.groups import rows as group_rows
 from kcluster.tui.groups.course import CELL_MS
 from kcluster.tui.groups.members import StartedMembers
 from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
-from kcluster.tui.groups.why import why
-from kcluster.tui.page import Host
-from kcluster.tui.pages.group import GROUP_KEYS, GroupPage, OneGroup
+from kcluster.tui.groups.why import explain_lag
+from kcluster.tui.page import PageHost
+from kcluster.tui.pages.group import GROUP_KEYS, GroupDetailPage, GroupPage
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import Line, Row, box, clean, left, right, width_of
+from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, left, right, width_of
 
 STATE, MEMBERS, LAG, RATE, OUTLOOK = 11, 5, 7, 8, 14
 """The widths of the columns besides the name and the graph."""
@@ -42,15 +42,15 @@ class Groups(GroupPage[WatchedGroup]):
     keys = (*GROUP_KEYS, keys.FILTER)
     hint = "/ filter   enter: members and partitions"
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: PageHost) -> None:
         super().__init__(host, GroupWatch(), StartedMembers())
-        host.at_end(self.members.end)
+        host.at_exit(self.members.end)
 
     @property
     def group(self) -> WatchedGroup | None:
-        return self.chosen()
+        return self.selected_row()
 
-    def watched(self) -> list[tuple[str, int]]:
+    def watched_partitions(self) -> list[tuple[str, int]]:
         return [tp for group in self.visible_rows() for tp in group.partitions]
 
     # --- rows -----------------------------------------------------------------------------
@@ -65,19 +65,20 @@ class Groups(GroupPage[WatchedGroup]):
         return row.name
 
     def text_of(self, row: WatchedGroup) -> str:
-        return f"{row.name} {group_rows.state(row)[0]} {' '.join(row.topics)}"
+        return f"{row.name} {group_rows.state_label(row)[0]} {' '.join(row.topics)}"
 
     def draw(self, width: int, height: int) -> list[Line]:
         if self._is_outdated(width, height):
-            self._lines = self._draw(width, height)
+            self._lines = self._draw_uncached(width, height)
         return self._lines
 
-    def _draw(self, width: int, height: int) -> list[Line]:
+    def _draw_uncached(self, width: int, height: int) -> list[Line]:
         if self.watch.is_known and self.view.is_external:
             self.nothing = "no groups that this user may see"
         elif self.watch.is_known:
             self.nothing = (
-                f"no groups yet; to create one: {typed('kcluster consume TOPIC -g GROUP')}"
+                "no groups yet; to create one:"
+                f" {rewrite_commands('kcluster consume TOPIC -g GROUP')}"
             )
         else:
             self.nothing = "asking the brokers"
@@ -86,74 +87,79 @@ class Groups(GroupPage[WatchedGroup]):
         self._described = frozenset(group.name for group in self.visible_rows())
         return lines
 
-    def _widths(self, width: int) -> tuple[int, int, int]:
+    def _column_widths(self, width: int) -> tuple[int, int, int]:
         """The widths of the name, the graph and the reason; the last may be 0."""
         room = width - FIXED
         name = max(NAME_MIN, min(self._longest + 2, room - GRAPH_MIN))
-        graph = min(GRAPH_MAX, group_rows.whole_minutes(room - name - 2))
+        graph = min(GRAPH_MAX, group_rows.graph_width(room - name - 2))
         reason = room - name - graph - 4
         if reason < WHY_MIN:
             name, reason = room - graph - 2, 0
         return name, graph, reason
 
-    def head(self, width: int) -> Line:
-        name, graph, reason = self._widths(width)
+    def header_line(self, width: int) -> Line:
+        name, graph, reason = self._column_widths(width)
         row = Row().add(left("GROUP", name)).add(left("STATE", STATE)).add(right("MEM", MEMBERS))
         row.add(right("LAG", LAG)).add("  ").add(left(f"{graph * CELL_MS // 60_000} MIN", graph))
         row.add(right("READS/s", RATE)).add(left("  CATCHES UP", OUTLOOK))
         return row.add("  WHY" if reason else "").line(base="dim")
 
-    def line(self, row: WatchedGroup, width: int) -> Line:
-        name, graph, reason = self._widths(width)
+    def row_line(self, row: WatchedGroup, width: int) -> Line:
+        name, graph, reason = self._column_widths(width)
         course = row.course
-        word, style = group_rows.state(row)
+        word, style = group_rows.state_label(row)
         text = Row().add(left(clean(row.name), name - 1) + " ").add(left(word, STATE), style)
         members = figures.NONE if row.described is None else str(len(row.members))
         text.add(right(members, MEMBERS))
-        text.add(right(figures.count(course.lag), LAG), course.lag_style).add("  ")
-        text.extend(group_rows.graph(course, graph, self.view.symbols)[0])
+        text.add(right(figures.short_count(course.lag), LAG), course.lag_style).add("  ")
+        text.extend(group_rows.lag_graph(course, graph, self.view.symbols)[0])
         is_empty = row.described is not None and not row.members
-        text.add(right(group_rows.rate(0.0 if is_empty else course.read_per_s), RATE))
+        text.add(right(group_rows.format_rate(0.0 if is_empty else course.read_per_s), RATE))
         outlook = row.outlook()
         text.add("  " + left(outlook.brief, OUTLOOK - 2), outlook.style)
         if reason:
-            text.add("  " + why(row, self.watch), "dim")
+            text.add("  " + explain_lag(row, self.watch), "dim")
         return text.line()
 
-    def foot(self, width: int, height: int) -> list[Line]:
+    def footer_lines(self, width: int, height: int) -> list[Line]:
         """Draw the details of the group under the cursor: why it is behind, and its partitions if
         they fit."""
-        group = self.chosen()
+        group = self.selected_row()
         if group is None:
             return []
         symbols, title = self.view.symbols, f"group {clean(group.name)}"
         if height < DETAILS_FROM:
-            lines = group_rows.summary(group, self.watch, width - 2, symbols)[2:]
-            return box(title, lines, width, REASONS + 2, symbols)
+            lines = group_rows.summary_lines(group, self.watch, width - 2, symbols)[2:]
+            return draw_box(title, lines, width, REASONS + 2, symbols)
         room = max(height // 2, height - max(LIST_MIN, len(self.watch.groups) + 3))
         tall = 1 if room < TALL_FROM else TALL
-        lines = group_rows.summary(group, self.watch, width - 2, symbols, tall=tall)
+        lines = group_rows.summary_lines(group, self.watch, width - 2, symbols, tall=tall)
         longest = group_rows.longest_name(group)
-        lines += [(), ((" ", ""), *group_rows.head(width - 4, longest, is_shared=group.is_shared))]
-        rows, more = group_rows.shown(group_rows.by_member(group), room - 2 - len(lines))
         lines += [
-            ((" ", ""), *group_rows.line(row, group, self.watch, width - 4, longest, symbols))
+            (),
+            ((" ", ""), *group_rows.header_line(width - 4, longest, is_shared=group.is_shared)),
+        ]
+        rows, more = group_rows.rows_that_fit(
+            group_rows.rows_by_member(group), room - 2 - len(lines)
+        )
+        lines += [
+            ((" ", ""), *group_rows.draw_row(row, group, self.watch, width - 4, longest, symbols))
             for row in rows
         ]
         if more:
             lines.append(((f" and {more} more; enter shows them", "dim"),))
-        return box(title, lines, width, room, symbols)
+        return draw_box(title, lines, width, room, symbols)
 
     # --- keys -----------------------------------------------------------------------------
 
     def enter(self) -> None:
-        if (group := self.chosen()) is not None:
-            self.host.open(OneGroup(self.host, self.watch, self.members, group.name))
+        if (group := self.selected_row()) is not None:
+            self.host.open(GroupDetailPage(self.host, self.watch, self.members, group.name))
 
     def on_reset(self) -> None:
-        if (group := self.chosen()) is not None:
-            actions.reset(self.host, group)
+        if (group := self.selected_row()) is not None:
+            actions.ask_to_reset(self.host, group)
 
     def on_end(self) -> None:
-        if (group := self.chosen()) is not None:
+        if (group := self.selected_row()) is not None:
             actions.end_member(self.host, self.members, group, None)

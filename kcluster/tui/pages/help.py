@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from kcluster.tui import keys
 from kcluster.tui.overview.panels import unknown_texts
-from kcluster.tui.page import Host, Page
-from kcluster.tui.partitions.why import wrapped
+from kcluster.tui.page import Page, PageHost
+from kcluster.tui.partitions.why import wrap_lines
 from kcluster.tui.scroll_page import ScrollPage
-from kcluster.tui.widgets.lines import Line, labelled
+from kcluster.tui.widgets.lines import Line, labelled_lines
 
 TERMS = (
     ("L F f", "leader, follower in the ISR, follower that is not in the ISR", None),
@@ -23,7 +23,7 @@ TERMS = (
     ("looks", "a change that is undone between two looks is not seen", "external"),
     ("mouse", "a click does what Enter or the letter does; Shift lets you select text", None),
 )
-"""Explanations of letters and words in the TUI. The third value is as `Key.only`."""
+"""Explanations of letters and words in the TUI. The third value is as `KeyBinding.only`."""
 
 NAME = 14
 """The width of the column for keys and terms."""
@@ -33,37 +33,37 @@ class Help(ScrollPage):
     name = "Help"
     has_brokers = True  # It needs the room.
 
-    def __init__(self, host: Host, page: Page, pages: Sequence[str]) -> None:
+    def __init__(self, host: PageHost, page: Page, pages: Sequence[str]) -> None:
         """`page` is the one from which the help was opened, and `pages` are those in the bar."""
         super().__init__(host)
         self._page = page
         self._pages = pages
 
-    def text(self, width: int) -> list[Line]:
+    def content_lines(self, width: int) -> list[Line]:
         rows: list[Line] = []
-        if own := self._rows(self._page.keys, width):
+        if own := self._key_lines(self._page.keys, width):
             rows += [((f"  on this page: {self._page.name}", "title"),), *own, ()]
         rows.append((("  everywhere", "title"),))
         letters = " ".join(name[0] for name in self._pages)
-        rows += _entry(letters, "key", "the pages in the bar at the top", width)
-        rows += self._rows(keys.KEYS, width)
+        rows += _entry_lines(letters, "key", "the pages in the bar at the top", width)
+        rows += self._key_lines(keys.KEYS, width)
         rows.append(())
         for name, text, only in TERMS:
             if only in (None, self.view.kind):
-                rows += _entry(name, "label", text, width)
+                rows += _entry_lines(name, "label", text, width)
         for place, text in enumerate(unknown_texts(self.view)):
-            rows += _entry("" if place else "not known", "warn", text, width)
+            rows += _entry_lines("" if place else "not known", "warn", text, width)
         return rows
 
-    def _rows(self, of: Sequence[keys.Key], width: int) -> list[Line]:
+    def _key_lines(self, of: Sequence[keys.KeyBinding], width: int) -> list[Line]:
         return [
             row
-            for key in self.view.offered(of)
+            for key in self.view.available_keys(of)
             if key.text and not (self.view.is_read_only and key.breaks)
-            for row in _entry(key.shown, "key", key.text, width)
+            for row in _entry_lines(key.shown, "key", key.text, width)
         ]
 
 
-def _entry(name: str, style: str, text: str, width: int) -> list[Line]:
+def _entry_lines(name: str, style: str, text: str, width: int) -> list[Line]:
     """A key or a term, with its text in as many lines as it needs."""
-    return labelled((f"  {name}".ljust(NAME), style), wrapped(text, width - NAME))
+    return labelled_lines((f"  {name}".ljust(NAME), style), wrap_lines(text, width - NAME))

@@ -17,28 +17,28 @@ from kcluster.client.admin import GROUPS_MS
 from kcluster.client_core.results import Group
 from kcluster.observe.watch import Update
 from kcluster.tools.learn import progress
-from kcluster.tools.learn.commands import Commands
-from kcluster.tools.learn.conditions import Did, Ended, Printed
-from kcluster.tools.learn.course import Course, Noticed, OpenLesson
-from kcluster.tools.learn.files import read_all, shipped
+from kcluster.tools.learn.commands import CommandRunner
+from kcluster.tools.learn.conditions import CommandExited, CommandOutput, LearnerAction
+from kcluster.tools.learn.course import LessonCourse, OpenLesson, StepCompleted
+from kcluster.tools.learn.files import builtin_lessons_dir, read_lessons
 from kcluster.tools.learn.lesson import CheckedLesson
-from kcluster.tui.keys import Key
+from kcluster.tui.keys import KeyBinding
 from kcluster.tui.lesson_text import (
     DONE,
-    block,
     cluster_lines,
-    earlier_lines,
+    earlier_output_lines,
     end_lines,
     guess_lines,
     output_lines,
     step_lines,
+    text_block,
 )
 from kcluster.tui.list_page import ListPage
-from kcluster.tui.overview.event_panel import command, event_panel
-from kcluster.tui.page import Host
-from kcluster.tui.view import Done
-from kcluster.tui.widgets.dialog import confirm
-from kcluster.tui.widgets.lines import EMPTY, Line, Row, box, clean, cut, fit, left
+from kcluster.tui.overview.event_panel import command_event, event_panel
+from kcluster.tui.page import PageHost
+from kcluster.tui.view import UserAction
+from kcluster.tui.widgets.dialog import confirm_menu
+from kcluster.tui.widgets.lines import EMPTY, Line, Row, clean, draw_box, fit_line, left, shorten
 
 GROUPS_S: Final = 1.0
 """How often groups are described while a lesson is about them."""
@@ -62,14 +62,14 @@ LEARN: Final = 65
 PRINTED_MAX: Final = 100
 """The last lines of commands that can be shown."""
 
-DIGITS: Final = Key(
+DIGITS: Final = KeyBinding(
     "0,1,2,3,4,5,6,7,8,9", "digit", "0-9", "lesson",
     "in the list: type the number of a lesson, such as 12",
 )  # fmt: skip
 LESSON_KEYS: Final = (
-    Key("left", "before", "←", "", "go back in the open lesson"),
-    Key("right", "next", "→", "", "go on in it; a step that is not done is skipped"),
-    Key("d", "drop", "d", "", "end the open lesson and its commands"),
+    KeyBinding("left", "before", "←", "", "go back in the open lesson"),
+    KeyBinding("right", "next", "→", "", "go on in it; a step that is not done is skipped"),
+    KeyBinding("d", "drop", "d", "", "end the open lesson and its commands"),
 )
 
 
@@ -80,25 +80,28 @@ class Learn(ListPage[CheckedLesson]):
     directory: ClassVar[Path | None] = None
     """The directory of the lessons; by default that of kcluster in the user's language."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: PageHost) -> None:
         super().__init__(host)
-        self._file = progress.path_of()
-        self.course = Course(read_all(self.directory or shipped()), progress.load(self._file))
+        self._file = progress.progress_path()
+        self.course = LessonCourse(
+            read_lessons(self.directory or builtin_lessons_dir()),
+            progress.load_progress(self._file),
+        )
         self.cursor = self.course.next_lesson()
-        self._commands: Commands | None = None
-        self._earlier: list[Commands] = []
+        self._commands: CommandRunner | None = None
+        self._earlier: list[CommandRunner] = []
         """The commands of earlier lessons that may still be ending."""
-        self._printed: list[tuple[int, Printed]] = []
+        self._printed: list[tuple[int, CommandOutput]] = []
         """The last lines of commands, each with the number of the step that ran the command."""
-        self._typed: tuple[int, Done | None] = (0, None)
+        self._typed: tuple[int, UserAction | None] = (0, None)
         """The number that was typed in the list, and the key press of its last digit."""
         self._started: list[str] = []
         """The commands of this step as they were shown when x has started them."""
         self._preparing: list[str] = []
         """The commands that made the cluster ready for the lesson."""
-        self._preparing_notes: deque[Printed] = deque(maxlen=PRINTED_MAX)
+        self._preparing_notes: deque[CommandOutput] = deque(maxlen=PRINTED_MAX)
         """The last lines that those commands have printed on standard error."""
-        self._done: Done | None = self.view.done[-1] if self.view.done else None
+        self._done: UserAction | None = self.view.done[-1] if self.view.done else None
         """The last key that the course knows of."""
         self._is_listed = False
         """Whether the list of lessons is shown although one is open."""
@@ -110,7 +113,7 @@ class Learn(ListPage[CheckedLesson]):
         self._groups_due_s = 0.0
         """When groups are described next."""
         self.view.companion = self
-        host.at_end(self.close, self._kill_commands)
+        host.at_exit(self.close, self._kill_commands)
         if self.view.snapshot is not None:
             self.course.update(self.view.snapshot, (), 0)
 
@@ -119,26 +122,32 @@ class Learn(ListPage[CheckedLesson]):
     def title(self) -> str:
         return "lessons"
 
-    def foot(self, width: int, height: int) -> list[Line]:
+    def footer_lines(self, width: int, height: int) -> list[Line]:
         """Draw the question of the lesson under the cursor, or what it teaches if it is done."""
-        row = self.chosen()
+        row = self.selected_row()
         room = max(height - len(self.course.lessons) - 2, 1)  # If need be, the list scrolls.
         if row is None:
             return []
         brief = row.lesson.guess.question
         if row.name in self.course.progress.done:
             brief = row.lesson.learn
-        text = [*block(row.lesson.see, width - 2), EMPTY, *block(brief, width - 2, "title")]
+        text = [
+            *text_block(row.lesson.see, width - 2),
+            EMPTY,
+            *text_block(brief, width - 2, "title"),
+        ]
         if room > len(text) + 2:
             title = clean(row.lesson.title)
-            return box(title, text, width, len(text) + 2, self.view.symbols)
-        lines = [fit(line, width) for line in block(brief, width)]
-        return [*lines, *[fit(EMPTY, width)] * 2][: min(2, room)]
+            return draw_box(title, text, width, len(text) + 2, self.view.symbols)
+        lines = [fit_line(line, width) for line in text_block(brief, width)]
+        return [*lines, *[fit_line(EMPTY, width)] * 2][: min(2, room)]
 
-    def _shown(self, count: int) -> str:
+    def _title_suffix(self, count: int) -> str:
         done = sum(lesson.name in self.course.progress.done for lesson in self.course.lessons)
         is_all = count == len(self.course.lessons) <= self.room
-        return f"{done} of {count} done" if is_all else f"{super()._shown(count)}, {done} done"
+        return (
+            f"{done} of {count} done" if is_all else f"{super()._title_suffix(count)}, {done} done"
+        )
 
     def rows(self) -> Sequence[CheckedLesson]:
         return self.course.lessons
@@ -149,7 +158,7 @@ class Learn(ListPage[CheckedLesson]):
     def text_of(self, row: CheckedLesson) -> str:
         return row.lesson.title
 
-    def line(self, row: CheckedLesson, width: int) -> Line:
+    def row_line(self, row: CheckedLesson, width: int) -> Line:
         is_done = row.name in self.course.progress.done
         number = self.course.lessons.index(row) + 1
         line = Row().add(f"{DONE if is_done else '':<2}", "good").add(f"{number:>2}  ", "dim")
@@ -164,16 +173,16 @@ class Learn(ListPage[CheckedLesson]):
     # --- keys -----------------------------------------------------------------------------
 
     @property
-    def _lesson(self) -> OpenLesson | None:
+    def _visible_lesson(self) -> OpenLesson | None:
         """The open lesson, unless the list is shown."""
         return None if self._is_listed else self.course.open
 
-    def active_keys(self) -> Sequence[Key]:
+    def active_keys(self) -> Sequence[KeyBinding]:
         """In a lesson, digits select a broker as on all other pages."""
-        return self.keys if self._lesson is None else LESSON_KEYS
+        return self.keys if self._visible_lesson is None else LESSON_KEYS
 
     def move(self, by: int) -> None:
-        lesson = self._lesson
+        lesson = self._visible_lesson
         if lesson is None:
             super().move(by)
         elif not lesson.place:
@@ -181,15 +190,15 @@ class Learn(ListPage[CheckedLesson]):
 
     def enter(self) -> None:
         """Open the chosen lesson, or go on in the open one."""
-        self._take_keys()
-        lesson, row = self._lesson, self.chosen()
+        self._forward_key_presses()
+        lesson, row = self._visible_lesson, self.selected_row()
         if lesson is None:
             if self.course.open is not None and self.course.open.read is row:
                 self._is_listed = False
             elif row is not None and self.host.may_change():
-                self._after_asking(lambda: self._begin(row.name))
+                self._confirm_ending(lambda: self._begin_lesson(row.name))
         elif not lesson.place:
-            self.course.guess(self._choice + 1, time.monotonic_ns())
+            self.course.submit_guess(self._choice + 1, time.monotonic_ns())
         elif lesson.place < lesson.end and lesson.place not in lesson.noticed:
             self.view.show_note("this step is not done yet; → skips it")
         else:
@@ -215,13 +224,13 @@ class Learn(ListPage[CheckedLesson]):
             self.view.show_note("no lesson is open")
             return
 
-        def drop() -> None:
-            self._end()
+        def drop_lesson() -> None:
+            self._end_lesson()
             self.cursor = lesson.name
 
-        self._after_asking(drop)
+        self._confirm_ending(drop_lesson)
 
-    def _after_asking(self, do: Callable[[], object]) -> None:
+    def _confirm_ending(self, do: Callable[[], object]) -> None:
         """Call `do`, which ends the open lesson. If steps of it would be lost, ask first."""
         lesson = self.course.open
         if lesson is None or not lesson.noticed or lesson.is_complete:
@@ -230,41 +239,43 @@ class Learn(ListPage[CheckedLesson]):
         fact = (
             f"{len(lesson.noticed)} of {lesson.end - 1} steps done; next time it begins at step 1"
         )
-        self.host.ask(confirm(f"end the lesson {lesson.lesson.title}?", [fact], "yes, end it", do))
+        self.host.show_dialog(
+            confirm_menu(f"end the lesson {lesson.lesson.title}?", [fact], "yes, end it", do)
+        )
 
     def on_next(self) -> None:
-        self._take_keys()
-        lesson = self._lesson
+        self._forward_key_presses()
+        lesson = self._visible_lesson
         if lesson is None:
             return
         if lesson.place == lesson.end and self._part < 2:
             self._part += 1
             return
         self._part = 0
-        self.course.forward(time.monotonic_ns())
+        self.course.go_forward(time.monotonic_ns())
         if self.course.open is None:
-            self._end()
+            self._end_lesson()
 
     def on_before(self) -> None:
-        self._take_keys()
+        self._forward_key_presses()
         if self._part:
             self._part -= 1
-        elif self._lesson is not None:
-            self.course.back(time.monotonic_ns())
+        elif self._visible_lesson is not None:
+            self.course.go_back(time.monotonic_ns())
 
     def undo(self) -> bool:
         """Go back to the list. The lesson stays open, unless it is done and at its end."""
-        lesson = self._lesson
+        lesson = self._visible_lesson
         if lesson is None:
             return super().undo()
         if lesson.is_complete and lesson.place == lesson.end:
-            self._end()
+            self._end_lesson()
         else:
             self._is_listed, self.cursor = True, lesson.name
         return True
 
     def click(self, x: int, y: int) -> None:
-        if self._lesson is None:
+        if self._visible_lesson is None:
             super().click(x, y)
 
     def on_run(self) -> None:
@@ -276,41 +287,41 @@ class Learn(ListPage[CheckedLesson]):
         if time.monotonic() - self._noticed_s < READ_S:
             self.view.show_note("the step before is done; x runs the next one in a moment")
             return
-        shown = [commands.shown(line) for line in self.course.commands()]
-        if problem := self.course.start(commands.run, time.monotonic_ns()):
+        shown = [commands.to_shell_command(line) for line in self.course.commands()]
+        if problem := self.course.start_commands(commands.run, time.monotonic_ns()):
             self.view.show_note(problem)
             return
         self._started, running = shown, commands.running
         self._printed = [entry for entry in self._printed if entry[1].command in running]
         for line in shown:
-            self.view.add_event(command(self.view.next_seq(), line))
+            self.view.add_event(command_event(self.view.next_seq(), line))
 
     # --- the open lesson ------------------------------------------------------------------
 
-    def _begin(self, name: str) -> None:
+    def _begin_lesson(self, name: str) -> None:
         before = self._commands
         self._is_listed, self._choice, self._part, self._noticed = False, 0, 0, ""
         self._printed.clear()
         self._preparing_notes.clear()
-        commands = Commands(self.view.name)
+        commands = CommandRunner(self.view.name)
         self._earlier = [other for other in (*self._earlier, before) if other and other.is_busy]
         self._commands = commands
-        self._preparing = self.course.begin(name)
+        self._preparing = self.course.begin_lesson(name)
         if "start-broker --all" in self._preparing:
             self.view.show_note("brokers that were down are started for this lesson")
         commands.prepare(self._preparing, before)
-        self._store()
+        self._save_progress()
 
-    def _end(self) -> None:
+    def _end_lesson(self) -> None:
         """Close the lesson, end its commands, and show the list."""
-        self.course.leave()
+        self.course.leave_lesson()
         self.cursor = self.course.next_lesson()
         self._is_listed, self._part = False, 0
         if self._commands is not None:
-            self.host.work(self._commands.close, lambda _: None)
+            self.host.run_in_thread(self._commands.close, lambda _: None)
 
-    def _store(self) -> None:
-        problem = progress.save(self.course.progress, self._file)
+    def _save_progress(self) -> None:
+        problem = progress.save_progress(self.course.progress, self._file)
         if problem:
             self.view.show_note(problem, "warn")
 
@@ -320,20 +331,20 @@ class Learn(ListPage[CheckedLesson]):
         """Advance the open lesson by what has happened since the last update, whichever page is
         shown."""
         noticed = []
-        for news in self._commands.news() if self._commands is not None else ():
-            if isinstance(news, Printed):
+        for news in self._commands.take_events() if self._commands is not None else ():
+            if isinstance(news, CommandOutput):
                 self._show_line(news)
             elif news.exit_code and news.command in self._preparing and self.course.open:
                 self._show_not_ready(news)
-            noticed.append(self.course.happened(news, time.monotonic_ns()))
-        self._take_keys()
+            noticed.append(self.course.on_event(news, time.monotonic_ns()))
+        self._forward_key_presses()
         noticed.append(self.course.update(update.snapshot, update.events, time.monotonic_ns()))
-        self._show(noticed)
+        self._show_noticed(noticed)
         if self.course.needs_groups and time.monotonic() > self._groups_due_s:
             self._groups_due_s = time.monotonic() + GROUPS_MS / 1000
-            self.host.work(self._describe_groups, self._take_groups)
+            self.host.run_in_thread(self._describe_groups, self._apply_groups)
 
-    def _show_line(self, printed: Printed) -> None:
+    def _show_line(self, printed: CommandOutput) -> None:
         if printed.command not in self._preparing:
             lesson = self.course.open
             if lesson is not None and (step := lesson.step_of.get(printed.command)):
@@ -341,18 +352,18 @@ class Learn(ListPage[CheckedLesson]):
         elif printed.is_note:
             self._preparing_notes.append(printed)
 
-    def _show_not_ready(self, failed: Ended) -> None:
+    def _show_not_ready(self, failed: CommandExited) -> None:
         notes = (n.line.strip() for n in self._preparing_notes if n.command == failed.command)
         problem = "  ".join(notes) or f"{failed.command} has ended with {failed.exit_code}"
         self.view.show_note(f"the lesson is not ready: {problem}", "bad")
 
-    def _take_keys(self) -> None:
+    def _forward_key_presses(self) -> None:
         """Pass the keys that were pressed since the last call to the course. This is called before
         each move to another step, so that no key counts for a step that is asked later."""
         new = list(takewhile(lambda done: done is not self._done, reversed(self.view.done)))
         now_ns = time.monotonic_ns()
-        self._show([
-            self.course.happened(Did(press.action, press.page, press.about), now_ns)
+        self._show_noticed([
+            self.course.on_event(LearnerAction(press.action, press.page, press.about), now_ns)
             for press in reversed(new)
         ])  # fmt: skip
         self._done = new[0] if new else self._done
@@ -361,16 +372,16 @@ class Learn(ListPage[CheckedLesson]):
         with self.view.admin(GROUPS_MS) as admin:
             return admin.describe_groups()
 
-    def _take_groups(self, groups: list[Group]) -> None:
+    def _apply_groups(self, groups: list[Group]) -> None:
         self._groups_due_s = time.monotonic() + GROUPS_S
-        self._show([self.course.update_groups(groups, time.monotonic_ns())])
+        self._show_noticed([self.course.update_groups(groups, time.monotonic_ns())])
 
-    def _show(self, found: Sequence[Noticed | None]) -> None:
+    def _show_noticed(self, found: Sequence[StepCompleted | None]) -> None:
         for noticed in found:
             if noticed is not None:
                 self._noticed, self._noticed_s = noticed.text, time.monotonic()
                 if self.course.open is not None and self.course.open.is_complete:
-                    self._store()
+                    self._save_progress()
 
     def close(self) -> None:
         """Stop the commands of the lesson with only a short wait, because the TUI exits."""
@@ -388,16 +399,16 @@ class Learn(ListPage[CheckedLesson]):
         a step that was just completed."""
         if self.course.open is None:
             return []
-        task = self.course.task() or "go back to the lesson"
+        task = self.course.current_task() or "go back to the lesson"
         if is_x_taken and self.course.commands():
             task = f"(Press L before x.) {task}"
-        lines: list[Line] = [((" L ", "key"), (_one_line(task, width - 3), "title"))]
+        lines: list[Line] = [((" L ", "key"), (_fit_to_line(task, width - 3), "title"))]
         if self._noticed and time.monotonic() - self._noticed_s < SHOWN_S:
-            lines.insert(0, ((f" {DONE} ", "good"), (_one_line(self._noticed, width - 3), "")))
+            lines.insert(0, ((f" {DONE} ", "good"), (_fit_to_line(self._noticed, width - 3), "")))
         return lines
 
     def draw(self, width: int, height: int) -> list[Line]:
-        lesson = self._lesson
+        lesson = self._visible_lesson
         if lesson is None:
             return super().draw(width, height)
         inner, symbols = width - 2, self.view.symbols
@@ -410,7 +421,7 @@ class Learn(ListPage[CheckedLesson]):
         else:
             commands, shown = self._commands, self._started
             if commands is not None and not lesson.started:
-                shown = [commands.shown(line) for line in self.course.commands()]
+                shown = [commands.to_shell_command(line) for line in self.course.commands()]
             lines = step_lines(
                 self.course, shown, inner, symbols,
                 is_ready=commands is not None and commands.is_ready,
@@ -424,18 +435,18 @@ class Learn(ListPage[CheckedLesson]):
         if lesson.place == lesson.end and not self._part:
             # What the last step has printed is more important than the cluster.
             lines = self._with_output(lines, lesson.place, inner, height - 2)
-        below = self._below(width, height - len(lines) - 2)
+        below = self._cluster_panel(width, height - len(lines) - 2)
         height -= len(below)
         if lesson.step is not None:
             lines = self._with_output(lines, lesson.place, inner, height - 2)
-        return box(title, lines, width, height, symbols, hint=hint, is_active=True) + below
+        return draw_box(title, lines, width, height, symbols, hint=hint, is_active=True) + below
 
-    def _below(self, width: int, room: int) -> list[Line]:
+    def _cluster_panel(self, width: int, room: int) -> list[Line]:
         """Draw the part of the cluster that the lesson is about, and events, as far as they fit."""
         rows = cluster_lines(self.course, width - 2)
         if not rows or len(rows) + 2 > room:
             return []
-        panel = box("the cluster", rows, width, len(rows) + 2, self.view.symbols)
+        panel = draw_box("the cluster", rows, width, len(rows) + 2, self.view.symbols)
         spare = room - len(panel) - OUTPUT_LINES
         return panel + (
             event_panel(self.view, width, spare, is_active=False) if spare >= EVENTS_MIN else []
@@ -448,10 +459,10 @@ class Learn(ListPage[CheckedLesson]):
         earlier = [(step, out.line) for step, out in self._printed if step < place]
         current = [out.line for step, out in self._printed if step == place]
         below = output_lines(current, width, room // 2 if earlier else room)
-        above = earlier_lines(earlier, width, room - len(below))
+        above = earlier_output_lines(earlier, width, room - len(below))
         gap = [EMPTY] if above and len(above) + len(below) < room else []
         return [*above, *gap, *lines, *below]
 
 
-def _one_line(text: str, width: int) -> str:
-    return cut(clean(" ".join(text.split())), width)
+def _fit_to_line(text: str, width: int) -> str:
+    return shorten(clean(" ".join(text.split())), width)

@@ -11,12 +11,12 @@ from rich.cells import chop_cells
 
 from kcluster.core import traces
 from kcluster.processes.datadir.workdir import process_name
-from kcluster.processes.supervisor.event_texts import describe
+from kcluster.processes.supervisor.event_texts import describe_trace
 from kcluster.supervisor_client.find import locate
-from kcluster.tui.page import Host
+from kcluster.tui.page import PageHost
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import Line, clean, labelled
+from kcluster.tui.widgets.lines import Line, clean, labelled_lines
 
 LOG_BYTES = 128 << 10
 """The page shows this many bytes from the end of the file."""
@@ -25,12 +25,12 @@ _TRACE = re.compile(r"(\d{13}) (([A-Z]\w+)\(.*\))")
 """A server writes the time and the `repr` of each trace, because that needs no further imports."""
 
 
-class Log(ScrollPage):
+class LogPage(ScrollPage):
     name = "Log"
     is_tail = True
     every_s = 1.0
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: PageHost) -> None:
         super().__init__(host)
         self._lines: list[str] = []
         self._rows: list[Line] = []
@@ -45,23 +45,25 @@ class Log(ScrollPage):
             end = file.seek(0, 2)
             file.seek(max(0, end - LOG_BYTES))
             lines = file.read(LOG_BYTES).decode("utf-8", "replace").splitlines()
-        return [in_words(line) for line in (lines[1:] if end > LOG_BYTES else lines)]
+        return [format_log_line(line) for line in (lines[1:] if end > LOG_BYTES else lines)]
 
-    def fetched(self, found: list[str]) -> None:
+    def apply_fetched(self, found: list[str]) -> None:
         if found != self._lines:
             self._lines, self._rows_of = found, (0, 0)
 
-    def text(self, width: int) -> list[Line]:
+    def content_lines(self, width: int) -> list[Line]:
         if self._rows_of != (len(self._lines), width):
             self._rows_of = (len(self._lines), width)
             self._rows = [
-                row for text in self._lines for row in _rows(clean(text.expandtabs(4)), width)
+                row
+                for text in self._lines
+                for row in _wrap_log_line(clean(text.expandtabs(4)), width)
             ]
         return self._rows
 
 
 @functools.lru_cache(maxsize=LOG_BYTES // 32)
-def in_words(line: str) -> str:
+def format_log_line(line: str) -> str:
     """Return a line of a log file with its trace as a sentence, as `kcluster events` has it. A
     trace that is no event gets its name and fields in words. Other lines stay as they are."""
     if not (match := _TRACE.fullmatch(line)) or not hasattr(traces, match[3]):
@@ -73,7 +75,7 @@ def in_words(line: str) -> str:
         return line
     described = None
     with contextlib.suppress(TypeError):  # An earlier release has written other fields.
-        described = describe(getattr(traces, match[3])(**fields))
+        described = describe_trace(getattr(traces, match[3])(**fields))
     subject = ""
     if topic := fields.pop("topic", ""):
         partition = fields.pop("partition", -1)
@@ -85,11 +87,11 @@ def in_words(line: str) -> str:
     return f"{match[1]} {subject}{', '.join([name, *values])}"
 
 
-def _rows(text: str, width: int) -> list[Line]:
+def _wrap_log_line(text: str, width: int) -> list[Line]:
     """Wrap one line of a log file into rows. The wall clock time in ms at its
     beginning is shown as a time of day."""
     at_ms, blank, rest = text.partition(" ")
     if not blank or len(at_ms) != 13 or not at_ms.isdecimal():
         at_ms, rest = "", text
     clock = f" {figures.clock(int(at_ms))} " if at_ms else " "
-    return labelled((clock, "dim"), chop_cells(rest, max(width - len(clock), 20)) or [""])
+    return labelled_lines((clock, "dim"), chop_cells(rest, max(width - len(clock), 20)) or [""])

@@ -6,21 +6,21 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.tui import keys
-from kcluster.tui.keys import Key
-from kcluster.tui.page import Host
+from kcluster.tui.keys import KeyBinding
+from kcluster.tui.page import PageHost
 from kcluster.tui.records.list import COPY, DENIED, FORMAT, RecordList
 from kcluster.tui.records.matches import RecordMatches
-from kcluster.tui.records.reading import EXCERPT_BYTES, Part, Seen
+from kcluster.tui.records.reading import EXCERPT_BYTES, FetchedRange, RecordRow
 from kcluster.tui.records.text import BYTES, TEXT
-from kcluster.tui.records.window import CLOSE, LATEST_MS, ROWS_MAX, Read
+from kcluster.tui.records.window import CLOSE, LATEST_MS, ROWS_MAX, PlannedRead
 from kcluster.tui.widgets.dialog import Prompt
 from kcluster.tui.widgets.lines import Line, Row, clean, width_of
-from kcluster.wire.records.search import Search
+from kcluster.wire.records.search import RecordSearch
 
 SEARCH = keys.FILTER._replace(brief="search", text="search all records for some words")
-RESUME = Key("right", "go_on", "→", "go on", "continue a search that was stopped")
+RESUME = KeyBinding("right", "go_on", "→", "go on", "continue a search that was stopped")
 
 
 def search_prompt(text: str, search: Callable[[str], object]) -> Prompt:
@@ -30,13 +30,18 @@ def search_prompt(text: str, search: Callable[[str], object]) -> Prompt:
     return Prompt("search", hint, text=text, done=lambda text: text.split() and search(text))
 
 
-class Matches(RecordList):
+class SearchResultsPage(RecordList):
     name = "Matches"
     keys = (SEARCH, RESUME, FORMAT, COPY)
     hint = "enter: show in its partition"
 
     def __init__(
-        self, host: Host, topic: str, partition: int | None, text: str, show: Callable[[Seen], None]
+        self,
+        host: PageHost,
+        topic: str,
+        partition: int | None,
+        text: str,
+        show: Callable[[RecordRow], None],
     ) -> None:
         """Start a search for `text`. `show` opens a match among its neighbouring records."""
         super().__init__(host, topic, partition)
@@ -46,75 +51,81 @@ class Matches(RecordList):
     def _search_for(self, text: str) -> None:
         self._words = text.split()
         self._marked = re.compile(f"({'|'.join(map(re.escape, self._words))})", re.IGNORECASE)
-        self._begin()
+        self._start_reading()
 
     # --- data -----------------------------------------------------------------------------
 
-    def _begin(self) -> None:
+    def _start_reading(self) -> None:
         self._decoder = self._decode.for_search() if self._decode else None
-        self._search = Search(self._words, ignores_case=True, decode=self._decoder)
+        self._search = RecordSearch(self._words, ignores_case=True, decode=self._decoder)
         self._matches = RecordMatches()
-        self._asked: Read | None = None
+        self._asked: PlannedRead | None = None
         """The last read that was planned for these matches."""
         self._next = self.cursor = None
         self._is_stopped = False
 
-    def _took_logs(self) -> None:
+    def _on_logs_updated(self) -> None:
         self._matches.update(self._logs)
 
-    def _next_read(self) -> Read | None:
+    def _next_read(self) -> PlannedRead | None:
         if self._is_stopped:
             return None
         matches = self._matches
-        place = self._place(matches.rows)
+        place = self._cursor_index(matches.rows)
         if len(matches.rows) - place < CLOSE:
-            matches.pass_over()
-            self._first = max(0, self._first - place + self._place(matches.rows))
+            matches.drop_newest()
+            self._first = max(0, self._first - place + self._cursor_index(matches.rows))
         # New matches must not push the row under the cursor out of the list.
         self._asked = matches.next_read(follows=place == 0 or len(matches.rows) < ROWS_MAX // 2)
         return self._asked
 
-    def _took(self, read: Read, parts: Sequence[Part]) -> bool:
+    def _apply_read(self, read: PlannedRead, parts: Sequence[FetchedRange]) -> bool:
         if read is self._asked and not self._is_stopped:
-            self._matches.took(read, parts)
+            self._matches.apply_read(read, parts)
         return True
 
-    def failed(self, problem: str) -> None:
-        super().failed(problem)
+    def show_fetch_error(self, problem: str) -> None:
+        super().show_fetch_error(problem)
         self._matches.slow_down()
 
     # --- lines ----------------------------------------------------------------------------
 
-    def rows(self) -> Sequence[Seen]:
+    def rows(self) -> Sequence[RecordRow]:
         return self._matches.rows
 
     def title(self) -> str:
         where = self._topic if self._partition is None else f"{self._topic}-{self._partition}"
         return clean(f"search for {' '.join(self._words)} in {where}")
 
-    def _shown(self, count: int) -> str:
-        is_complete = self._matches.back_to_ms() is None and not self._missing()
+    def _title_suffix(self, count: int) -> str:
+        is_complete = (
+            self._matches.searched_back_to_ms() is None and not self._unreported_partitions()
+        )
         self.nothing = "no record has these words" if is_complete else "no match so far"
         if self._decoder and self._decoder.is_incomplete:
             self.nothing = "no match in the records that could be decoded; / searches again"
         if passed := self._matches.passed:
             return f"matches {passed + 1:,}-{passed + count:,}, home: newest"
-        return counted(count, "match")
+        return pluralize(count, "match")
 
-    def _missing(self) -> list[int]:
+    def _unreported_partitions(self) -> list[int]:
         """Return the partitions whose leaders have not reported their offsets since the search
         began."""
         return [index for index in self._indexes if index not in self._matches.partitions]
 
-    def foot(self, width: int, height: int) -> list[Line]:
+    def footer_lines(self, width: int, height: int) -> list[Line]:
         """Draw the progress and the status of the search."""
-        done, total = self._matches.offsets()
-        searched = f"all {counted(total, 'offset')}"
-        if (back_ms := self._matches.back_to_ms()) is not None or done < total or self._missing():
-            searched = f"{100 * done // max(1, total)}% of {counted(total, 'offset')}"
+        done, total = self._matches.offset_counts()
+        searched = f"all {pluralize(total, 'offset')}"
+        if (
+            (back_ms := self._matches.searched_back_to_ms()) is not None
+            or done < total
+            or self._unreported_partitions()
+        ):
+            searched = f"{100 * done // max(1, total)}% of {pluralize(total, 'offset')}"
         if back_ms is not None and 0 <= back_ms < LATEST_MS:
-            searched += f", back to {self._time(back_ms, 0)}"
-        row, (state, style) = Row().add(f" searched {searched}; "), self._state()
+            searched += f", back to {self._time_text(back_ms, 0)}"
+        row, (state, style) = Row().add(f" searched {searched}; "), self._search_status()
         rows = [row]
         if row.width + len(state) > width:
             rows.append(Row().add(f" {state}", style))
@@ -125,7 +136,7 @@ class Matches(RecordList):
             rows.append(Row().add(f" some records were searched only as stored: {why}", "warn"))
         return [part.line(width) for part in rows]
 
-    def _state(self) -> tuple[str, str]:
+    def _search_status(self) -> tuple[str, str]:
         """What the search does, and the style for it."""
         unfinished = self._matches.unfinished()
         if not self._indexes:
@@ -139,13 +150,13 @@ class Matches(RecordList):
         for index, scan in unfinished.items():
             why = scan.error.name if scan.error else "no leader"
             return f"waits for partition {index}: {why}", "warn"
-        if missing := self._missing():
+        if missing := self._unreported_partitions():
             return f"waits for partition {missing[0]}: no leader", "warn"
-        if self._matches.back_to_ms() is not None:
+        if self._matches.searched_back_to_ms() is not None:
             return "scroll down for older matches", "dim"
         return "esc goes back" if self._matches.passed else "new records are searched, too", "dim"
 
-    def _value(self, row: Seen, room: int) -> str:
+    def _value_text(self, row: RecordRow, room: int) -> str:
         """Return the beginning of the value, or the part with the match if the beginning does not
         include it."""
         before, rest = (re.sub(r"\s", " ", part.decode(errors="replace")) for part in row.excerpt)
@@ -153,16 +164,16 @@ class Matches(RecordList):
         is_visible = width_of(before + max(self._words, key=len)) < room
         is_stored = self._format == BYTES or (self._format == TEXT and "value" in row.decoded)
         if is_stored or (is_visible and len(row.excerpt[0]) < EXCERPT_BYTES):
-            return super()._value(row, room)
+            return super()._value_text(row, room)
         kept = max(1, room // 4, room - 1 - width_of(rest))
         before = before[-kept:]
         while width_of(before) > kept:
             before = before[1:]
         return f"…{before}{rest}"
 
-    def line(self, row: Seen, width: int) -> Line:
+    def row_line(self, row: RecordRow, width: int) -> Line:
         """The row, with the words marked in its key, headers and value."""
-        line = super().line(row, width)
+        line = super().row_line(row, width)
         place, contents = line[:3], line[3:]
         return place + tuple(
             (piece, "reverse" if number % 2 else style)
@@ -173,20 +184,20 @@ class Matches(RecordList):
 
     # --- keys -----------------------------------------------------------------------------
 
-    def active_keys(self) -> Sequence[Key]:
+    def active_keys(self) -> Sequence[KeyBinding]:
         return [key for key in self.keys if key is not RESUME or self._is_stopped]
 
     def move(self, by: int) -> None:
         """Move the cursor. Home goes to the newest match, even if the search has to restart for
         that."""
         if by <= -ROWS_MAX and self._matches.passed:
-            self._begin()
+            self._start_reading()
             self.update()
             return
         super().move(by)
-        if self._place(self.rows()) == 0:
+        if self._cursor_index(self.rows()) == 0:
             self.cursor = None  # It stays on the newest match.
-        self._plan()
+        self._schedule_read()
 
     def click(self, x: int, y: int) -> None:
         """Open the clicked match at once."""
@@ -196,7 +207,7 @@ class Matches(RecordList):
             self.enter()
 
     def enter(self) -> None:
-        if (seen := self.chosen()) is not None:
+        if (seen := self.selected_row()) is not None:
             self._show(seen)
 
     def undo(self) -> bool:
@@ -208,11 +219,11 @@ class Matches(RecordList):
 
     def on_go_on(self) -> None:
         self._is_stopped = False
-        self._plan()
+        self._schedule_read()
 
     def on_filter(self) -> None:
         def search(text: str) -> None:
             self._search_for(text)
             self.update()
 
-        self.host.ask(search_prompt(" ".join(self._words), search))
+        self.host.show_dialog(search_prompt(" ".join(self._words), search))

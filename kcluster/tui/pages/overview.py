@@ -6,19 +6,19 @@ from typing import NamedTuple
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tools.chaos.load.published import PublishedLoad, loads_of
+from kcluster.tools.chaos.load.published import PublishedLoad, list_loads
 from kcluster.tui import keys
-from kcluster.tui.keys import Key
+from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview import brokers, panels
 from kcluster.tui.overview.event_panel import event_panel
-from kcluster.tui.overview.matrix import matrix, row_at, shown_rows
+from kcluster.tui.overview.matrix import draw_matrix, row_at, shown_rows
 from kcluster.tui.overview.partition_rows import PartitionRows
-from kcluster.tui.page import Host, Page
+from kcluster.tui.page import Page, PageHost
 from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.faults import OutageEvents, outage_line
-from kcluster.tui.view import View, next_of
+from kcluster.tui.view import View, next_in_cycle
 from kcluster.tui.widgets.dialog import filter_prompt
-from kcluster.tui.widgets.lines import Line, Row, box
+from kcluster.tui.widgets.lines import Line, Row, draw_box
 
 EVENTS_MORE = 6
 
@@ -30,7 +30,7 @@ WIDE = 100
 """Screens of this width have room for the time of the newest outage, and the key for others."""
 
 
-class Heights(NamedTuple):
+class PanelHeights(NamedTuple):
     """The number of lines of each part, from top to bottom; 0 for a part that is not shown."""
 
     has_cards: bool
@@ -47,7 +47,7 @@ class Heights(NamedTuple):
     """The height of the lines that say what an external cluster did not provide."""
 
 
-def divide(view: View, width: int, height: int) -> Heights:
+def panel_heights(view: View, width: int, height: int) -> PanelHeights:
     """Divide the height of the page among the panels of the Overview."""
     screen = height + FRAME
     count, partitions = len(view.brokers), len(view.partitions)
@@ -72,7 +72,7 @@ def divide(view: View, width: int, height: int) -> Heights:
         # Lines that the partitions do not need go to the events.
         spare = max(0, min(EVENTS_MORE, body - partitions - 4))
         events, body = events + spare, body - spare
-    return Heights(has_cards, has_row, coordinator, tall, body, outage, events, load, unknown)
+    return PanelHeights(has_cards, has_row, coordinator, tall, body, outage, events, load, unknown)
 
 
 def _newest_outage(view: View, width: int, *, is_active: bool) -> Line:
@@ -81,7 +81,7 @@ def _newest_outage(view: View, width: int, *, is_active: bool) -> Line:
     if width < WIDE:
         return row.extend(outage_line(view, newest, width - 2, has_time=False)).line(width)
     row.extend(outage_line(view, newest, width - 11))
-    return row.gap(width - 10).add("F", "key").add(" faults ", "dim").line(width)
+    return row.pad_to(width - 10).add("F", "key").add(" faults ", "dim").line(width)
 
 
 def _load_title(view: View) -> str:
@@ -95,64 +95,64 @@ class Overview(Page):
     name = "Overview"
     keys = (
         keys.FILTER._replace(brief=""),
-        Key("o", "order", "o", "", "order partitions by lag, name or size"),
-        Key("tab,shift+tab", "panel", "tab", "",
+        KeyBinding("o", "order", "o", "", "order partitions by lag, name or size"),
+        KeyBinding("tab,shift+tab", "panel", "tab", "",
             "switch between partitions, the newest outage, and events", only="local"),
-        Key("tab,shift+tab", "panel", "tab", "", "switch between partitions and events",
+        KeyBinding("tab,shift+tab", "panel", "tab", "", "switch between partitions and events",
             only="external"),
     )  # fmt: skip
     has_brokers = True
     every_s = 1.0
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: PageHost) -> None:
         super().__init__(host)
         self.partitions = PartitionRows(self.view)
         self.panel = "partitions"
         """The panel in which the arrows and Enter work: partitions, outage (the newest one) or
         events."""
-        self._room = Heights(False, False, 0, 0, 0, 0, 0, 0)
+        self._room = PanelHeights(False, False, 0, 0, 0, 0, 0, 0)
         self._width = 0
         if self.view.is_external:
             self.every_s = 0.0  # The page fetches only loads, which need a local cluster.
 
     def draw(self, width: int, height: int) -> list[Line]:
         view = self.view
-        room = self._room = divide(view, width, height)
+        room = self._room = panel_heights(view, width, height)
         self._width = width
         self.room = max(1, room.partitions - 4)
         lines: list[Line] = []
         if room.coordinator:
-            lines.append(panels.coordinator(view, width))
+            lines.append(panels.coordinator_line(view, width))
         if room.has_cards:
-            lines += brokers.cards(view, width)
+            lines += brokers.draw_cards(view, width)
         else:
-            lines += brokers.table(
+            lines += brokers.draw_table(
                 view, width, room.brokers, with_coordinator=room.has_coordinator_row
             )
         is_active = self.panel == "partitions"
-        lines += matrix(view, self.partitions, width, room.partitions, is_active=is_active)
+        lines += draw_matrix(view, self.partitions, width, room.partitions, is_active=is_active)
         if room.outage:
             lines.append(_newest_outage(view, width, is_active=self.panel == "outage"))
         if room.events:
             lines += event_panel(view, width, room.events, is_active=self.panel == "events")
         if room.load == 3:
             hint = "g stop" if view.load.is_on else "g start"
-            load = [panels.load(view, view.shown_load, width - 2)]
-            lines += box(_load_title(view), load, width, 3, view.symbols, hint=hint)
+            load = [panels.load_line(view, view.shown_load, width - 2)]
+            lines += draw_box(_load_title(view), load, width, 3, view.symbols, hint=hint)
         elif room.load:
-            figures = panels.load(view, view.shown_load, width - 6)
+            figures = panels.load_line(view, view.shown_load, width - 6)
             lines.append(((" load ", "label"), *figures))
-        return lines + panels.unknown(view, width, room.unknown)
+        return lines + panels.unknown_lines(view, width, room.unknown)
 
-    def watched(self) -> list[tuple[str, int]]:
+    def watched_partitions(self) -> list[tuple[str, int]]:
         return [(p.topic, p.partition) for p in shown_rows(self.partitions, self._room.partitions)]
 
     # --- loads of other terminals ---------------------------------------------------------
 
     def fetch(self) -> list[PublishedLoad]:
-        return loads_of(self.view.name)
+        return list_loads(self.view.name)
 
-    def fetched(self, found: list[PublishedLoad]) -> None:
+    def apply_fetched(self, found: list[PublishedLoad]) -> None:
         self.view.other_loads.update(found)
 
     # --- keys -----------------------------------------------------------------------------
@@ -161,12 +161,12 @@ class Overview(Page):
         if self.panel == "partitions":
             self.partitions.move(by)
         else:
-            self.host.go(Events)
+            self.host.switch_to(Events)
 
     def enter(self) -> None:
-        partition = self.partitions.chosen()
+        partition = self.partitions.selected_row()
         if self.panel == "events":
-            self.host.go(Events)
+            self.host.switch_to(Events)
         elif self.panel == "outage":
             self.host.open(OutageEvents(self.host, self.view.outages.found[-1]))
         elif partition is not None:
@@ -177,19 +177,21 @@ class Overview(Page):
         return had
 
     def partition(self) -> PartitionStatus | None:
-        return self.partitions.chosen()
+        return self.partitions.selected_row()
 
     def on_filter(self) -> None:
-        def change(text: str) -> None:
+        def set_filter(text: str) -> None:
             self.partitions.filter = text
 
-        self.host.ask(filter_prompt(self.partitions.filter, change))
+        self.host.show_dialog(filter_prompt(self.partitions.filter, set_filter))
 
     def on_order(self) -> None:
         self.partitions.reorder()
 
     def on_panel(self) -> None:
-        self.panel = next_of(["partitions", *["outage"] * self._room.outage, "events"], self.panel)
+        self.panel = next_in_cycle(
+            ["partitions", *["outage"] * self._room.outage, "events"], self.panel
+        )
 
     def click(self, x: int, y: int) -> None:
         """Select a broker or a partition. A click on the chosen partition goes into it."""

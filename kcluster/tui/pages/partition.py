@@ -9,20 +9,20 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.command_hints import typed
+from kcluster.basics.command_hints import rewrite_commands
 from kcluster.basics.model import TopicPartition
-from kcluster.observe.causes import History
-from kcluster.observe.held_back_texts import command, held_back_text
+from kcluster.observe.causes import PartitionHistory
+from kcluster.observe.held_back_texts import describe_command_hint, held_back_text
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
-from kcluster.tui.keys import Key
+from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview.event_panel import STYLES
-from kcluster.tui.page import Host, Page
+from kcluster.tui.page import Page, PageHost
 from kcluster.tui.partitions.files import PartitionData, PartitionFiles
 from kcluster.tui.partitions.picture import ROLES, partition_picture, unequal_records
-from kcluster.tui.partitions.why import change_rows, leader_text, wrapped
+from kcluster.tui.partitions.why import change_rows, leader_text, wrap_lines
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import EMPTY, Line, clean, labelled
+from kcluster.tui.widgets.lines import EMPTY, Line, clean, labelled_lines
 
 STEADY_MS: Final = 10_000
 """The picture keeps the scale that it needed at some time in this period."""
@@ -32,12 +32,14 @@ BESIDE_PICTURE: Final = 5
 """The lines of the page that the picture leaves for its frame and for other text."""
 
 
-class Partition(ScrollPage):
+class PartitionPage(ScrollPage):
     name = "Partition"
-    keys = (Key("tab", "records", "tab", "records", "show the records of the partition"),)
+    keys = (KeyBinding("tab", "records", "tab", "records", "show the records of the partition"),)
     every_s = 1.0
 
-    def __init__(self, host: Host, topic: str, partition: int, records: Page | None = None) -> None:
+    def __init__(
+        self, host: PageHost, topic: str, partition: int, records: Page | None = None
+    ) -> None:
         """`records` is the page with the partition's records, if this page was opened from
         there."""
         super().__init__(host)
@@ -47,7 +49,7 @@ class Partition(ScrollPage):
         self._found = PartitionData()
         self._scales: deque[tuple[int, int]] = deque()
         """(time, number of records that the picture has to show), the numbers falling."""
-        self._changes: tuple[History | None, int, list[Line]] | None = None
+        self._changes: tuple[PartitionHistory | None, int, list[Line]] | None = None
         """The rows of the changes, with the history and the width that they were made for."""
         self._height = 0
         """The number of lines of the page."""
@@ -60,7 +62,7 @@ class Partition(ScrollPage):
     def partition(self) -> PartitionStatus | None:
         return self.view.partition(*self._tp)
 
-    def watched(self) -> list[tuple[str, int]]:
+    def watched_partitions(self) -> list[tuple[str, int]]:
         """Return all partitions of the topic, because the user can move on to the others from the
         page of records."""
         of_topic = (p for p in self.view.partitions if p.topic == self._tp.topic)
@@ -70,9 +72,9 @@ class Partition(ScrollPage):
         snapshot, partition = self.view.snapshot, self.partition()
         if snapshot is None or partition is None:
             return PartitionData()
-        return self._files.find(snapshot, partition, list(self.view.recent_events))
+        return self._files.read_data(snapshot, partition, list(self.view.recent_events))
 
-    def fetched(self, found: PartitionData) -> None:
+    def apply_fetched(self, found: PartitionData) -> None:
         if not self.view.is_frozen or self._found.history is None:
             self._found = found
 
@@ -88,7 +90,7 @@ class Partition(ScrollPage):
         self._height = height
         return super().draw(width, height)
 
-    def text(self, width: int) -> list[Line]:
+    def content_lines(self, width: int) -> list[Line]:
         partition, found = self.partition(), self._found
         if partition is None:
             return [((f" {self.title()} was deleted", "warn"),)]
@@ -101,13 +103,13 @@ class Partition(ScrollPage):
         style = "bad" if partition.is_offline else "title"
         lines: list[Line] = [
             ((f" {text}", style),)
-            for text in wrapped(leader_text(partition, found.history), width - 1)
+            for text in wrap_lines(leader_text(partition, found.history), width - 1)
         ]
-        lines += self._held_back(partition, width)
-        lines += self._picture(partition, width)
-        lines += [EMPTY, _state(partition), *self._change_rows(width)]
+        lines += self._open_transaction_lines(partition, width)
+        lines += self._log_diagram(partition, width)
+        lines += [EMPTY, _changes_heading(partition), *self._change_rows(width)]
         for replica in replicas:
-            lines += self._segments(replica)
+            lines += self._segment_lines(replica)
         return lines
 
     def _change_rows(self, width: int) -> list[Line]:
@@ -126,14 +128,14 @@ class Partition(ScrollPage):
         for event in reversed(self.view.recent_events):
             if event.topic == self._tp.topic and event.partition in (-1, self._tp.partition):
                 at = f" {figures.clock(event.at_ms, with_ms=False)}  "
-                texts = wrapped(clean(event.text), width - len(at))
-                rows += labelled((at, "dim"), texts, STYLES.get(event.type, ""))
+                texts = wrap_lines(clean(event.text), width - len(at))
+                rows += labelled_lines((at, "dim"), texts, STYLES.get(event.type, ""))
         return rows or [((" none since this TUI was opened", "dim"),)]
 
-    def _picture(self, partition: PartitionStatus, width: int) -> list[Line]:
+    def _log_diagram(self, partition: PartitionStatus, width: int) -> list[Line]:
         assert self.view.snapshot is not None
         symbols, logs = self.view.symbols, self._found.logs
-        records = self._steady(
+        records = self._steady_scale(
             unequal_records(partition, width, symbols, logs), self.view.snapshot.at_ms
         )
         states = {broker.id: broker.state for broker in self.view.snapshot.brokers}
@@ -142,7 +144,7 @@ class Partition(ScrollPage):
             newest=records, has_segments=self.view.snapshot.external is None,
         )  # fmt: skip
 
-    def _steady(self, records: int, now_ms: int) -> int:
+    def _steady_scale(self, records: int, now_ms: int) -> int:
         """Return the largest value of `records` in the last seconds, so that the scale of the
         diagram changes rarely."""
         scales = self._scales
@@ -153,16 +155,19 @@ class Partition(ScrollPage):
             scales.popleft()
         return scales[0][1]
 
-    def _held_back(self, partition: PartitionStatus, width: int) -> list[Line]:
+    def _open_transaction_lines(self, partition: PartitionStatus, width: int) -> list[Line]:
         """Draw the lines about the open transaction that blocks consumers, if there is one."""
         held, name = partition.held_back, str(self._tp)
         if held is None or self.view.snapshot is None:
             return []
         text = held_back_text(held, name, self.view.snapshot.at_ms)
-        texts = [*wrapped(clean(text), width - 1), clean(f"try: {typed(command(held, name))}")]
+        texts = [
+            *wrap_lines(clean(text), width - 1),
+            clean(f"try: {rewrite_commands(describe_command_hint(held, name))}"),
+        ]
         return [((f" {text}", "warn"),) for text in texts]
 
-    def _segments(self, replica: ReplicaStatus) -> list[Line]:
+    def _segment_lines(self, replica: ReplicaStatus) -> list[Line]:
         files = self._found.files.get(replica.broker)
         if files is None:
             return []
@@ -172,11 +177,11 @@ class Partition(ScrollPage):
         return [EMPTY, (*head, *problem), *files]
 
 
-def _state(partition: PartitionStatus) -> Line:
-    def ids(brokers: Sequence[int]) -> str:
+def _changes_heading(partition: PartitionStatus) -> Line:
+    def format_ids(brokers: Sequence[int]) -> str:
         return ", ".join(map(str, brokers)) or "none"
 
     text = f"   epoch {partition.leader_epoch}" if partition.leader_epoch >= 0 else ""
-    text += f"   ISR {ids(partition.isr)}"
-    missing = f"   ELR {ids(partition.elr)}" if partition.elr else ""
+    text += f"   ISR {format_ids(partition.isr)}"
+    missing = f"   ELR {format_ids(partition.elr)}" if partition.elr else ""
     return ((" CHANGES", "title"), (text, ""), (missing, "warn"))

@@ -5,21 +5,28 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from kcluster.basics.command_hints import typed
+from kcluster.basics.command_hints import rewrite_commands
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.places import ConsumerRecord
-from kcluster.observe.files.record_json import json_line
+from kcluster.observe.files.record_json import format_json_line
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tui.keys import Key
-from kcluster.tui.page import Host
-from kcluster.tui.records.reading import MARKER, Decode, Range, Seen, marker_text, read_ranges
-from kcluster.tui.records.text import FORMAT_NAMES, FORMATS, TEXT, in_lines, key_and_value
+from kcluster.tui.keys import KeyBinding
+from kcluster.tui.page import PageHost
+from kcluster.tui.records.reading import (
+    MARKER,
+    Decode,
+    FetchRange,
+    RecordRow,
+    marker_text,
+    read_ranges,
+)
+from kcluster.tui.records.text import FORMAT_NAMES, FORMATS, TEXT, format_lines, key_and_value
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import EMPTY, Line, clean
 
 if TYPE_CHECKING:
-    from kcluster.tui.records.decoding import Decoding
+    from kcluster.tui.records.decoding import SchemaDecoding
 
 READ_MS: Final = 10_000
 
@@ -40,17 +47,22 @@ STATES: Final = {
 }
 
 
-class Record(ScrollPage):
+class RecordPage(ScrollPage):
     name = "Record"
     keys = (
-        Key("right", "step(1)", "← →", "record", "show the previous or the next record"),
-        Key("left", "step(-1)", "", "", ""),
-        Key("f", "format", "f", "format", "show contents as text, JSON or bytes"),
-        Key("y", "copy", "y", "copy", "copy the record as JSON to the clipboard"),
+        KeyBinding("right", "step(1)", "← →", "record", "show the previous or the next record"),
+        KeyBinding("left", "step(-1)", "", "", ""),
+        KeyBinding("f", "format", "f", "format", "show contents as text, JSON or bytes"),
+        KeyBinding("y", "copy", "y", "copy", "copy the record as JSON to the clipboard"),
     )
 
     def __init__(
-        self, host: Host, topic: str, seen: Seen, form: str, step: Callable[[int], Seen | None]
+        self,
+        host: PageHost,
+        topic: str,
+        seen: RecordRow,
+        form: str,
+        step: Callable[[int], RecordRow | None],
     ) -> None:
         """Show the record `seen`. `step(n)` returns the record that is n rows below it in the
         list."""
@@ -58,23 +70,23 @@ class Record(ScrollPage):
         self._topic = topic
         self._step = step
         self._format = form
-        self._decode = decoding(host)
+        self._decode = make_decoder(host)
         self._rows: list[Line] = []
         self._width = 0
-        self._show(seen)
+        self._show_record(seen)
 
-    def _show(self, seen: Seen) -> None:
+    def _show_record(self, seen: RecordRow) -> None:
         self._seen, self._width, self._first = seen, 0, 0
         if seen.is_cut or seen.problem:
-            fetch_whole(self.host, self._topic, seen, self._decode, self._take)
+            fetch_full_record(self.host, self._topic, seen, self._decode, self._apply_full_record)
 
-    def _take(self, whole: Seen) -> None:
+    def _apply_full_record(self, whole: RecordRow) -> None:
         if whole.offset == self._seen.offset and whole.partition == self._seen.partition:
             self._seen, self._width = whole, 0
 
     def on_step(self, by: int) -> None:
         if (seen := self._step(by)) is not None:
-            self._show(seen)
+            self._show_record(seen)
 
     def title(self) -> str:
         return f"{clean(self._topic)}-{self._seen.partition}, offset {self._seen.offset}"
@@ -82,36 +94,40 @@ class Record(ScrollPage):
     def partition(self) -> PartitionStatus | None:
         return self.view.partition(self._topic, self._seen.partition)
 
-    def text(self, width: int) -> list[Line]:
+    def content_lines(self, width: int) -> list[Line]:
         if width != self._width:
-            self._width, self._rows = width, list(self._text(width))
+            self._width, self._rows = width, list(self._record_lines(width))
         return self._rows
 
-    def _text(self, width: int) -> Iterator[Line]:
+    def _record_lines(self, width: int) -> Iterator[Line]:
         seen, record = self._seen, self._seen.record
-        yield _fact("time", f"{_moment(record.timestamp)}   ({record.timestamp} ms)")
-        yield _fact("size", f"{seen.size:,} bytes in key, value and headers")
+        yield _labelled_line(
+            "time", f"{_format_timestamp(record.timestamp)}   ({record.timestamp} ms)"
+        )
+        yield _labelled_line("size", f"{seen.size:,} bytes in key, value and headers")
         by = f" by producer {seen.producer_id}" if seen.producer_id >= 0 else ""
-        yield _fact("written", f"in leader epoch {seen.epoch}{by}")
+        yield _labelled_line("written", f"in leader epoch {seen.epoch}{by}")
         if seen.state in STATES:
-            yield _fact("state", STATES[seen.state], "warn")
+            yield _labelled_line("state", STATES[seen.state], "warn")
         if seen.state == MARKER:
-            yield _fact("marker", marker_text(seen))
+            yield _labelled_line("marker", marker_text(seen))
             return
         if seen.schemas:
-            yield _fact("schema", "; ".join(seen.schemas))
+            yield _labelled_line("schema", "; ".join(seen.schemas))
         room = max(20, width - INDENT - 1)
         if seen.problem:
-            yield from _content("schema", in_lines(seen.problem.encode(), TEXT, room))
+            yield from _labelled_lines("schema", format_lines(seen.problem.encode(), TEXT, room))
         key, value = key_and_value(seen, self._format)
-        yield from _content("key", in_lines(key, self._format, room))
+        yield from _labelled_lines("key", format_lines(key, self._format, room))
         for name, text in record.headers:
-            yield from _content("header", in_lines(text, self._format, room), f"{clean(name)} = ")
+            yield from _labelled_lines(
+                "header", format_lines(text, self._format, room), f"{clean(name)} = "
+            )
         yield EMPTY
         shown = value[:SHOWN_BYTES] if value is not None else None
         kind = " (a tombstone: compaction deletes the records with this key)"
-        rows = list(in_lines(shown, self._format, room))
-        yield from _content("value", iter(rows if value is not None else [rows[0] + kind]))
+        rows = list(format_lines(shown, self._format, room))
+        yield from _labelled_lines("value", iter(rows if value is not None else [rows[0] + kind]))
         size = seen.value_size if value is record.value else len(value or b"")
         if size > SHOWN_BYTES:
             rest = figures.size(size - SHOWN_BYTES)
@@ -123,38 +139,42 @@ class Record(ScrollPage):
         self.view.show_note(f"contents are shown as {FORMAT_NAMES[self._format]}")
 
     def on_copy(self) -> None:
-        copy(self.host, self._topic, self._seen)
+        copy_record(self.host, self._topic, self._seen)
 
 
-def _moment(at_ms: int) -> str:
+def _format_timestamp(at_ms: int) -> str:
     if at_ms < 0:
         return "none"
-    return f"{figures.day(at_ms)} {figures.clock(at_ms)}"
+    return f"{figures.format_day(at_ms)} {figures.clock(at_ms)}"
 
 
-def _fact(name: str, text: str, style: str = "") -> Line:
+def _labelled_line(name: str, text: str, style: str = "") -> Line:
     return ((f" {name:<{INDENT - 1}}", "label"), (text, style))
 
 
-def _content(name: str, texts: Iterator[str], before: str = "") -> Iterator[Line]:
+def _labelled_lines(name: str, texts: Iterator[str], before: str = "") -> Iterator[Line]:
     for place, text in enumerate(texts):
-        yield _fact("" if place else name, ("" if place else before) + text)
+        yield _labelled_line("" if place else name, ("" if place else before) + text)
 
 
 # --- whole records --------------------------------------------------------------------------
 
 
-def decoding(host: Host) -> Decoding | None:
+def make_decoder(host: PageHost) -> SchemaDecoding | None:
     """Return the decoder for a page, or None if there is no schema registry."""
     if host.view.registry is None:
         return None
-    from kcluster.tui.records.decoding import Decoding  # noqa: PLC0415 - only needed with a registry
+    from kcluster.tui.records.decoding import SchemaDecoding  # noqa: PLC0415 - only needed with a registry
 
-    return Decoding(host.view.registry)
+    return SchemaDecoding(host.view.registry)
 
 
-def fetch_whole(
-    host: Host, topic: str, seen: Seen, decode: Decode | None, then: Callable[[Seen], object]
+def fetch_full_record(
+    host: PageHost,
+    topic: str,
+    seen: RecordRow,
+    decode: Decode | None,
+    then: Callable[[RecordRow], object],
 ) -> None:
     """Fetch a record again whose contents were truncated, and pass the complete record to
     `then`."""
@@ -162,34 +182,38 @@ def fetch_whole(
     if partition is None:
         host.view.show_note("the topic was deleted", "warn")
         return
-    wanted = Range(seen.partition, partition.leader, seen.offset, seen.offset + 1, 0, 1)
+    wanted = FetchRange(seen.partition, partition.leader, seen.offset, seen.offset + 1, 0, 1)
 
-    def read() -> Seen | None:
+    def read_record() -> RecordRow | None:
         with host.view.admin() as admin:
             reading = read_ranges(topic, [wanted], is_whole=True, decode=decode)
             [part] = admin.do(reading, READ_MS)
         return part.rows[0] if part.rows else None
 
-    def take(found: Seen | None) -> None:
+    def on_record(found: RecordRow | None) -> None:
         if found is None:
             host.view.show_note("the record cannot be read any more", "warn")
         else:
             found.state = seen.state
             then(found)
 
-    host.work(read, take)
+    host.run_in_thread(read_record, on_record)
 
 
-def copy(host: Host, topic: str, seen: Seen) -> None:
+def copy_record(host: PageHost, topic: str, seen: RecordRow) -> None:
     """Put a record into the clipboard, as `kcluster consume -o jsonl` prints it."""
     if seen.is_cut:
-        fetch_whole(host, topic, seen, decoding(host), lambda whole: copy(host, topic, whole))
+        fetch_full_record(
+            host, topic, seen, make_decoder(host), lambda whole: copy_record(host, topic, whole)
+        )
         return
     tp = TopicPartition(topic, seen.partition)
-    text = json_line(ConsumerRecord(tp, seen.record), seen.decoded).decode().rstrip("\n")
+    text = format_json_line(ConsumerRecord(tp, seen.record), seen.decoded).decode().rstrip("\n")
     if len(text) > CLIPBOARD_MAX:
         command = f"kcluster consume {topic} -p {tp.partition} --from {seen.offset} -n 1 -o jsonl"
-        host.view.show_note(typed(f"too large for the clipboard; try: {command}"), "warn")
+        host.view.show_note(
+            rewrite_commands(f"too large for the clipboard; try: {command}"), "warn"
+        )
         return
     host.copy_to_clipboard(text)
     note = f"copied {tp}, offset {seen.offset}, as JSON"

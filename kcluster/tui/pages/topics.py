@@ -6,20 +6,20 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from kcluster.basics.model import time_text
+from kcluster.basics.model import format_duration
 from kcluster.config.topics import TOPIC_SETTINGS
 from kcluster.errors import KclusterError
 from kcluster.tui import keys
-from kcluster.tui.keys import Key
+from kcluster.tui.keys import KeyBinding
 from kcluster.tui.list_page import ListPage
-from kcluster.tui.page import Host
+from kcluster.tui.page import PageHost
 from kcluster.tui.page_sources import PageConnections
-from kcluster.tui.pages.schemas import Schemas, subjects_of
+from kcluster.tui.pages.schemas import SchemasPage, subjects_of
 from kcluster.tui.topics import actions
 from kcluster.tui.topics.figures import RETENTION, TopicFigures, leader_of, topic_figures
-from kcluster.tui.view import next_of
+from kcluster.tui.view import next_in_cycle
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import Line, Row, box, clean, left, right, width_of
+from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, left, right, width_of
 
 DEFAULTS_MS = 5_000
 """Timeout of the request for the settings that topics take from the brokers."""
@@ -63,16 +63,17 @@ ORDERS: dict[str, Callable[[TopicFigures], Any]] = {
 class Topics(ListPage[TopicFigures]):
     name = "Topics"
     keys = (
-        Key("a", "create", "a", "create", "create a topic", breaks=True),
-        Key("w", "write", "w", "write", "write a record to the topic", breaks=True),
-        Key("m", "change", "m", "change", "change the partitions and settings of the topic",
+        KeyBinding("a", "create", "a", "create", "create a topic", breaks=True),
+        KeyBinding("w", "write", "w", "write", "write a record to the topic", breaks=True),
+        KeyBinding("m", "change", "m", "change", "change the partitions and settings of the topic",
             breaks=True),
-        Key("t", "trim", "t", "trim", "delete the records before an offset or a time",
+        KeyBinding("t", "trim", "t", "trim", "delete the records before an offset or a time",
             breaks=True),
-        Key("d", "delete", "d", "delete", "delete the topic", breaks=True),
-        Key("x", "clean_up", "x", "clean up", "apply the retention and compaction of the topic now",
+        KeyBinding("d", "delete", "d", "delete", "delete the topic", breaks=True),
+        KeyBinding("x", "clean_up", "x", "clean up",
+            "apply the retention and compaction of the topic now",
             breaks=True, only="local"),
-        Key("i", "schemas", "i", "schemas", "show the latest schemas of the topic"),
+        KeyBinding("i", "schemas", "i", "schemas", "show the latest schemas of the topic"),
         keys.FILTER,
         keys.ORDER._replace(brief=""),
     )  # fmt: skip
@@ -80,7 +81,7 @@ class Topics(ListPage[TopicFigures]):
     nothing = "no topics yet; a creates one"
     every_s = 5.0
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: PageHost) -> None:
         super().__init__(host)
         self.order = "name"
         self._found: list[TopicFigures] = []
@@ -120,7 +121,7 @@ class Topics(ListPage[TopicFigures]):
             getattr(topic, column.figure) is not None for topic in self._found
         )
 
-    def watched(self) -> list[tuple[str, int]]:
+    def watched_partitions(self) -> list[tuple[str, int]]:
         return [(p.topic, p.partition) for topic in self.visible_rows() for p in topic.partitions]
 
     def _sort(self) -> None:
@@ -138,7 +139,7 @@ class Topics(ListPage[TopicFigures]):
         one topic that does not override it."""
         if self.view.registry is not None and not self._is_fetching_subjects:
             self._is_fetching_subjects = True
-            self.host.work(self._fetch_subjects, lambda _: None)
+            self.host.run_in_thread(self._fetch_subjects, lambda _: None)
         snapshot = self.view.snapshot
         if snapshot is None or self._are_settings_refused:
             return {}
@@ -163,10 +164,10 @@ class Topics(ListPage[TopicFigures]):
         external = self.view.snapshot.external if self.view.snapshot is not None else None
         return external is not None and "settings" in external.unknown
 
-    def fetched(self, found: Mapping[str, str]) -> None:
+    def apply_fetched(self, found: Mapping[str, str]) -> None:
         self._defaults = {**self._defaults, **found}
 
-    def failed(self, problem: str) -> None:
+    def show_fetch_error(self, problem: str) -> None:
         """Ignore the error and keep the previous defaults. The rest of the page does not depend on
         them."""
 
@@ -196,7 +197,7 @@ class Topics(ListPage[TopicFigures]):
         usual = min(NAME_USUAL, rest if rest < NAME_USUAL else rest - SETTINGS_MIN)
         return max(NAME_MIN, usual, min(self._longest, rest))
 
-    def head(self, width: int) -> Line:
+    def header_line(self, width: int) -> Line:
         row = Row().add(left("TOPIC", self._name_width(width)), "dim")
         for column in self._columns:
             row.add(right(column.name, column.width), "dim")
@@ -207,7 +208,7 @@ class Topics(ListPage[TopicFigures]):
             row.add("  OTHER SETTINGS", "dim")
         return row.line()
 
-    def line(self, row: TopicFigures, width: int) -> Line:
+    def row_line(self, row: TopicFigures, width: int) -> Line:
         style = "dim" if row.is_internal else ""
         line = Row().add(left(clean(row.name), self._name_width(width)), style)
         in_sync = min((len(p.isr) for p in row.partitions), default=0)
@@ -221,85 +222,85 @@ class Topics(ListPage[TopicFigures]):
             (str(len(row.partitions)), style), (replicas, how),
             (figures.records_rate(row.records_per_s), style),
             (figures.short_rate(row.bytes_per_s), style),
-            (figures.count(row.records), style), (figures.size(row.size), style),
+            (figures.short_count(row.records), style), (figures.size(row.size), style),
         )  # fmt: skip
         for column, (text, text_style) in zip(COLUMNS, values, strict=True):
             if column in self._columns:
                 line.add(right(text, column.width), text_style)
         if not self._has_settings:
             return line.line()
-        kept = retention({**self._defaults, **row.settings})
+        kept = format_retention({**self._defaults, **row.settings})
         line.add(f"  {kept}".ljust(RETENTION_WIDTH), style)
         if width - line.width >= SETTINGS_MIN:
             others = {name: text for name, text in row.settings.items() if name not in RETENTION}
-            line.add("  " + clean(_settings(others)), "dim")
+            line.add("  " + clean(_format_settings(others)), "dim")
         return line.line()
 
-    def foot(self, width: int, height: int) -> list[Line]:
+    def footer_lines(self, width: int, height: int) -> list[Line]:
         """Details of the topic under the cursor."""
-        topic = self.chosen()
+        topic = self.selected_row()
         if topic is None or height < DETAILS_FROM:
             return []
         room = height // 3 - 2
         rows: list[Line] = []
-        own = _settings(topic.settings) if topic.settings else "all as the brokers have them"
+        own = _format_settings(topic.settings) if topic.settings else "all as the brokers have them"
         if topic.settings or not self._are_settings_refused:
             rows.append(((" settings  ", "label"), (clean(own), "")))
         if subjects := subjects_of(topic.name, self._subjects):
             rows.append(((" subjects  ", "label"), (clean("  ".join(subjects)), "")))
         rows += partition_rows(topic, width - 2, room - 1 - bool(subjects))
-        return box(clean(topic.name), rows, width, len(rows) + 2, self.view.symbols)
+        return draw_box(clean(topic.name), rows, width, len(rows) + 2, self.view.symbols)
 
     # --- keys -----------------------------------------------------------------------------
 
-    def active_keys(self) -> Sequence[Key]:
+    def active_keys(self) -> Sequence[KeyBinding]:
         return [key for key in self.keys if key.action != "schemas" or self.view.registry]
 
     def on_schemas(self) -> None:
-        if (topic := self.chosen()) is not None:
-            self.host.open(Schemas(self.host, topic.name))
+        if (topic := self.selected_row()) is not None:
+            self.host.open(SchemasPage(self.host, topic.name))
 
     def enter(self) -> None:
-        if (topic := self.chosen()) is not None:
+        if (topic := self.selected_row()) is not None:
             self.host.open_records(topic.name)
 
     def on_create(self) -> None:
-        def created(name: str) -> None:
+        def select_topic(name: str) -> None:
             self.cursor = name
 
-        actions.create(self.host, created)
+        actions.ask_to_create(self.host, select_topic)
 
     def on_write(self) -> None:
-        if (topic := self.chosen()) is not None:
-            actions.write(self.host, topic.name)
+        if (topic := self.selected_row()) is not None:
+            actions.ask_to_write(self.host, topic.name)
 
     def on_change(self) -> None:
-        if (topic := self.chosen()) is not None:
-            actions.change(self.host, topic, self._defaults)
+        if (topic := self.selected_row()) is not None:
+            actions.ask_to_change(self.host, topic, self._defaults)
 
     def on_trim(self) -> None:
-        if (topic := self.chosen()) is not None:
-            actions.trim(self.host, topic)
+        if (topic := self.selected_row()) is not None:
+            actions.ask_to_trim(self.host, topic)
 
     def on_delete(self) -> None:
-        if (topic := self.chosen()) is not None:
-            actions.delete(self.host, topic)
+        if (topic := self.selected_row()) is not None:
+            actions.ask_to_delete(self.host, topic)
 
     def on_clean_up(self) -> None:
-        if (topic := self.chosen()) is not None:
+        if (topic := self.selected_row()) is not None:
             actions.clean_up_now(self.host, topic)
 
     def on_order(self) -> None:
-        self.order = next_of(list(ORDERS), self.order)
+        self.order = next_in_cycle(list(ORDERS), self.order)
         self.view.show_note(f"order: {self.order}")
         self._sort()
 
 
-def _settings(settings: Mapping[str, str]) -> str:
+def _format_settings(settings: Mapping[str, str]) -> str:
     return " ".join(f"{name}={value}" for name, value in sorted(settings.items()))
 
 
-def retention(settings: Mapping[str, str]) -> str:
+def format_retention(settings: Mapping[str, str]) -> str:
     """Format how long a topic keeps its records, such as "7d", "7d 1.0G" or "compact"."""
     if any(name not in settings for name in RETENTION):
         return figures.NONE
@@ -307,7 +308,7 @@ def retention(settings: Mapping[str, str]) -> str:
     words = ["compact"] if "compact" in policy else []
     if "delete" in policy:
         age, size = int(settings["retention.ms"]), int(settings["retention.bytes"])
-        words += [time_text(age)] if age >= 0 else []
+        words += [format_duration(age)] if age >= 0 else []
         words += [figures.size(size)] if size >= 0 else []
     return " ".join(words) or "forever"
 
@@ -318,7 +319,10 @@ def partition_rows(topic: TopicFigures, width: int, room: int) -> list[Line]:
     digits = len(str(shown[-1].partition))
     for status in shown:
         log = leader_of(status)
-        text = f"{status.partition:>{digits}}: leader {status.leader if not status.is_offline else 'none'}"
+        text = (
+            f"{status.partition:>{digits}}: leader"
+            f" {status.leader if not status.is_offline else 'none'}"
+        )
         text += f"  ISR {','.join(map(str, status.isr))}"
         if log is not None:
             start = "" if log.log_start is None else log.log_start

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from kcluster.tui.keys import Key
+from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview import panels
-from kcluster.tui.page import Host
-from kcluster.tui.partitions.why import wrapped
+from kcluster.tui.page import PageHost
+from kcluster.tui.partitions.why import wrap_lines
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets.lines import EMPTY, Line, clean
 
@@ -17,11 +17,11 @@ FINDINGS_MAX = 20
 NO_FAULT = "Warning: no fault struck while the load ran, so this run says nothing about failures."
 
 
-class Verdict(ScrollPage):
+class LoadResultPage(ScrollPage):
     name = "Result"
-    keys = (Key("q,ctrl+c,enter", "leave", "q", "", "leave the TUI"),)
+    keys = (KeyBinding("q,ctrl+c,enter", "leave", "q", "", "leave the TUI"),)
 
-    def __init__(self, host: Host, leave: Callable[[], object]) -> None:
+    def __init__(self, host: PageHost, leave: Callable[[], object]) -> None:
         super().__init__(host)
         self._leave = leave
 
@@ -31,9 +31,9 @@ class Verdict(ScrollPage):
     def on_leave(self) -> None:
         self._leave()
 
-    def text(self, width: int) -> Sequence[Line]:
+    def content_lines(self, width: int) -> Sequence[Line]:
         load = self.view.load
-        rows: list[Line] = [EMPTY, panels.load(self.view, load, width), EMPTY]
+        rows: list[Line] = [EMPTY, panels.load_line(self.view, load, width), EMPTY]
         if load.is_on:
             texts = [
                 "The load has stopped writing. It waits until all replicas are in sync, and then"
@@ -50,6 +50,6 @@ class Verdict(ScrollPage):
                 texts.insert(0, NO_FAULT)
             texts.append("q leaves the TUI and prints the whole report; esc stays here.")
         for text in texts:
-            rows += [((f" {line}", ""),) for line in wrapped(clean(text), width - 2)]
+            rows += [((f" {line}", ""),) for line in wrap_lines(clean(text), width - 2)]
             rows.append(EMPTY)
         return rows

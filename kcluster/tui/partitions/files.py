@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.observe.causes import History, explain
-from kcluster.observe.local_time import clock
+from kcluster.observe.causes import PartitionHistory, explain_partition
+from kcluster.observe.local_time import format_local_time
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
 from kcluster.tui.page_sources import JournalSummary
 from kcluster.tui.partitions.log_history import NOTHING, LogHistory, log_history
-from kcluster.tui.partitions.segment_files import stored, table
+from kcluster.tui.partitions.segment_files import segment_table, status_from_files
 from kcluster.tui.widgets.lines import Line
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -23,7 +23,7 @@ NOT_IN_HISTORY: Final = frozenset({"segment", "retention", "share"})
 
 @dataclass(frozen=True, slots=True)
 class PartitionData:
-    history: History | None = None
+    history: PartitionHistory | None = None
     logs: LogHistory = NOTHING
     stopped: dict[int, ReplicaStatus] = field(default_factory=dict)
     """The replicas of brokers that do not run, by broker."""
@@ -38,10 +38,14 @@ class PartitionFiles:
     def __init__(self, tp: TopicPartition) -> None:
         self._tp = tp
         self._journal = JournalSummary(
-            lambda events: (explain(events, tp, clock), log_history(events, *tp)), self._is_relevant
+            lambda events: (
+                explain_partition(events, tp, format_local_time),
+                log_history(events, *tp),
+            ),
+            self._is_relevant,
         )
 
-    def find(
+    def read_data(
         self, snapshot: ClusterSnapshot, partition: PartitionStatus, events: Iterable[ClusterEvent]
     ) -> PartitionData:
         """Read the history and the segment files of the partition. `events` are the TUI's most
@@ -55,11 +59,11 @@ class PartitionFiles:
             if id not in places:
                 continue
             if replica.role == "down":
-                stopped[id] = stored(replica, places[id], self._tp)
+                stopped[id] = status_from_files(replica, places[id], self._tp)
                 log_end = stopped[id].log_end
             compacted = logs.compacted.get(id)
             compacted_end = compacted.end if compacted is not None else 0
-            files[id] = list(table(places[id] / str(self._tp), log_end, compacted_end))
+            files[id] = list(segment_table(places[id] / str(self._tp), log_end, compacted_end))
         return PartitionData(history, logs, stopped, files)
 
     def _is_relevant(self, event: ClusterEvent) -> bool:

@@ -15,7 +15,7 @@ from kcluster.wire.bus.events import ClusterEvent
 
 
 @dataclass(frozen=True, slots=True)
-class Cut:
+class LogTruncation:
     """A replica removed its records from `first` up to `end` (exclusive), because the log of the
     leader differs from there on."""
 
@@ -24,7 +24,7 @@ class Cut:
 
 
 @dataclass(frozen=True, slots=True)
-class Compacted:
+class CompactedRange:
     end: int
     """Exclusive end of the compacted part."""
     records: int
@@ -36,9 +36,9 @@ class LogHistory:
     """The truncations, compactions and divergences of a partition's replicas. Each field is keyed
     by broker id."""
 
-    cuts: Mapping[int, Cut] = field(default_factory=dict)
+    cuts: Mapping[int, LogTruncation] = field(default_factory=dict)
     """The last truncation of each replica."""
-    compacted: Mapping[int, Compacted] = field(default_factory=dict)
+    compacted: Mapping[int, CompactedRange] = field(default_factory=dict)
     different: Mapping[int, int] = field(default_factory=dict)
     """The offset where a newer leader began to write. If a replica has records from there on, they
     are not in the leader's log, and the replica removes them when it follows that leader."""
@@ -50,8 +50,8 @@ NOTHING = LogHistory()
 def log_history(events: Iterable[ClusterEvent], topic: str, partition: int) -> LogHistory:
     """Collect the truncations, compactions and divergences of a partition's replicas from `events`,
     which are in journal order."""
-    cuts: dict[int, Cut] = {}
-    compacted: dict[int, Compacted] = {}
+    cuts: dict[int, LogTruncation] = {}
+    compacted: dict[int, CompactedRange] = {}
     epochs: dict[int, int] = {}
     """The newest leader epoch that each broker knows of."""
     begins: dict[int, int] = {}
@@ -65,9 +65,9 @@ def log_history(events: Iterable[ClusterEvent], topic: str, partition: int) -> L
                 for collected in (cuts, compacted, epochs, begins):
                     collected.clear()
             case t.Truncated():
-                cuts[broker] = Cut(trace.to_offset, trace.from_offset)
+                cuts[broker] = LogTruncation(trace.to_offset, trace.from_offset)
             case t.LogCompacted():
-                compacted[broker] = Compacted(trace.cleaned_end, trace.records_after)
+                compacted[broker] = CompactedRange(trace.cleaned_end, trace.records_after)
             case t.BecameFollower() | t.BecameLeader():
                 epochs[broker] = max(trace.leader_epoch, epochs.get(broker, -1))
                 if isinstance(trace, t.BecameLeader):

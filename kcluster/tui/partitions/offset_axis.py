@@ -17,7 +17,7 @@ TICKS: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Axis:
+class OffsetAxis:
     first: int
     """The offset at which the first column begins."""
     width: int
@@ -32,15 +32,15 @@ class Axis:
 
     def column(self, offset: int) -> int:
         """The column in which this offset begins, between 0 and `width`."""
-        return self._within((offset - self.first) / self.per_cell + ROUNDING)
+        return self._clamp_column((offset - self.first) / self.per_cell + ROUNDING)
 
     def columns_before(self, offset: int) -> int:
         """The number of columns that stand for records before `offset`."""
         is_exact = self.record_cells > 1 or self.shows_any_difference
         columns = (offset - self.first) / self.per_cell
-        return self._within(columns + (ROUNDING if is_exact else 0.5))
+        return self._clamp_column(columns + (ROUNDING if is_exact else 0.5))
 
-    def _within(self, column: float) -> int:
+    def _clamp_column(self, column: float) -> int:
         return max(0, min(self.width, int(column)))
 
     def ticks(self, end: int, *, with_first: bool) -> Iterator[tuple[int, str]]:
@@ -58,23 +58,23 @@ class Axis:
                 yield column, text
 
 
-def whole_axis(start: int, end: int, width: int, deleted_share: int) -> Axis:
+def whole_axis(start: int, end: int, width: int, deleted_share: int) -> OffsetAxis:
     """Return an axis for the whole log, from `start` to `end`. Deleted offsets before `start` take
     up to 1 / `deleted_share` of the width."""
     deleted = min(start, (end - start) // (deleted_share - 1)) if end > start else start
     first = start - deleted
-    return Axis(first, width, max(1.0, (end - first) / width))
+    return OffsetAxis(first, width, max(1.0, (end - first) / width))
 
 
-def newest_axis(end: int, width: int, records: int) -> Axis:
+def newest_axis(end: int, width: int, records: int) -> OffsetAxis:
     """Return an axis for the end of the log, at the largest scale that shows this many records and
     a few more."""
     records += records // 8 + 1
     for cells in RECORD_CELLS:
         if width // cells >= records:
-            return Axis(max(0, end - width // cells), width, 1 / cells, cells)
+            return OffsetAxis(max(0, end - width // cells), width, 1 / cells, cells)
     per_cell = next(number for number in round_numbers() if number * width >= records)
-    return Axis(max(0, end - width * per_cell), width, per_cell, shows_any_difference=True)
+    return OffsetAxis(max(0, end - width * per_cell), width, per_cell, shows_any_difference=True)
 
 
 def round_numbers() -> Iterator[int]:

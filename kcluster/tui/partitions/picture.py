@@ -18,11 +18,11 @@ from typing import Final
 import msgspec
 
 from kcluster.observe.snapshot import PartitionStatus, ReplicaStatus
-from kcluster.tui.partitions.log_history import NOTHING, Cut, LogHistory
-from kcluster.tui.partitions.offset_axis import Axis, newest_axis, whole_axis
+from kcluster.tui.partitions.log_history import NOTHING, LogHistory, LogTruncation
+from kcluster.tui.partitions.offset_axis import OffsetAxis, newest_axis, whole_axis
 from kcluster.tui.widgets import figures
-from kcluster.tui.widgets.lines import EMPTY, Line, Row, cut, fit, left, right, width_of
-from kcluster.tui.widgets.symbols import ASCII, Symbols, block
+from kcluster.tui.widgets.lines import EMPTY, Line, Row, fit_line, left, right, shorten, width_of
+from kcluster.tui.widgets.symbols import ASCII, Symbols, bar_character
 
 LABEL: Final = 20
 """The width of the first column, which has the names of the rows."""
@@ -53,7 +53,7 @@ ROLES: Final = {
 """The text and the style for each role of a replica."""
 
 
-class Kind(Enum):
+class CellKind(Enum):
     """What a cell of a bar shows."""
 
     NOTHING = auto()
@@ -71,28 +71,30 @@ class Kind(Enum):
 
 
 STYLES: Final = {
-    Kind.NOTHING: "", Kind.RECORDS: "bar", Kind.SEGMENT_END: "bar", Kind.COMPACTED: "bar",
-    Kind.HELD_BACK: "warn", Kind.UNCOMMITTED: "graph", Kind.DELETED: "dim", Kind.DIFFERENT: "bad",
+    CellKind.NOTHING: "", CellKind.RECORDS: "bar", CellKind.SEGMENT_END: "bar",
+    CellKind.COMPACTED: "bar",
+    CellKind.HELD_BACK: "warn", CellKind.UNCOMMITTED: "graph", CellKind.DELETED: "dim",
+    CellKind.DIFFERENT: "bad",
 }  # fmt: skip
 
-SEGMENT_ENDS: Final = {Kind.RECORDS: Kind.SEGMENT_END, Kind.COMPACTED: Kind.NOTHING}
+SEGMENT_ENDS: Final = {CellKind.RECORDS: CellKind.SEGMENT_END, CellKind.COMPACTED: CellKind.NOTHING}
 """What the last cell of a segment shows."""
 
 LEGEND: Final = {
-    Kind.SEGMENT_END: "segments",
-    Kind.COMPACTED: "compacted",
-    Kind.HELD_BACK: "open transaction",
-    Kind.UNCOMMITTED: "not committed",
-    Kind.DELETED: "deleted",
-    Kind.DIFFERENT: "not in the leader's log",
+    CellKind.SEGMENT_END: "segments",
+    CellKind.COMPACTED: "compacted",
+    CellKind.HELD_BACK: "open transaction",
+    CellKind.UNCOMMITTED: "not committed",
+    CellKind.DELETED: "deleted",
+    CellKind.DIFFERENT: "not in the leader's log",
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Fills:
+class PictureSymbols:
     """The characters of the picture."""
 
-    cells: Mapping[Kind, str]
+    cells: Mapping[CellKind, str]
     heights: str
     """The characters for compacted records, by the share that is left."""
     line: str
@@ -104,14 +106,16 @@ class Fills:
     """Points to what lies before the picture."""
 
 
-UNICODE_FILLS: Final = Fills(
-    {Kind.NOTHING: " ", Kind.RECORDS: "█", Kind.SEGMENT_END: "▉", Kind.HELD_BACK: "▒",
-     Kind.UNCOMMITTED: "░", Kind.DELETED: "·", Kind.DIFFERENT: "✗"},
+UNICODE_FILLS: Final = PictureSymbols(
+    {CellKind.NOTHING: " ", CellKind.RECORDS: "█", CellKind.SEGMENT_END: "▉",
+        CellKind.HELD_BACK: "▒",
+     CellKind.UNCOMMITTED: "░", CellKind.DELETED: "·", CellKind.DIFFERENT: "✗"},
     "▁▂▃▄▅▆▇", "─", "┘", "╷", "←",
 )  # fmt: skip
-ASCII_FILLS: Final = Fills(
-    {Kind.NOTHING: " ", Kind.RECORDS: "#", Kind.SEGMENT_END: "|", Kind.HELD_BACK: "t",
-     Kind.UNCOMMITTED: "u", Kind.DELETED: "~", Kind.DIFFERENT: "X"},
+ASCII_FILLS: Final = PictureSymbols(
+    {CellKind.NOTHING: " ", CellKind.RECORDS: "#", CellKind.SEGMENT_END: "|",
+        CellKind.HELD_BACK: "t",
+     CellKind.UNCOMMITTED: "u", CellKind.DELETED: "~", CellKind.DIFFERENT: "X"},
     "_.:-=+*", "-", "^", "'", "<",
 )  # fmt: skip
 
@@ -131,7 +135,7 @@ def partition_picture(
     `states` has the states of the brokers. The second picture shows at least `newest` records, so
     that its scale can stay the same while lags change. `has_segments` says whether the source of
     the snapshot knows segments."""
-    drawing = _Drawing(partition, width, symbols, history, states or {}, newest)
+    drawing = _LogDrawing(partition, width, symbols, history, states or {}, newest)
     upper, lower = drawing.whole_log(has_segments=has_segments), drawing.newest_records()
     lower += drawing.legend(width)
     if len(upper) + len(lower) > height:
@@ -144,10 +148,10 @@ def unequal_records(
 ) -> int:
     """The number of records at the end of the log that not all replicas have, or not all consumers
     can read yet. Differences that the picture of the whole log shows do not count."""
-    return _Drawing(partition, width, symbols, history, {}, 0).unequal_records()
+    return _LogDrawing(partition, width, symbols, history, {}, 0).unequal_records()
 
 
-class _Drawing:
+class _LogDrawing:
     """Draws the two pictures of a partition: the whole log, and its newest records."""
 
     def __init__(
@@ -162,7 +166,7 @@ class _Drawing:
         self._history = history
         self._states = states
         self._fills = ASCII_FILLS if symbols is ASCII else UNICODE_FILLS
-        self._replicas = replicas = at_the_same_time(partition)
+        self._replicas = replicas = align_with_leader(partition)
         ends = [r.log_end for r in replicas if r.log_end is not None]
         self._end = max(ends, default=0)
         self._leader_end = next(
@@ -176,7 +180,7 @@ class _Drawing:
         self._stable = self._high_watermark
         if partition.last_stable_offset is not None:
             self._stable = min(self._stable, partition.last_stable_offset)
-        self._shown: set[Kind] = set()
+        self._shown: set[CellKind] = set()
         """Collects what was drawn, for the legend."""
         self._width = max(BAR_MIN, width - LABEL - NUMBER - SHORT_NUMBER - 3)
         self._whole = whole_axis(self._start, self._end, self._width, DELETED_SHARE)
@@ -188,17 +192,17 @@ class _Drawing:
         gaps = [self._end - offset for offset in (*offsets, self._high_watermark, self._stable)]
         gaps = [gap for gap in gaps if gap <= visible]
         gaps.append(self._end - self._leader_end)
-        for first, end in self._differences():
+        for first, end in self._diverged_ranges():
             if self._end - first <= (end - first) * self._width // CUT_CELLS:
                 gaps.append(self._end - first)
         return max(gaps, default=0)
 
-    def _differences(self) -> Iterator[tuple[int, int]]:
+    def _diverged_ranges(self) -> Iterator[tuple[int, int]]:
         """Yield the offset ranges in which a replica has, or had, other records than the leader."""
         for removed in self._history.cuts.values():
             yield removed.first, removed.end
         for replica in self._replicas:
-            first = self._different(replica)
+            first = self._diverging_offset(replica)
             if first is not None and first < (replica.log_end or 0):
                 yield first, replica.log_end or 0
 
@@ -215,17 +219,17 @@ class _Drawing:
             elif has_segments:
                 count = f"{len(replica.segments):,}"
             else:
-                count = figures.count(max(0, replica.log_end - self._start))
+                count = figures.short_count(max(0, replica.log_end - self._start))
             size = figures.size(replica.size) if has_sizes else ""
-            lines.append(self._replica(replica, axis, (count, size)))
+            lines.append(self._replica_line(replica, axis, (count, size)))
             removed = self._history.cuts.get(replica.broker)
             if removed is not None and removed.first < self._newest.first:
-                lines += self._cut(removed, axis)
+                lines += self._truncation_lines(removed, axis)
         if self._start:
-            lines.append(self._mark("log start", self._start, axis, ("", f"{self._start:,}")))
+            lines.append(self._mark_line("log start", self._start, axis, ("", f"{self._start:,}")))
         lines += [
-            self._mark(name, offset, axis, ("", f"{offset:,}"))
-            for name, offset in self._readable()
+            self._mark_line(name, offset, axis, ("", f"{offset:,}"))
+            for name, offset in self._read_limits()
             if offset < self._newest.first
         ]
         return lines
@@ -235,31 +239,33 @@ class _Drawing:
         lines = [self._ruler("NEWEST RECORDS", axis, ("LOG END", "LAG"))]
         for replica in self._replicas:
             end = f"{replica.log_end:,}" if replica.log_end is not None else figures.NONE
-            lines.append(self._replica(replica, axis, (end, figures.count(self._lag(replica)))))
+            lines.append(
+                self._replica_line(replica, axis, (end, figures.short_count(self._lag(replica))))
+            )
             removed = self._history.cuts.get(replica.broker)
             if removed is not None and removed.first >= axis.first:
-                lines += self._cut(removed, axis)
-        for name, offset in self._readable():
+                lines += self._truncation_lines(removed, axis)
+        for name, offset in self._read_limits():
             if offset >= axis.first:
-                lag = figures.count(max(0, self._leader_end - offset))
-                lines.append(self._mark(name, offset, axis, (f"{offset:,}", lag)))
+                lag = figures.short_count(max(0, self._leader_end - offset))
+                lines.append(self._mark_line(name, offset, axis, (f"{offset:,}", lag)))
         return lines
 
     def _lag(self, replica: ReplicaStatus) -> int | None:
         """The number of records of the leader that the replica lacks. Different records at the same
         offsets do not count."""
-        different = self._different(replica)
+        different = self._diverging_offset(replica)
         if replica.lag is None or different is None:
             return replica.lag
         return max(replica.lag, self._leader_end - different)
 
-    def _different(self, replica: ReplicaStatus) -> int | None:
+    def _diverging_offset(self, replica: ReplicaStatus) -> int | None:
         """Return the first offset at which the replica's log differs from the leader's, or None."""
         if replica.role in ("leader", "in-sync"):
             return None
         return self._history.different.get(replica.broker)
 
-    def _readable(self) -> list[tuple[str, int]]:
+    def _read_limits(self) -> list[tuple[str, int]]:
         """Return the offsets up to which consumers can read, with their names: the high watermark,
         and the last stable offset if it is lower."""
         limits = [("high watermark", self._high_watermark)]
@@ -271,14 +277,14 @@ class _Drawing:
         """Draw the legend for the characters that were used."""
         cells = self._fills.cells
         items = []
-        if self._newest.record_cells > 1 and Kind.RECORDS in self._shown:
-            sample = cells[Kind.RECORDS] * (self._newest.record_cells - 1)
-            items.append((sample, Kind.RECORDS, "record"))
+        if self._newest.record_cells > 1 and CellKind.RECORDS in self._shown:
+            sample = cells[CellKind.RECORDS] * (self._newest.record_cells - 1)
+            items.append((sample, CellKind.RECORDS, "record"))
         for kind, text in LEGEND.items():
-            if kind is Kind.COMPACTED and kind in self._shown:
-                items.append((self._fills.heights[0], kind, f"{text}{self._left_over()}"))
+            if kind is CellKind.COMPACTED and kind in self._shown:
+                items.append((self._fills.heights[0], kind, f"{text}{self._compaction_note()}"))
             elif kind in self._shown:
-                beside = cells[Kind.RECORDS] if kind is Kind.SEGMENT_END else ""
+                beside = cells[CellKind.RECORDS] if kind is CellKind.SEGMENT_END else ""
                 items.append((beside + cells[kind] + beside, kind, text))
         lines, row = [], Row().add(" ")
         for sample, kind, text in items:
@@ -286,9 +292,9 @@ class _Drawing:
                 lines.append(row.line())
                 row = Row().add(" ")
             row.add(sample, STYLES[kind]).add(f" {text}   ", "dim")
-        return [fit(line, width) for line in (*lines, row.line())] if items else []
+        return [fit_line(line, width) for line in (*lines, row.line())] if items else []
 
-    def _left_over(self) -> str:
+    def _compaction_note(self) -> str:
         """How many records compaction has left, in the log of the leader if that is known."""
         for replica in sorted(self._replicas, key=lambda r: r.role != "leader"):
             part = self._history.compacted.get(replica.broker)
@@ -299,69 +305,73 @@ class _Drawing:
 
     # --- rows -----------------------------------------------------------------------------
 
-    def _row(self, name: str, style: str) -> Row:
+    def _begin_row(self, name: str, style: str) -> Row:
         return Row().add(" ").add(left(name, LABEL), style)
 
     def _end_of_row(self, row: Row, numbers: tuple[str, str], style: str = "") -> Line:
-        row.gap(1 + LABEL + self._width)
+        row.pad_to(1 + LABEL + self._width)
         first = "" if not numbers[0] else right(numbers[0], NUMBER)
         rest = 2 + NUMBER + SHORT_NUMBER - width_of(first)
         return row.add(" " + first, style).add(right(numbers[1], rest - 1), style).line()
 
-    def _ruler(self, title: str, axis: Axis, columns: tuple[str, str]) -> Line:
+    def _ruler(self, title: str, axis: OffsetAxis, columns: tuple[str, str]) -> Line:
         """Draw the title, and round offsets above the columns where they begin."""
-        row = self._row(title, "title")
+        row = self._begin_row(title, "title")
         for column, text in axis.ticks(self._end, with_first=axis is self._newest):
-            row.gap(1 + LABEL + column).add(self._fills.tick + text, "dim")
+            row.pad_to(1 + LABEL + column).add(self._fills.tick + text, "dim")
         return self._end_of_row(row, columns, "dim")
 
-    def _replica(self, replica: ReplicaStatus, axis: Axis, numbers: tuple[str, str]) -> Line:
+    def _replica_line(
+        self, replica: ReplicaStatus, axis: OffsetAxis, numbers: tuple[str, str]
+    ) -> Line:
         role, style = ROLES[replica.role]
         if replica.role == "down" and self._states.get(replica.broker, "running") != "running":
             role = self._states[replica.broker]
         is_long = any(r.broker >= LONG_ID for r in self._replicas)
         name = f"{'B' if is_long else 'broker '}{replica.broker} "
         row = Row().add(" ").add(name, "title").add(left(role, LABEL - len(name)), style)
-        return self._end_of_row(row.extend(self._bar(replica, axis)), numbers)
+        return self._end_of_row(row.extend(self._replica_bar(replica, axis)), numbers)
 
-    def _mark(self, name: str, offset: int, axis: Axis, numbers: tuple[str, str]) -> Line:
+    def _mark_line(
+        self, name: str, offset: int, axis: OffsetAxis, numbers: tuple[str, str]
+    ) -> Line:
         """Draw a horizontal line that marks an offset. It ends below the last record before that
         offset."""
-        row = self._row(name, "label")
+        row = self._begin_row(name, "label")
         last = axis.columns_before(offset) - (2 if axis.record_cells > 1 else 1)
         if last >= 0:
             row.add(self._fills.line * last, "dim").add(self._fills.line_end, "label")
         return self._end_of_row(row, numbers)
 
-    def _cut(self, removed: Cut, axis: Axis) -> list[Line]:
+    def _truncation_lines(self, removed: LogTruncation, axis: OffsetAxis) -> list[Line]:
         """Draw the row below a replica that has truncated its log. Return no row if the records are
         too few to see."""
         first, end = axis.columns_before(removed.first), axis.columns_before(removed.end)
         if end == first:
             return []
-        self._shown.add(Kind.DIFFERENT)
-        row = self._row("  truncated", "bad").gap(1 + LABEL + first)
-        row.add(self._fills.cells[Kind.DIFFERENT] * (end - first), "bad")
+        self._shown.add(CellKind.DIFFERENT)
+        row = self._begin_row("  truncated", "bad").pad_to(1 + LABEL + first)
+        row.add(self._fills.cells[CellKind.DIFFERENT] * (end - first), "bad")
         return [self._end_of_row(row, ("", f"removed {removed.end - removed.first:,}"), "bad")]
 
     # --- bars -----------------------------------------------------------------------------
 
-    def _bar(self, replica: ReplicaStatus, axis: Axis) -> Line:
+    def _replica_bar(self, replica: ReplicaStatus, axis: OffsetAxis) -> Line:
         if replica.log_end is None:
-            return ((cut("its position is not known", axis.width), "dim"),)
+            return ((shorten("its position is not known", axis.width), "dim"),)
         if not self._end:
-            return ((cut("no records yet", axis.width), "dim"),)
+            return ((shorten("no records yet", axis.width), "dim"),)
         if replica.log_end <= axis.first:
-            return ((cut(f"{self._fills.before} ends before this part", axis.width), "dim"),)
+            return ((shorten(f"{self._fills.before} ends before this part", axis.width), "dim"),)
         is_down = replica.role in ("down", "offline")
         ends = {axis.columns_before(base) - 1 for base, _ in replica.segments[1:]}
         row, column = Row(), 0
-        for kind, offset in self._parts(replica):
+        for kind, offset in self._log_parts(replica):
             end = axis.columns_before(offset)
             if end <= column:
                 continue
             self._shown.add(kind)
-            cells = [self._cell(replica, kind)] * (end - column)
+            cells = [self._cell_symbol(replica, kind)] * (end - column)
             if axis.record_cells > 1:
                 cells[axis.record_cells - 1 :: axis.record_cells] = " " * (
                     len(cells) // axis.record_cells
@@ -370,35 +380,35 @@ class _Drawing:
                 for last in ends.intersection(range(column, end)):
                     cells[last - column] = self._fills.cells[SEGMENT_ENDS[kind]]
                     self._shown.add(SEGMENT_ENDS[kind])
-            style = "dim" if is_down and kind is not Kind.DIFFERENT else STYLES[kind]
+            style = "dim" if is_down and kind is not CellKind.DIFFERENT else STYLES[kind]
             row.add("".join(cells), style)
             column = end
         return row.line()
 
-    def _parts(self, replica: ReplicaStatus) -> Iterator[tuple[Kind, int]]:
+    def _log_parts(self, replica: ReplicaStatus) -> Iterator[tuple[CellKind, int]]:
         """Yield the parts of a replica's log as (kind, end offset). A part that ends before the
         preceding one is empty."""
         assert replica.log_end is not None
-        different = self._different(replica)
+        different = self._diverging_offset(replica)
         same = replica.log_end if different is None else min(different, replica.log_end)
         compacted = self._history.compacted.get(replica.broker)
-        yield Kind.DELETED, self._start if replica.log_start is None else replica.log_start
+        yield CellKind.DELETED, self._start if replica.log_start is None else replica.log_start
         if compacted is not None:
-            yield Kind.COMPACTED, min(same, self._stable, compacted.end)
-        yield Kind.RECORDS, min(same, self._stable)
-        yield Kind.HELD_BACK, min(same, self._high_watermark)
-        yield Kind.UNCOMMITTED, same
-        yield Kind.DIFFERENT, replica.log_end
+            yield CellKind.COMPACTED, min(same, self._stable, compacted.end)
+        yield CellKind.RECORDS, min(same, self._stable)
+        yield CellKind.HELD_BACK, min(same, self._high_watermark)
+        yield CellKind.UNCOMMITTED, same
+        yield CellKind.DIFFERENT, replica.log_end
 
-    def _cell(self, replica: ReplicaStatus, kind: Kind) -> str:
-        if kind is not Kind.COMPACTED:
+    def _cell_symbol(self, replica: ReplicaStatus, kind: CellKind) -> str:
+        if kind is not CellKind.COMPACTED:
             return self._fills.cells[kind]
         compacted = self._history.compacted[replica.broker]
         span = compacted.end - (replica.log_start or 0)
-        return block(self._fills.heights, compacted.records / span)
+        return bar_character(self._fills.heights, compacted.records / span)
 
 
-def at_the_same_time(partition: PartitionStatus) -> Sequence[ReplicaStatus]:
+def align_with_leader(partition: PartitionStatus) -> Sequence[ReplicaStatus]:
     """Return the replicas as they were when the leader reported its state. Followers report theirs
     at other times, so a busy partition would seem to have lags that it does not have. A follower in
     the ISR has all records below the high watermark, and none that the leader does not have."""

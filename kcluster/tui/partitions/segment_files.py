@@ -17,7 +17,7 @@ from kcluster.errors import RemoteProtocolError
 from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, right
-from kcluster.wire.records.batches import batches
+from kcluster.wire.records.batches import iter_batches
 
 FILES_MAX: Final = 200
 """The table has at most this many segments of a replica, the newest ones."""
@@ -26,12 +26,12 @@ READ_MAX: Final = 16 << 20
 """An active segment of more bytes is not read, because that would take too long."""
 
 
-def table(directory: Path, log_end: int | None, compacted_end: int = 0) -> Iterator[Line]:
+def segment_table(directory: Path, log_end: int | None, compacted_end: int = 0) -> Iterator[Line]:
     """Draw a table of the segments in a directory, oldest first. Below `compacted_end`, the number
     of records is not known, because it does not follow from the offsets."""
     head = f"    {'BASE OFFSET':>20}{'RECORDS':>12}{'LOG':>8}{'INDEX':>8}{'TIME':>8}{'AGE':>6}"
     yield ((head, "dim"),)
-    logs = _logs(directory)
+    logs = _log_files(directory)
     if not logs:
         yield (("    no files", "dim"),)
         return
@@ -49,46 +49,46 @@ def table(directory: Path, log_end: int | None, compacted_end: int = 0) -> Itera
         row.add(right("compacted" if base < compacted_end else records, 12))
         row.add(right(figures.size(stat.st_size), 8))
         for suffix in (".index", ".timeindex"):
-            row.add(right(figures.size(_bytes_of(log.with_suffix(suffix))), 8))
-        row.add(right(figures.age(int((time.time() - stat.st_mtime) * 1000)), 6))
+            row.add(right(figures.size(_file_size(log.with_suffix(suffix))), 8))
+        row.add(right(figures.format_age(int((time.time() - stat.st_mtime) * 1000)), 6))
         yield row.add("  active" if log == logs[-1] else "", "active").line()
 
 
-def _logs(directory: Path) -> list[Path]:
+def _log_files(directory: Path) -> list[Path]:
     return sorted(path for path in directory.glob(f"*{LOG}") if path.stem.isdecimal())
 
 
-def _bytes_of(path: Path) -> int | None:
+def _file_size(path: Path) -> int | None:
     try:
         return path.stat().st_size
     except OSError:
         return None
 
 
-def stored(replica: ReplicaStatus, directory: Path, tp: TopicPartition) -> ReplicaStatus:
+def status_from_files(replica: ReplicaStatus, directory: Path, tp: TopicPartition) -> ReplicaStatus:
     """Read the state of a replica whose broker does not run, from its files. What the broker
     reported last may be older, or missing. `directory` is that of the broker."""
-    logs = _logs(directory / str(tp))
-    segments = [(int(log.stem), size) for log in logs if (size := _bytes_of(log)) is not None]
+    logs = _log_files(directory / str(tp))
+    segments = [(int(log.stem), size) for log in logs if (size := _file_size(log)) is not None]
     if not segments or segments[-1][1] > READ_MAX:
         return replica
     base, size = segments[-1]
     return msgspec.structs.replace(
         replica,
         log_start=max(segments[0][0], replica.log_start or 0),
-        log_end=_end_of(directory / str(tp) / f"{base:020d}{LOG}", size),
+        log_end=_read_end_offset(directory / str(tp) / f"{base:020d}{LOG}", size),
         size=sum(size for _, size in segments),
         segments=segments,
     )
 
 
 @functools.lru_cache(maxsize=64)
-def _end_of(log: Path, size: int) -> int:
+def _read_end_offset(log: Path, size: int) -> int:
     """Return the offset after the last complete batch in the first `size` bytes of a log file."""
     end = int(log.stem)
     try:
         with log.open("rb") as file:
-            for _, header in batches(file.read(size)):
+            for _, header in iter_batches(file.read(size)):
                 end = header.last_offset + 1
     except (OSError, RemoteProtocolError):
         pass  # what comes after the last valid batch does not count

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import textwrap
 
-from kcluster.basics.command_hints import typed
-from kcluster.basics.model import NO_LEADER, counted
-from kcluster.observe.causes import SOURCES, Change, History
-from kcluster.observe.local_time import clock
+from kcluster.basics.command_hints import rewrite_commands
+from kcluster.basics.model import NO_LEADER, pluralize
+from kcluster.observe.causes import SOURCES, PartitionChange, PartitionHistory
+from kcluster.observe.local_time import format_local_time
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui.widgets.lines import Line, clean
 
@@ -23,7 +23,7 @@ STYLES = {
 """The style of each kind of change. Other kinds are consequences of the change before."""
 
 
-def leader_text(partition: PartitionStatus, history: History | None) -> str:
+def leader_text(partition: PartitionStatus, history: PartitionHistory | None) -> str:
     """Return a sentence that says which broker leads the partition, since when, and why."""
     leader = partition.leader
     text = "no broker leads" if leader == NO_LEADER else f"broker {leader} leads"
@@ -36,7 +36,7 @@ def leader_text(partition: PartitionStatus, history: History | None) -> str:
     if last.kind == "leader":
         if last.leader != leader:
             return text
-        text += f" since {clock(last.at_ms)}"
+        text += f" since {format_local_time(last.at_ms)}"
         if how := _how_elected(history, last):
             text += f", {how}"
         text = ": ".join([text, *last.causes])
@@ -45,13 +45,13 @@ def leader_text(partition: PartitionStatus, history: History | None) -> str:
             replicas = ", ".join(map(str, order))
             text += f". Broker {leader} was the first in-sync replica in the order {replicas}"
         return text
-    text += f" since the topic was created at {clock(last.at_ms)}"
+    text += f" since the topic was created at {format_local_time(last.at_ms)}"
     if partition.replicas and partition.replicas[0].broker == leader:
         text += ": it is the preferred leader, the first of the replicas"
     return text
 
 
-def _how_elected(history: History | None, change: Change) -> str:
+def _how_elected(history: PartitionHistory | None, change: PartitionChange) -> str:
     """Say how a leader was elected, for example "elected from the ELR". Return "" for an ordinary
     election."""
     for term in history.leaderships if history is not None else []:
@@ -60,28 +60,28 @@ def _how_elected(history: History | None, change: Change) -> str:
     return ""
 
 
-def change_rows(history: History | None, width: int) -> list[Line]:
+def change_rows(history: PartitionHistory | None, width: int) -> list[Line]:
     """Draw the changes of a partition with their causes, the newest first."""
     if history is None or not history.changes:
         return [((" no changes are stored", "dim"),)]
     newest = history.changes[-CHANGES_MAX:]
-    rows = [row for change in reversed(newest) for row in _rows(change, width)]
+    rows = [row for change in reversed(newest) for row in _wrap_change(change, width)]
     if earlier := len(history.changes) - len(newest):
         name = clean(f"{history.topic}-{history.partition}")
-        text = f"{counted(earlier, 'earlier change')}: {typed(f'kcluster why {name}')}"
+        text = f"{pluralize(earlier, 'earlier change')}: {rewrite_commands(f'kcluster why {name}')}"
         return [*rows, ((f" {text}", "dim"),)]
     if not history.is_whole:
-        begins = clock(history.journal_begins_ms)
+        begins = format_local_time(history.journal_begins_ms)
         text = f"the stored events of partitions begin at {begins}; earlier changes are not known"
-        rows += [((f" {line}", "dim"),) for line in wrapped(text, width - 1)]
-        rows += [row for end in reversed(history.earlier_ends) for row in _rows(end, width)]
+        rows += [((f" {line}", "dim"),) for line in wrap_lines(text, width - 1)]
+        rows += [row for end in reversed(history.earlier_ends) for row in _wrap_change(end, width)]
     return rows
 
 
-def _rows(change: Change, width: int) -> list[Line]:
+def _wrap_change(change: PartitionChange, width: int) -> list[Line]:
     """The change and its causes, in as many rows as needed."""
-    at = f" {clock(change.at_ms)}  "
-    texts = wrapped(clean(str(change)), width - len(at))
+    at = f" {format_local_time(change.at_ms)}  "
+    texts = wrap_lines(clean(str(change)), width - len(at))
     rest = len(clean(change.text))
     rows: list[Line] = []
     for text in texts:
@@ -92,5 +92,5 @@ def _rows(change: Change, width: int) -> list[Line]:
     return rows
 
 
-def wrapped(text: str, width: int) -> list[str]:
+def wrap_lines(text: str, width: int) -> list[str]:
     return textwrap.wrap(text, max(WIDTH_MIN, width), break_on_hyphens=False) or [""]

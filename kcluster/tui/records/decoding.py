@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 from kcluster.registry.client import RegistryClient
-from kcluster.registry.values import SearchDecoder, Undecodable, Values
-from kcluster.tui.records.reading import Seen
+from kcluster.registry.values import SearchDecoder, Undecodable, ValueDecoder
+from kcluster.tui.records.reading import RecordRow
 
 
-class Decoding:
+class SchemaDecoding:
     """Decodes records with the schemas of the registry. It may wait for the registry, so only
     background threads call it. Each page has its own, because an id may mean another schema after a
     snapshot was restored."""
 
     def __init__(self, client: RegistryClient) -> None:
-        self._values = Values(client)
+        self._values = ValueDecoder(client)
 
     def for_search(self) -> SearchDecoder:
         return SearchDecoder(self._values)
 
-    def __call__(self, seen: Seen) -> None:
+    def __call__(self, seen: RecordRow) -> None:
         """Store the decoded key and value in `seen`, which must hold the complete record."""
         record = seen.record
         for part, content in (("key", record.key), ("value", record.value)):

@@ -11,22 +11,30 @@ from kcluster.client.admin import Admin
 from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT
 from kcluster.errors import ErrorCode
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tui.keys import Key
+from kcluster.tui.keys import KeyBinding
 from kcluster.tui.list_page import ListPage
-from kcluster.tui.page import Host
-from kcluster.tui.pages.record import copy, decoding
-from kcluster.tui.records.reading import ABORTED, MARKER, OPEN, Part, Seen, marker_text, read_ranges
+from kcluster.tui.page import PageHost
+from kcluster.tui.pages.record import copy_record, make_decoder
+from kcluster.tui.records.reading import (
+    ABORTED,
+    MARKER,
+    OPEN,
+    FetchedRange,
+    RecordRow,
+    marker_text,
+    read_ranges,
+)
 from kcluster.tui.records.text import (
     FORMAT_NAMES,
     FORMATS,
+    format_one_line,
     headers_in_one_line,
-    in_one_line,
     key_and_value,
 )
-from kcluster.tui.records.window import Extent, Read, extents
+from kcluster.tui.records.window import LogExtent, PlannedRead, log_extents
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, left, width_of
-from kcluster.wire.records.search import Search
+from kcluster.wire.records.search import RecordSearch
 
 WAIT_S: Final = 1.0
 """How long the thread waits at once for something to read."""
@@ -48,14 +56,14 @@ DAY_MS: Final = 86_400_000
 
 DENIED: Final = "the user lacks the permission READ on this topic"
 
-FORMAT = Key("f", "format", "f", "format", "show contents as text, JSON or bytes")
-COPY = Key("y", "copy", "y", "copy", "copy the record as JSON to the clipboard")
+FORMAT = KeyBinding("f", "format", "f", "format", "show contents as text, JSON or bytes")
+COPY = KeyBinding("y", "copy", "y", "copy", "copy the record as JSON to the clipboard")
 
 
-class RecordList(ListPage[Seen]):
+class RecordList(ListPage[RecordRow]):
     every_s = 0.01
 
-    def __init__(self, host: Host, topic: str, partition: int | None) -> None:
+    def __init__(self, host: PageHost, topic: str, partition: int | None) -> None:
         """List the records of one partition, or of all if `partition` is None."""
         super().__init__(host)
         self._topic = topic
@@ -64,10 +72,10 @@ class RecordList(ListPage[Seen]):
         self._format = FORMATS[0]
         self._indexes: list[int] = []
         """The partitions that the page is about. `_logs` has those whose leaders respond."""
-        self._logs: Mapping[int, Extent] = {}
+        self._logs: Mapping[int, LogExtent] = {}
         self._offset_width = OFFSET_MIN
-        self._search: Search | None = None
-        self._decode = decoding(host)
+        self._search: RecordSearch | None = None
+        self._decode = make_decoder(host)
         self._has_noted = False
         """Whether the page has said why a record is not decoded."""
         self._has_decoded = False
@@ -75,7 +83,7 @@ class RecordList(ListPage[Seen]):
         self._has_begun = False
         self._key_width, self._headers_width = KEY_MIN, 0
         """The widths only grow, so that the columns do not move while records arrive."""
-        self._next: Read | None = None
+        self._next: PlannedRead | None = None
         """What the thread reads next."""
         self._is_reading = False
         self._is_denied = False
@@ -89,19 +97,19 @@ class RecordList(ListPage[Seen]):
 
     # --- what a page defines --------------------------------------------------------------
 
-    def _begin(self) -> None:
+    def _start_reading(self) -> None:
         """Start reading when the offsets of the topic are first known, or those of a new topic with
         the same name."""
         raise NotImplementedError
 
-    def _took_logs(self) -> None:
+    def _on_logs_updated(self) -> None:
         """React to a new snapshot, after `_logs` was updated from it."""
 
-    def _next_read(self) -> Read | None:
+    def _next_read(self) -> PlannedRead | None:
         """Return what to read next, or None if nothing is needed."""
         raise NotImplementedError
 
-    def _took(self, read: Read, parts: Sequence[Part]) -> bool:
+    def _apply_read(self, read: PlannedRead, parts: Sequence[FetchedRange]) -> bool:
         """Store the result of a read. Return False if nothing should be read before the next
         snapshot."""
         raise NotImplementedError
@@ -115,7 +123,7 @@ class RecordList(ListPage[Seen]):
         partitions = [p for p in snapshot.partitions if p.topic == self._topic]
         if partitions and partitions[0].topic_id != self._topic_id:
             self._topic_id, self._has_begun = partitions[0].topic_id, False
-        logs = extents(snapshot, self._topic)
+        logs = log_extents(snapshot, self._topic)
         if self._partition is not None:
             logs = {index: log for index, log in logs.items() if index == self._partition}
         self._logs = logs
@@ -123,18 +131,18 @@ class RecordList(ListPage[Seen]):
         self._offset_width = max([OFFSET_MIN, *(len(str(log.log_end)) for log in logs.values())])
         if logs and not self._has_begun:
             self._has_begun = True
-            self._begin()
-        self._took_logs()
-        self._plan()
+            self._start_reading()
+        self._on_logs_updated()
+        self._schedule_read()
 
-    def _plan(self) -> None:
+    def _schedule_read(self) -> None:
         """Have the thread read what is missing."""
         if not (self._is_reading or self._is_denied) and self._next is None and self._logs:
             self._next = self._next_read()
             if self._next is not None:
                 self._bell.set()
 
-    def fetch(self) -> tuple[Read, list[Part]] | None:
+    def fetch(self) -> tuple[PlannedRead, list[FetchedRange]] | None:
         self._bell.wait(WAIT_S)
         self._bell.clear()
         self._is_reading, read, self._next = True, self._next, None
@@ -144,46 +152,46 @@ class RecordList(ListPage[Seen]):
             reading = read_ranges(
                 self._topic, read.ranges, search=self._search, decode=self._decode
             )
-            parts = self._admin().do(reading, READ_MS)
+            parts = self._thread_admin().do(reading, READ_MS)
             errors = {part.error for part in parts}
             if ErrorCode.TOPIC_AUTHORIZATION_FAILED in errors:
                 self._is_denied = True
             elif ErrorCode.BROKER_NOT_AVAILABLE in errors and self.view.is_external:
-                self._admin().cluster()  # A broker that was down before has an address again.
+                self._thread_admin().cluster()  # A broker that was down has an address again.
             return read, parts
         finally:
             self._is_reading = False
 
-    def _admin(self) -> Admin:
+    def _thread_admin(self) -> Admin:
         local = self._of_thread
         if not hasattr(local, "admin"):
             local.admin = self.view.admin()
         admin: Admin = local.admin
         return admin
 
-    def fetched(self, found: tuple[Read, list[Part]] | None) -> None:
+    def apply_fetched(self, found: tuple[PlannedRead, list[FetchedRange]] | None) -> None:
         if found is None:
             return
         old = [part.range.partition for part in found[1] if part.error is OLD_FORMAT]
         if old and not self._old_format:
             self._old_format = f"partition {old[0]} has {OLD_FORMAT_TEXT}"
             self.view.show_note(self._old_format, "warn")
-        line = self._place(self.rows()) - self._first
-        if self._took(*found):
+        line = self._cursor_index(self.rows()) - self._first
+        if self._apply_read(*found):
             rows = [row for part in found[1] for row in part.rows]
-            self._widen(rows)
+            self._widen_columns(rows)
             self._has_decoded |= any("value" in row.decoded for row in rows)
             if not self._has_noted and (odd := next((row for row in rows if row.problem), None)):
                 self._has_noted = True
                 self.view.show_note(f"offset {odd.offset}: {odd.problem}", "warn")
             # The row under the cursor stays in its line when rows are added above it.
-            self._first = max(0, self._place(self.rows()) - line)
-            self._plan()
+            self._first = max(0, self._cursor_index(self.rows()) - line)
+            self._schedule_read()
 
-    def _widen(self, rows: Iterable[Seen]) -> None:
+    def _widen_columns(self, rows: Iterable[RecordRow]) -> None:
         for row in rows:
             if row.state != MARKER and self._key_width < KEY_MAX:
-                self._key_width = max(self._key_width, min(KEY_MAX, width_of(self._key(row))))
+                self._key_width = max(self._key_width, min(KEY_MAX, width_of(self._key_text(row))))
             if row.record.headers and self._headers_width < HEADERS_MAX and row.state != MARKER:
                 headers = headers_in_one_line(row, self._format, HEADERS_MAX)
                 wide = max(len("HEADERS"), self._headers_width, width_of(headers))
@@ -196,33 +204,33 @@ class RecordList(ListPage[Seen]):
 
     # --- rows -----------------------------------------------------------------------------
 
-    def key_of(self, row: Seen) -> tuple[int, int]:
+    def key_of(self, row: RecordRow) -> tuple[int, int]:
         return row.partition, row.offset
 
-    def _widths(self, width: int) -> tuple[int, int]:
+    def _column_widths(self, width: int) -> tuple[int, int]:
         """The widths of the columns for keys and for headers; the second may be 0."""
         headers = min(self._headers_width, max(HEADERS_NARROW, width // 4)) if width >= WIDE else 0
         return min(self._key_width, max(KEY_NARROW, width // 4)), headers
 
-    def head(self, width: int) -> Line:
+    def header_line(self, width: int) -> Line:
         row = Row().add(f"{'PART':>4}{'OFFSET':>{self._offset_width + 1}}  ", "dim")
         row.add(left("TIME", _time_width(width)) + "  ", "dim")
-        key_width, headers_width = self._widths(width)
+        key_width, headers_width = self._column_widths(width)
         row.add(left("KEY", key_width) + "  ", "dim")
         if headers_width:
             row.add(left("HEADERS", headers_width) + "  ", "dim")
         return row.add("VALUE", "dim").line()
 
-    def line(self, row: Seen, width: int) -> Line:
+    def row_line(self, row: RecordRow, width: int) -> Line:
         record, form = row.record, self._format
         style = "dim" if row.state in (ABORTED, MARKER) else ""
         line = Row().add(f"{row.partition:>4}", "label")
         line.add(f"{row.offset:>{self._offset_width + 1}}  ", style)
-        line.add(left(self._time(record.timestamp, width), _time_width(width)) + "  ", "dim")
+        line.add(left(self._time_text(record.timestamp, width), _time_width(width)) + "  ", "dim")
         if row.state == MARKER:
             return line.add(marker_text(row), "dim").line()
-        key_width, headers_width = self._widths(width)
-        line.add(left(self._key(row), key_width) + "  ", style)
+        key_width, headers_width = self._column_widths(width)
+        line.add(left(self._key_text(row), key_width) + "  ", style)
         if headers_width:
             headers = headers_in_one_line(row, form, headers_width)
             line.add(left(headers, headers_width) + "  ", "dim")
@@ -232,20 +240,20 @@ class RecordList(ListPage[Seen]):
             line.add("not decoded: ", "warn")
         size = f"  {figures.size(row.value_size)}" if row.is_cut else ""
         room = width - line.width - len(size)
-        line.add(left(self._value(row, room), room), style if record.value else "dim")
+        line.add(left(self._value_text(row, room), room), style if record.value else "dim")
         return line.add(size, "dim").line()
 
-    def _key(self, row: Seen) -> str:
+    def _key_text(self, row: RecordRow) -> str:
         key, _ = key_and_value(row, self._format)
-        return "" if key is None else in_one_line(key, self._format, KEY_MAX, is_cut=row.is_cut)
+        return "" if key is None else format_one_line(key, self._format, KEY_MAX, is_cut=row.is_cut)
 
-    def _value(self, row: Seen, room: int) -> str:
+    def _value_text(self, row: RecordRow, room: int) -> str:
         _, value = key_and_value(row, self._format)
         if value is None:
             return "null (tombstone)"
-        return in_one_line(value, self._format, room, is_cut=row.is_cut)
+        return format_one_line(value, self._format, room, is_cut=row.is_cut)
 
-    def _time(self, at_ms: int, width: int) -> str:
+    def _time_text(self, at_ms: int, width: int) -> str:
         """Format a timestamp as the time of day, or as a date if it is 12 hours or more from
         now."""
         now_ms = self.view.snapshot.at_ms if self.view.snapshot is not None else at_ms
@@ -253,12 +261,12 @@ class RecordList(ListPage[Seen]):
             return figures.NONE
         if abs(now_ms - at_ms) < DAY_MS // 2:
             return figures.clock(at_ms, with_ms=width >= WIDE)
-        return figures.date(at_ms) if width >= WIDE else figures.day(at_ms)[2:]
+        return figures.format_date(at_ms) if width >= WIDE else figures.format_day(at_ms)[2:]
 
     # --- keys -----------------------------------------------------------------------------
 
     def partition(self) -> PartitionStatus | None:
-        seen = self.chosen()
+        seen = self.selected_row()
         return self.view.partition(self._topic, self._partition if seen is None else seen.partition)
 
     def on_format(self) -> None:
@@ -266,8 +274,8 @@ class RecordList(ListPage[Seen]):
         self.view.show_note(f"contents are shown as {FORMAT_NAMES[self._format]}")
 
     def on_copy(self) -> None:
-        if (seen := self.chosen()) is not None:
-            copy(self.host, self._topic, seen)
+        if (seen := self.selected_row()) is not None:
+            copy_record(self.host, self._topic, seen)
 
 
 def _time_width(width: int) -> int:

@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from kcluster.errors import ErrorCode
-from kcluster.tui.records.reading import OPEN, Part, Range, Seen
-from kcluster.tui.records.window import LATEST_MS, READ_ROWS, ROWS_MAX, Extent, Read
+from kcluster.tui.records.reading import OPEN, FetchedRange, FetchRange, RecordRow
+from kcluster.tui.records.window import LATEST_MS, READ_ROWS, ROWS_MAX, LogExtent, PlannedRead
 
 TOGETHER: Final = 8
 """How many partitions are read at once."""
@@ -28,10 +28,10 @@ RANGE_BYTES: Final = 4 << 20
 
 
 @dataclass(slots=True)
-class Searched:
+class PartitionScan:
     """The progress of the search in one partition."""
 
-    log: Extent
+    log: LogExtent
     first: int
     end: int
     span: int
@@ -48,18 +48,20 @@ class Searched:
 
 class RecordMatches:
     def __init__(self) -> None:
-        self.rows: list[Seen] = []
+        self.rows: list[RecordRow] = []
         self.passed = 0
         """How many matches before the first row were dropped to make room."""
-        self.partitions: dict[int, Searched] = {}
+        self.partitions: dict[int, PartitionScan] = {}
         self._number = 0
         self._was_older = False
 
-    def update(self, logs: Mapping[int, Extent]) -> None:
+    def update(self, logs: Mapping[int, LogExtent]) -> None:
         """Apply the log offsets of a new snapshot. The search waits for partitions that are missing
         from `logs`."""
         for index, log in logs.items():
-            scan = self.partitions.setdefault(index, Searched(log, log.end, log.end, READ_ROWS))
+            scan = self.partitions.setdefault(
+                index, PartitionScan(log, log.end, log.end, READ_ROWS)
+            )
             # Records are read again when their transaction has ended, to learn how. An unclean
             # election may have removed the newest records.
             ended = [
@@ -76,7 +78,7 @@ class RecordMatches:
         for index, scan in self.partitions.items():
             scan.is_waiting = index not in logs
 
-    def offsets(self) -> tuple[int, int]:
+    def offset_counts(self) -> tuple[int, int]:
         """How many offsets were searched, and how many the logs have."""
         scans = self.partitions.values()
         return (
@@ -84,7 +86,7 @@ class RecordMatches:
             sum(max(scan.end, scan.log.end) - scan.log.start for scan in scans),
         )
 
-    def unfinished(self) -> dict[int, Searched]:
+    def unfinished(self) -> dict[int, PartitionScan]:
         """Return the partitions that may have further matches for the list before their `first`
         offset."""
         last_ms = self.rows[-1].order_ms if len(self.rows) >= ROWS_MAX else None
@@ -94,15 +96,15 @@ class RecordMatches:
             if scan.first > scan.log.start and (last_ms is None or scan.oldest_ms > last_ms)
         }
 
-    def back_to_ms(self) -> int | None:
+    def searched_back_to_ms(self) -> int | None:
         """The time back to which all partitions were searched. LATEST_MS while that is not known,
         and None when they were searched to their start."""
         scans = self.partitions.values()
         return max((scan.oldest_ms for scan in scans if scan.first > scan.log.start), default=None)
 
-    def pass_over(self) -> None:
+    def drop_newest(self) -> None:
         """Drop the newest matches, if older ones need their room."""
-        if len(self.rows) >= ROWS_MAX and self.back_to_ms() is not None:
+        if len(self.rows) >= ROWS_MAX and self.searched_back_to_ms() is not None:
             del self.rows[:READ_ROWS]
             self.passed += READ_ROWS
 
@@ -111,7 +113,7 @@ class RecordMatches:
         for scan in self.partitions.values():
             scan.span = READ_ROWS
 
-    def next_read(self, *, follows: bool) -> Read | None:
+    def next_read(self, *, follows: bool) -> PlannedRead | None:
         """Return what to read next, or None. With `follows`, reads of new records alternate with
         reads of older ones."""
         older = [(index, scan) for index, scan in self.unfinished().items() if not scan.is_waiting]
@@ -130,11 +132,13 @@ class RecordMatches:
             if is_older:
                 offset, until = max(log.start, scan.first - scan.span), scan.first
             ranges.append(
-                Range(index, log.leader, offset, until, log.stable, READ_ROWS, keeps_last=is_older)
+                FetchRange(
+                    index, log.leader, offset, until, log.stable, READ_ROWS, keeps_last=is_older
+                )
             )
-        return Read(ranges, is_older, self._number) if ranges else None
+        return PlannedRead(ranges, is_older, self._number) if ranges else None
 
-    def took(self, read: Read, parts: Sequence[Part]) -> None:
+    def apply_read(self, read: PlannedRead, parts: Sequence[FetchedRange]) -> None:
         """Add the matches of a finished read, and advance the search in its partitions."""
         if read.number != self._number:
             return
@@ -160,7 +164,7 @@ class RecordMatches:
         del self.rows[ROWS_MAX:]
 
 
-def _add_older(scan: Searched, part: Part) -> None:
+def _add_older(scan: PartitionScan, part: FetchedRange) -> None:
     for row in reversed(part.rows):
         row.order_ms = scan.oldest_ms = min(scan.oldest_ms, row.record.timestamp)
         scan.newest_ms = max(scan.newest_ms, row.order_ms)
@@ -169,7 +173,7 @@ def _add_older(scan: Searched, part: Part) -> None:
     scan.first = max(part.first, scan.log.start)
 
 
-def _add_newer(scan: Searched, part: Part) -> None:
+def _add_newer(scan: PartitionScan, part: FetchedRange) -> None:
     for row in part.rows:
         row.order_ms = scan.newest_ms = max(scan.newest_ms, row.record.timestamp)
         scan.oldest_ms = min(scan.oldest_ms, row.order_ms)

@@ -17,7 +17,7 @@ from kcluster.client_core.batch_reader import Fetched, FetchPosition, PartitionF
 from kcluster.errors import ErrorCode
 from kcluster.wire.records.batches import BatchHeader, Header, Record, read_sized_parts
 from kcluster.wire.records.markers import decode_marker
-from kcluster.wire.records.search import Search
+from kcluster.wire.records.search import RecordSearch
 
 FETCH_MS: Final = 5_000
 
@@ -35,7 +35,7 @@ OPEN, ABORTED, MARKER = "open", "aborted", "marker"
 """The states of records that consumers with read_committed do not get."""
 
 
-class Range(NamedTuple):
+class FetchRange(NamedTuple):
     partition: int
     leader: int
     offset: int
@@ -53,7 +53,7 @@ class Range(NamedTuple):
 
 
 @dataclass(slots=True)
-class Seen:
+class RecordRow:
     """A record or a transaction marker, with the details that the TUI shows about it."""
 
     partition: int
@@ -84,20 +84,20 @@ class Seen:
         return self.record.offset
 
 
-Decode = Callable[[Seen], None]
+Decode = Callable[[RecordRow], None]
 """Sets `decoded`, `schemas` and `problem` of a record that is not cut."""
 
 
 @dataclass(slots=True)
-class Part:
+class FetchedRange:
     """The result of reading one range of offsets."""
 
-    range: Range
+    range: FetchRange
     first: int
     """The offset from which on `rows` has all records."""
     next: int
     """The offset up to which it was read, exclusive."""
-    rows: list[Seen] = field(default_factory=list)
+    rows: list[RecordRow] = field(default_factory=list)
     size_bytes: int = 0
     """The size of the batches that were read, and DECODED_BYTES for each record that a search has
     decoded. It limits how long the next range takes."""
@@ -108,15 +108,15 @@ class Part:
 
 def read_ranges(
     topic: str,
-    ranges: Sequence[Range],
+    ranges: Sequence[FetchRange],
     *,
     is_whole: bool = False,
-    search: Search | None = None,
+    search: RecordSearch | None = None,
     decode: Decode | None = None,
-) -> Operation[list[Part]]:
+) -> Operation[list[FetchedRange]]:
     """Read these ranges. When a leader refuses or does not respond, the reading of its ranges ends
     early. `is_whole`: keep all bytes of the records."""
-    parts = [Part(span, span.offset, span.offset) for span in ranges]
+    parts = [FetchedRange(span, span.offset, span.offset) for span in ranges]
     left = parts
     while left:
         results = yield from fetch([_next_fetch(topic, part) for part in left], FETCH_MS)
@@ -138,12 +138,12 @@ def read_ranges(
     return parts
 
 
-def _needs_more(part: Part) -> bool:
+def _needs_more(part: FetchedRange) -> bool:
     has_room = part.range.keeps_last or len(part.rows) < part.range.limit
     return has_room and part.next < part.range.until and not part.error
 
 
-def _next_fetch(topic: str, part: Part) -> PartitionFetch:
+def _next_fetch(topic: str, part: FetchedRange) -> PartitionFetch:
     """Build the next fetch for a range. Below the last stable offset, read_committed returns the
     same records as read_uncommitted, and also says which ones are aborted."""
     position = FetchPosition(TopicPartition(topic, part.range.partition), part.next)
@@ -151,7 +151,12 @@ def _next_fetch(topic: str, part: Part) -> PartitionFetch:
 
 
 def _add_records(
-    part: Part, fetched: Fetched, search: Search | None, decode: Decode | None, *, is_whole: bool
+    part: FetchedRange,
+    fetched: Fetched,
+    search: RecordSearch | None,
+    decode: Decode | None,
+    *,
+    is_whole: bool,
 ) -> None:
     is_settled = part.next < part.range.stable
     read = read_sized_parts if search is None else search.read_sized_parts
@@ -174,7 +179,7 @@ def _add_records(
         for records, _ in () if search and header.is_control else read(batch.data):
             wanted = [r for r in records if part.next <= r.offset < part.range.until]
             for record in wanted[-limit - 1 :] if part.range.keeps_last else wanted[: limit + 1]:
-                seen = _seen(
+                seen = _make_row(
                     part.range.partition, header, record, state, search, decode, is_whole=is_whole
                 )
                 part.rows.append(seen)
@@ -190,21 +195,23 @@ def _add_records(
         part.error = fetched.unreadable
 
 
-def _seen(
+def _make_row(
     partition: int,
     header: BatchHeader,
     record: Record,
     state: str,
-    search: Search | None,
+    search: RecordSearch | None,
     decode: Decode | None,
     *,
     is_whole: bool,
-) -> Seen:
+) -> RecordRow:
     key, value, headers = record.key or b"", record.value or b"", record.headers
     size = len(key) + len(value)
     if headers:
         size += sum(len(name) + len(content or b"") for name, content in headers)
-    seen = Seen(partition, record, size, len(value), header.leader_epoch, header.producer_id, state)
+    seen = RecordRow(
+        partition, record, size, len(value), header.leader_epoch, header.producer_id, state
+    )
     if decode is not None and state != MARKER:
         decode(seen)
     shown = seen.decoded.get("value", value)
@@ -216,19 +223,19 @@ def _seen(
         seen.record = Record(
             None if record.value is None else value[:KEPT_BYTES],
             None if record.key is None else key[:KEPT_BYTES],
-            [_cut(pair) for pair in headers[:KEPT_HEADERS]],
+            [_truncate_header(pair) for pair in headers[:KEPT_HEADERS]],
             record.timestamp,
             record.offset,
         )
     return seen
 
 
-def _cut(header: Header) -> Header:
+def _truncate_header(header: Header) -> Header:
     name, content = header
     return name[:KEPT_BYTES], None if content is None else content[:KEPT_BYTES]
 
 
-def marker_text(seen: Seen) -> str:
+def marker_text(seen: RecordRow) -> str:
     """Describe a transaction marker: which producer committed or aborted its transaction."""
     marker = decode_marker(seen.record)
     if marker is None:

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 from rich.cells import chop_cells
 
-from kcluster.tui.records.reading import Seen
+from kcluster.tui.records.reading import RecordRow
 from kcluster.tui.widgets.lines import clean
 
 AUTO, TEXT, JSON, BYTES = "auto", "text", "json", "bytes"
@@ -29,14 +29,14 @@ HEX_BYTES: Final = 16
 """The number of bytes in a row."""
 
 
-def key_and_value(seen: Seen, form: str) -> tuple[bytes | None, bytes | None]:
+def key_and_value(seen: RecordRow, form: str) -> tuple[bytes | None, bytes | None]:
     """Return the key and the value to show for a record. The formats TEXT and BYTES show the stored
     bytes, even if there is a schema."""
     decoded = seen.decoded if form in (AUTO, JSON) else {}
     return decoded.get("key", seen.record.key), decoded.get("value", seen.record.value)
 
 
-def text_in(content: bytes, *, is_cut: bool = False) -> str | None:
+def decode_if_text(content: bytes, *, is_cut: bool = False) -> str | None:
     """The content as text, if it looks like text; otherwise None. `is_cut`: its last character may
     be incomplete."""
     try:
@@ -49,23 +49,23 @@ def text_in(content: bytes, *, is_cut: bool = False) -> str | None:
     return None if "\0" in text or odd > CONTROL_SHARE * len(text) else text
 
 
-def in_one_line(content: bytes | None, form: str, width: int, *, is_cut: bool = False) -> str:
+def format_one_line(content: bytes | None, form: str, width: int, *, is_cut: bool = False) -> str:
     """The beginning of the content for a row of this width."""
     if content is None:
         return NULL
     if not content:
         return EMPTY_TEXT
-    text = None if form == BYTES else text_in(content, is_cut=is_cut)
+    text = None if form == BYTES else decode_if_text(content, is_cut=is_cut)
     if text is None and form == TEXT:
         text = content[: 4 * width].decode("utf-8", "replace")
     if text is None:
         return content[:width].hex(" ")
     if form in (AUTO, JSON) and text[:1] in "{[" and not is_cut:
-        text = _json(content, -1) or text
+        text = _format_json(content, -1) or text
     return clean(" ".join(text[: 4 * width].split()) or repr(text[:width]))
 
 
-def _json(content: bytes, indent: int) -> str | None:
+def _format_json(content: bytes, indent: int) -> str | None:
     """Reformat the content as JSON, or return None if it is not JSON. The order of fields and the
     digits of numbers are kept."""
     try:
@@ -74,12 +74,12 @@ def _json(content: bytes, indent: int) -> str | None:
         return None
 
 
-def in_lines(content: bytes | None, form: str, width: int) -> Iterator[str]:
+def format_lines(content: bytes | None, form: str, width: int) -> Iterator[str]:
     """Format a whole key, value or header as lines of this width."""
     if not content:
         yield NULL if content is None else EMPTY_TEXT
         return
-    text = None if form == BYTES else text_in(content)
+    text = None if form == BYTES else decode_if_text(content)
     if text is None and form in (TEXT, JSON):
         text = content.decode("utf-8", "replace")
     if text is None:
@@ -89,15 +89,15 @@ def in_lines(content: bytes | None, form: str, width: int) -> Iterator[str]:
             yield f"{at:08x}  {row.hex(' '):<{3 * HEX_BYTES}} {letters}"
         return
     if form != TEXT and text.lstrip()[:1] in ("{", "["):
-        text = _json(content, 2) or text
+        text = _format_json(content, 2) or text
     for line in text.expandtabs(4).splitlines():
         yield from chop_cells(clean(line), width) or [""]
 
 
-def headers_in_one_line(seen: Seen, form: str, width: int) -> str:
+def headers_in_one_line(seen: RecordRow, form: str, width: int) -> str:
     pairs = []
     for name, value in seen.record.headers:
-        shown = in_one_line(value, form, width, is_cut=seen.is_cut)
+        shown = format_one_line(value, form, width, is_cut=seen.is_cut)
         pairs.append(f"{clean(name[:width])}={shown}")
         if sum(map(len, pairs)) > width:
             break

@@ -19,7 +19,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.tui.records.reading import ABORTED, MARKER, OPEN, Part, Range, Seen
+from kcluster.tui.records.reading import ABORTED, MARKER, OPEN, FetchedRange, FetchRange, RecordRow
 from kcluster.tui.topics.figures import leader_of
 from kcluster.wire.records.markers import decode_marker
 
@@ -36,7 +36,7 @@ FLOOD_ROWS: Final = 500
 LATEST_MS: Final = 1 << 63
 
 
-class Extent(NamedTuple):
+class LogExtent(NamedTuple):
     """The leader and the offset bounds of a partition's log."""
 
     leader: int
@@ -50,7 +50,7 @@ class Extent(NamedTuple):
     """The average size of a record."""
 
 
-def extents(snapshot: ClusterSnapshot, topic: str) -> dict[int, Extent]:
+def log_extents(snapshot: ClusterSnapshot, topic: str) -> dict[int, LogExtent]:
     """The extent of each partition whose leader is known and responds."""
     logs = {}
     for status in snapshot.partitions:
@@ -60,12 +60,12 @@ def extents(snapshot: ClusterSnapshot, topic: str) -> dict[int, Extent]:
         start, end = log.log_start or 0, log.high_watermark or 0
         stable = end if status.last_stable_offset is None else status.last_stable_offset
         average = (log.size or 0) / max(1, log.log_end - start)
-        logs[status.partition] = Extent(status.leader, start, end, log.log_end, stable, average)
+        logs[status.partition] = LogExtent(status.leader, start, end, log.log_end, stable, average)
     return logs
 
 
-class Read(NamedTuple):
-    ranges: list[Range]
+class PlannedRead(NamedTuple):
+    ranges: list[FetchRange]
     is_older: bool
     number: int
     """Identifies the read, so that its result is ignored if the window has restarted since."""
@@ -73,7 +73,7 @@ class Read(NamedTuple):
 
 class RecordWindow:
     def __init__(self) -> None:
-        self.rows: list[Seen] = []
+        self.rows: list[RecordRow] = []
         self.left_out = 0
         """How many offsets were passed over since the window was opened, because they were too
         many to show."""
@@ -90,9 +90,9 @@ class RecordWindow:
         """How many offsets lie between the rows and the new position, while the window begins anew
         and still has its old rows."""
 
-    def is_empty(self, logs: Mapping[int, Extent]) -> bool:
+    def is_empty(self, logs: Mapping[int, LogExtent]) -> bool:
         """Whether there are no records at all, as opposed to none that were read yet."""
-        return not (self.rows or self.newer(logs) or self.older(logs))
+        return not (self.rows or self.newer_count(logs) or self.older_count(logs))
 
     # --- where it is ----------------------------------------------------------------------
 
@@ -105,56 +105,60 @@ class RecordWindow:
         self._number += 1
         self._firsts, self._positions = dict(offsets), dict(offsets)
 
-    def follow(self, logs: Mapping[int, Extent]) -> None:
+    def follow(self, logs: Mapping[int, LogExtent]) -> None:
         """Restart the window at the newest records, and follow new ones as they arrive."""
         self.begin_at({index: log.end for index, log in logs.items()}, is_live=True)
 
-    def newer(self, logs: Mapping[int, Extent]) -> int:
+    def newer_count(self, logs: Mapping[int, LogExtent]) -> int:
         """The number of offsets after the last row."""
         return sum(
             max(0, log.end - self._positions.get(index, log.start)) for index, log in logs.items()
         )
 
-    def older(self, logs: Mapping[int, Extent]) -> int:
+    def older_count(self, logs: Mapping[int, LogExtent]) -> int:
         return sum(
             max(0, self._firsts.get(index, log.start) - log.start) for index, log in logs.items()
         )
 
     # --- reading --------------------------------------------------------------------------
 
-    def next_read(self, logs: Mapping[int, Extent], above: int, below: int) -> Read | None:
+    def next_read(
+        self, logs: Mapping[int, LogExtent], above: int, below: int
+    ) -> PlannedRead | None:
         """Return what to read next, or None. `above` and `below` are the numbers of rows on both
         sides of the cursor."""
-        self._adjust(logs)
-        new = self.newer(logs)
+        self._sync_with_logs(logs)
+        new = self.newer_count(logs)
         if self.is_live and new > FLOOD_ROWS:
             rows = self.rows
             self.follow(logs)
             self.rows, self._passed, new = rows, new, 0
-        if self._passed and not self.older(logs):
+        if self._passed and not self.older_count(logs):
             self.rows, self._passed = [], 0
         if new and not self._passed and (self.is_live or below < CLOSE):
             some = {index: log for index, log in logs.items() if self._positions[index] < log.end}
             ranges = [self._newer_range(index, log, len(some)) for index, log in some.items()]
-            return Read(ranges, is_older=False, number=self._number)
-        if (above < CLOSE or self._passed) and self.older(logs):
+            return PlannedRead(ranges, is_older=False, number=self._number)
+        if (above < CLOSE or self._passed) and self.older_count(logs):
             some = {index: log for index, log in logs.items() if self._firsts[index] > log.start}
             ranges = [self._older_range(index, log, len(some)) for index, log in some.items()]
-            return Read(ranges, is_older=True, number=self._number)
+            return PlannedRead(ranges, is_older=True, number=self._number)
         return None
 
-    def _newer_range(self, index: int, log: Extent, partitions: int) -> Range:
+    def _newer_range(self, index: int, log: LogExtent, partitions: int) -> FetchRange:
         """Return the next range of newer records of one partition. `partitions` is how many are
         read together."""
-        count = _count(log, partitions)
-        return Range(index, log.leader, self._positions[index], log.end, log.stable, count)
+        count = _records_per_read(log, partitions)
+        return FetchRange(index, log.leader, self._positions[index], log.end, log.stable, count)
 
-    def _older_range(self, index: int, log: Extent, partitions: int) -> Range:
-        until, count = self._firsts[index], _count(log, partitions)
+    def _older_range(self, index: int, log: LogExtent, partitions: int) -> FetchRange:
+        until, count = self._firsts[index], _records_per_read(log, partitions)
         offset = max(log.start, until - count * self._stride)
-        return Range(index, log.leader, offset, until, log.stable, 2 * count, offset == log.start)
+        return FetchRange(
+            index, log.leader, offset, until, log.stable, 2 * count, offset == log.start
+        )
 
-    def _adjust(self, logs: Mapping[int, Extent]) -> None:
+    def _sync_with_logs(self, logs: Mapping[int, LogExtent]) -> None:
         """Adjust the window to the logs: partitions are added, old records are deleted, and an
         unclean election may remove the newest ones."""
         gone = False
@@ -166,13 +170,13 @@ class RecordWindow:
                 self._positions[index] = min(max(at, log.start), log.log_end)
                 gone = True
         if gone:
-            self.rows = [row for row in self.rows if self._has(row)]
+            self.rows = [row for row in self.rows if self._contains(row)]
 
-    def _has(self, row: Seen) -> bool:
+    def _contains(self, row: RecordRow) -> bool:
         index = row.partition
         return self._firsts[index] <= row.offset < self._positions[index]
 
-    def took(self, read: Read, parts: Sequence[Part]) -> bool:
+    def apply_read(self, read: PlannedRead, parts: Sequence[FetchedRange]) -> bool:
         """Add the records of a finished read. Return False if there were none, so that the read is
         retried only after the next snapshot."""
         if read.number != self._number:
@@ -182,7 +186,7 @@ class RecordWindow:
         if read.is_older:
             # Without its end, a range would leave a gap.
             whole = [part for part in chunk if part.next >= part.range.until]
-            rows = self._older(whole)
+            rows = self._take_older(whole)
             if len(whole) < len(chunk):
                 self._stride = max(1, self._stride // 4)
             elif len(rows) < CLOSE // 4:
@@ -192,20 +196,20 @@ class RecordWindow:
                 self.rows, self._passed = [], 0
             self.rows = rows + self.rows
         else:
-            rows = self._newer(chunk)
+            rows = self._take_newer(chunk)
             self.rows += rows
-        self._settle()
-        self._shorten(is_older=read.is_older)
+        self._resolve_transactions()
+        self._drop_excess_rows(is_older=read.is_older)
         return bool(chunk)
 
-    def _older(self, parts: Iterable[Part]) -> list[Seen]:
+    def _take_older(self, parts: Iterable[FetchedRange]) -> list[RecordRow]:
         """Return the rows from the latest time at which one of these parts begins, and move
         `_firsts` back to them. For earlier times, the rows of some partition are still missing."""
-        timed = [(part, _times(part.rows)) for part in parts]
+        timed = [(part, _monotonic_timestamps(part.rows)) for part in parts]
         since = max(
             (times[0] for part, times in timed if times and not part.range.is_oldest), default=-1
         )
-        taken: list[tuple[int, Seen]] = []
+        taken: list[tuple[int, RecordRow]] = []
         for part, times in timed:
             kept = [(at, row) for at, row in zip(times, part.rows, strict=True) if at >= since]
             is_all = len(kept) == len(part.rows)
@@ -213,15 +217,15 @@ class RecordWindow:
                 first = part.range.offset if is_all else kept[0][1].offset
                 self._firsts[part.range.partition] = first
             taken += kept
-        return _ordered(taken)
+        return _sort_by_time(taken)
 
-    def _newer(self, parts: Iterable[Part]) -> list[Seen]:
+    def _take_newer(self, parts: Iterable[FetchedRange]) -> list[RecordRow]:
         """Take all records when the window is live, otherwise those up to the time that all of
         these partitions have reached."""
-        timed = [(part, _times(part.rows)) for part in parts]
+        timed = [(part, _monotonic_timestamps(part.rows)) for part in parts]
         more = [times[-1] for part, times in timed if times and part.next < part.range.until]
         until = min(more, default=LATEST_MS)
-        taken: list[tuple[int, Seen]] = []
+        taken: list[tuple[int, RecordRow]] = []
         for part, times in timed:
             kept = list(zip(times, part.rows, strict=True))
             if not self.is_live:
@@ -231,9 +235,9 @@ class RecordWindow:
                 part.next if is_all else part.rows[len(kept)].offset
             )
             taken += kept
-        return _ordered(taken)
+        return _sort_by_time(taken)
 
-    def _settle(self) -> None:
+    def _resolve_transactions(self) -> None:
         """Mark records of open transactions as committed or aborted, once their markers have been
         read."""
         if not any(row.state == OPEN for row in self.rows):
@@ -246,7 +250,7 @@ class RecordWindow:
             elif row.state == OPEN and producer in ended:
                 row.state = "" if ended[producer] else ABORTED
 
-    def _shorten(self, *, is_older: bool) -> None:
+    def _drop_excess_rows(self, *, is_older: bool) -> None:
         """Drop rows at the other side than the one at which rows were added."""
         if len(self.rows) <= ROWS_MAX:
             return
@@ -261,13 +265,13 @@ class RecordWindow:
                 self._firsts[row.partition] = row.offset + 1
 
 
-def _count(log: Extent, partitions: int) -> int:
+def _records_per_read(log: LogExtent, partitions: int) -> int:
     """How many records of a partition to read at once, when this number is read together."""
     by_size = READ_BYTES / partitions / max(1.0, log.record_bytes)
     return max(1, min(READ_ROWS // partitions, int(by_size)))
 
 
-def _times(rows: Iterable[Seen]) -> list[int]:
+def _monotonic_timestamps(rows: Iterable[RecordRow]) -> list[int]:
     """The timestamp of each row, or that of an earlier one if it is larger. So the rows of a
     partition stay in the order of their offsets when they are ordered by these times."""
     latest, times = -1, []
@@ -277,6 +281,6 @@ def _times(rows: Iterable[Seen]) -> list[int]:
     return times
 
 
-def _ordered(timed: list[tuple[int, Seen]]) -> list[Seen]:
+def _sort_by_time(timed: list[tuple[int, RecordRow]]) -> list[RecordRow]:
     timed.sort(key=lambda pair: (pair[0], pair[1].partition, pair[1].offset))
     return [row for _, row in timed]

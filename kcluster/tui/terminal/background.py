@@ -21,7 +21,7 @@ RESPONSE_S = 1.0
 """The longest wait. Terminals respond within a millisecond, but they may be far away."""
 
 
-class Background:
+class BackgroundQuery:
     """A context manager that asks the terminal for its background colour. Inside it, the terminal
     echoes neither what is typed nor its response."""
 
@@ -29,7 +29,7 @@ class Background:
         self._terminal = sys.stdin.fileno() if terminal is None else terminal
         self._has_responded = False
 
-    def __enter__(self) -> Background:
+    def __enter__(self) -> BackgroundQuery:
         self._before = termios.tcgetattr(self._terminal)
         quiet = termios.tcgetattr(self._terminal)
         quiet[3] &= ~(termios.ECHO | termios.ICANON)
@@ -42,7 +42,7 @@ class Background:
         how = termios.TCSADRAIN if self._has_responded else termios.TCSAFLUSH
         termios.tcsetattr(self._terminal, how, self._before)
 
-    def colour(self) -> tuple[int, int, int] | None:
+    def read_colour(self) -> tuple[int, int, int] | None:
         """Wait for the response, and return red, green and blue between 0 and 255. Return None if
         the terminal does not report its colour."""
         response, deadline = b"", time.monotonic() + RESPONSE_S

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, NoReturn, Self
 
 from kcluster.basics.signals import ENDING_SIGNALS
-from kcluster.tui.terminal.outbox import Outbox
+from kcluster.tui.terminal.outbox import OutputWriter
 
 GRACE_S: Final = 1.4
 RESTORE_S: Final = 0.2
@@ -37,7 +37,7 @@ RESTORE: Final = (
 )
 
 
-class Ending:
+class ShutdownGuard:
     """A context manager that makes the process exit within a deadline after one of the signals."""
 
     def __init__(
@@ -54,7 +54,7 @@ class Ending:
         self._exit_code = exit_code
         self._on_end: Callable[[], object] = lambda: None
         self._is_left = threading.Event()
-        self._thread = threading.Thread(target=self._watch, name="ending", daemon=True)
+        self._thread = threading.Thread(target=self._wait_for_signal, name="ending", daemon=True)
 
     def __enter__(self) -> Self:
         self._arrived, self._wakeup = os.pipe()
@@ -66,8 +66,8 @@ class Ending:
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is not None and (self.signal or self._has_input_ended()):
-            self._end_now()  # the terminal may not take the text of the error
-        self._kill()
+            self._exit_now()  # the terminal may not take the text of the error
+        self._kill_children()
         for number, handler in self._handlers.items():
             signal.signal(number, handler)
         signal.set_wakeup_fd(-1)
@@ -88,7 +88,7 @@ class Ending:
         if self.signal:
             on_end()
 
-    def _watch(self) -> None:
+    def _wait_for_signal(self) -> None:
         while not self.signal:
             if select.select([self._arrived], [], [], INPUT_POLL_S)[0]:
                 numbers = os.read(self._arrived, 64)
@@ -98,36 +98,36 @@ class Ending:
             elif self._has_input_ended():
                 self.signal = signal.SIGHUP
         try:
-            self._prepare()
+            self._before_exit()
             self._on_end()
         finally:
             if not self._is_left.wait(GRACE_S):
-                self._end_now()
+                self._exit_now()
 
-    def _end_now(self) -> NoReturn:
+    def _exit_now(self) -> NoReturn:
         try:
-            self._kill()
-            self._restore()
+            self._kill_children()
+            self._restore_terminal()
         finally:
             by_signal = 128 + (self.signal or signal.SIGHUP)
             os._exit(by_signal if self._exit_code is None else self._exit_code)
 
-    def _kill(self) -> None:
+    def _kill_children(self) -> None:
         for kill in self.kills:
             kill()
 
     def _has_input_ended(self) -> bool:
         return False
 
-    def _prepare(self) -> None:
+    def _before_exit(self) -> None:
         """A hook for subclasses, which is called before the application is asked to exit."""
 
-    def _restore(self) -> None:
+    def _restore_terminal(self) -> None:
         """A hook for subclasses, which restore the terminal here before the process is forced to
         exit."""
 
 
-class TuiEnding(Ending):
+class TuiShutdownGuard(ShutdownGuard):
     """The shutdown guard of a process that shows the TUI. The end of its input counts as SIGHUP."""
 
     def __init__(self, *, is_tab: bool) -> None:
@@ -135,7 +135,7 @@ class TuiEnding(Ending):
         terminal."""
         super().__init__()
         self.is_tab = is_tab
-        self.outbox = Outbox(1 if is_tab else 2)  # as Textual's drivers
+        self.outbox = OutputWriter(1 if is_tab else 2)  # as Textual's drivers
         self.is_drawing = True
         """Whether the terminal may be in the modes of the application."""
         self._modes = None if is_tab else termios.tcgetattr(0)
@@ -157,7 +157,7 @@ class TuiEnding(Ending):
     def _is_terminal_gone(self) -> bool:
         return not (self.is_tab or os.isatty(0))
 
-    def _prepare(self) -> None:
+    def _before_exit(self) -> None:
         """Redirect the output to /dev/null if the terminal is gone, so that a failed write does not
         keep the command from its last steps."""
         if self._is_terminal_gone():
@@ -165,7 +165,7 @@ class TuiEnding(Ending):
                 os.dup2(nowhere.fileno(), 1)
                 os.dup2(nowhere.fileno(), 2)
 
-    def _restore(self) -> None:
+    def _restore_terminal(self) -> None:
         if self._modes is None or not self.is_drawing or _is_in_background():
             return
         self.outbox.close(RESTORE)

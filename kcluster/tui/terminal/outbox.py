@@ -19,7 +19,7 @@ PIECE_BYTES: Final = 4096
 """The most that one system call writes. `close` cannot take back the piece that is under way."""
 
 
-class Outbox:
+class OutputWriter:
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
         self._unwritten = bytearray()
@@ -27,7 +27,7 @@ class Outbox:
         self._is_open = True
         self._is_writing = False
         self._on_empty: Callable[[], object] | None = None
-        threading.Thread(target=self._run, name="outbox", daemon=True).start()
+        threading.Thread(target=self._write_loop, name="outbox", daemon=True).start()
 
     def write(self, data: bytes) -> None:
         """Add bytes to the output. They are dropped if a write has failed, or after `close`."""
@@ -58,7 +58,7 @@ class Outbox:
             self._is_open = False
             self._changed.notify_all()
 
-    def _run(self) -> None:
+    def _write_loop(self) -> None:
         while True:
             with self._changed:
                 self._changed.wait_for(lambda: self._unwritten or not self._is_open)

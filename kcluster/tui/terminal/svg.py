@@ -38,25 +38,25 @@ FILES_MAX = 1_000
 """The number of pictures of one cluster in a directory."""
 
 
-def svg(lines: Sequence[Line], palette: Palette, title: str) -> str:
+def render_svg(lines: Sequence[Line], palette: Palette, title: str) -> str:
     columns = max(sum(width_of(text) for text, _ in line) for line in lines)
     width, height = columns * WIDTH + 2 * MARGIN, len(lines) * HEIGHT + 2 * MARGIN
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{width:g}" height="{height:g}"'
         f' viewBox="0 0 {width:g} {height:g}">',
         f"<title>{escape(title)}</title>",
-        f"<style>{_css(lines, palette)}</style>",
+        f"<style>{_stylesheet(lines, palette)}</style>",
         f'<rect class="page" width="{width:g}" height="{height:g}" rx="8"/>',
     ]
     for row, line in enumerate(lines):
         x, y = float(MARGIN), float(MARGIN + row * HEIGHT)
         for text, style in line:
-            parts += _span(text, x, y, style)
+            parts += _span_elements(text, x, y, style)
             x += width_of(text) * WIDTH
     return "\n".join([*parts, "</svg>\n"])
 
 
-def _css(lines: Sequence[Line], palette: Palette) -> str:
+def _stylesheet(lines: Sequence[Line], palette: Palette) -> str:
     rules = [
         f"svg{{color:{palette.text}}}.page,.reverse{{color:{palette.background}}}",
         f"text{{font:15px {FONTS};white-space:pre}}text,rect{{fill:currentColor}}",
@@ -70,7 +70,7 @@ def _css(lines: Sequence[Line], palette: Palette) -> str:
     return "".join(rules)
 
 
-def _span(text: str, x: float, y: float, style: str) -> Iterator[str]:
+def _span_elements(text: str, x: float, y: float, style: str) -> Iterator[str]:
     named = f' class="{style}"' if style else ""
     if style == "reverse":
         yield f'<rect x="{x:g}" y="{y:g}" width="{width_of(text) * WIDTH:g}" height="{HEIGHT}"/>'
@@ -78,7 +78,7 @@ def _span(text: str, x: float, y: float, style: str) -> Iterator[str]:
         piece = "".join(run)
         wide = width_of(piece) * WIDTH
         if shape:
-            yield _shape(shape, len(piece), x, y, named)
+            yield _shape_element(shape, len(piece), x, y, named)
         elif words := piece.strip():
             start = x + (len(piece) - len(piece.lstrip())) * WIDTH
             yield (
@@ -92,10 +92,10 @@ def _is_shape(character: str) -> bool:
     return character in BARS or character in SHADES or character in ARMS or character == NARROWER
 
 
-def _shape(shape: str, count: int, x: float, y: float, named: str) -> str:
+def _shape_element(shape: str, count: int, x: float, y: float, named: str) -> str:
     """Return the SVG for a run of `count` equal box-drawing or block characters."""
     if shape in ARMS:
-        return f'<path{named} d="{"".join(_arms(shape, count, x, y))}"/>'
+        return f'<path{named} d="{"".join(_box_line_paths(shape, count, x, y))}"/>'
     if shape == NARROWER:
         wide = WIDTH * 7 / 8
         return "".join(
@@ -111,7 +111,7 @@ def _shape(shape: str, count: int, x: float, y: float, named: str) -> str:
     )
 
 
-def _arms(shape: str, count: int, x: float, y: float) -> Iterator[str]:
+def _box_line_paths(shape: str, count: int, x: float, y: float) -> Iterator[str]:
     if shape == "─":
         yield f"M{x:g} {y + HEIGHT / 2:g}h{count * WIDTH:g}"
         return
@@ -122,7 +122,7 @@ def _arms(shape: str, count: int, x: float, y: float) -> Iterator[str]:
             yield f"M{x + (cell + 0.5) * WIDTH:g} {y + HEIGHT / 2:g}{steps[arm]}"
 
 
-def save(picture: str, directory: Path, name: str) -> Path:
+def save_svg(picture: str, directory: Path, name: str) -> Path:
     """Write the picture into a new file: NAME.svg, or NAME-2.svg when there is one."""
     for number in range(1, FILES_MAX + 1):
         path = directory / (f"{name}.svg" if number == 1 else f"{name}-{number}.svg")

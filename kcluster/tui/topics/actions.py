@@ -12,24 +12,24 @@ import shlex
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from kcluster.basics.model import TopicPartition, counted
-from kcluster.basics.quantities import whole
+from kcluster.basics.model import TopicPartition, pluralize
+from kcluster.basics.quantities import parse_integer
 from kcluster.client import trimming
 from kcluster.client.admin import Admin
-from kcluster.client.positions import position
+from kcluster.client.positions import parse_position
 from kcluster.client.producer import Producer
 from kcluster.client_core.places import Place
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_config
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, UsageError
-from kcluster.supervisor_client.cleanup import clean_up
+from kcluster.supervisor_client.cleanup import clean_up_logs
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
 from kcluster.tui.actions import TIMEOUT_MS, Action
 from kcluster.tui.client_actions import client_action, command_line, do_if_confirmed
-from kcluster.tui.page import Host
+from kcluster.tui.page import PageHost
 from kcluster.tui.topics.figures import RETENTION, TopicFigures, leader_of
-from kcluster.tui.widgets.dialog import Field, Form
+from kcluster.tui.widgets.dialog import Form, FormField
 from kcluster.wire.records.batches import Header
 
 WRITE_MS: Final = 15_000
@@ -38,7 +38,7 @@ LONG_VALUE: Final = 200
 """The command line for a longer value reads it from a file."""
 
 
-def _settings(host: Host, text: str) -> dict[str, str]:
+def _parse_settings(host: PageHost, text: str) -> dict[str, str]:
     """Parse settings such as `retention.ms=60000 cleanup.policy=compact`. Raise ValueError, with a
     message for the user, if a setting is unknown or has a wrong value. An external cluster may have
     further settings, which it checks itself."""
@@ -52,62 +52,62 @@ def _settings(host: Host, text: str) -> dict[str, str]:
     return settings
 
 
-def _with(option: str, values: Sequence[str]) -> list[str]:
+def _repeat_option(option: str, values: Sequence[str]) -> list[str]:
     return [word for value in values for word in (option, value)]
 
 
 # --- topics -------------------------------------------------------------------------------
 
 
-def create(host: Host, created: Callable[[str], object]) -> None:
+def ask_to_create(host: PageHost, created: Callable[[str], object]) -> None:
     """Ask for a new topic, and create it. `created` is called with its name."""
 
-    def done(texts: list[str]) -> None:
+    def on_submit(texts: list[str]) -> None:
         name, partitions, replicas, settings = (text.strip() for text in texts)
         if problem := topic_name_problem(name):
             raise ValueError(problem)
         if any(partition.topic == name for partition in host.view.partitions):
             raise ValueError(f"there is already a topic {name}")
-        count, copies = (whole(text) if text else -1 for text in (partitions, replicas))
+        count, copies = (parse_integer(text) if text else -1 for text in (partitions, replicas))
         if min(count, copies) < -1 or 0 in (count, copies):
             raise ValueError("a topic needs at least one partition and one replica")
-        configs = _settings(host, settings)
-        arguments = [name, *_with("-p", [partitions] * bool(partitions))]
-        arguments += _with("-r", [replicas] * bool(replicas))
-        arguments += _with("-X", [f"{key}={value}" for key, value in configs.items()])
-        host.do(client_action(
+        configs = _parse_settings(host, settings)
+        arguments = [name, *_repeat_option("-p", [partitions] * bool(partitions))]
+        arguments += _repeat_option("-r", [replicas] * bool(replicas))
+        arguments += _repeat_option("-X", [f"{key}={value}" for key, value in configs.items()])
+        host.perform_action(client_action(
             host.view, "topic create", arguments, f"creating {name}", f"{name} was created",
             lambda admin: admin.create_topic(name, count, copies, configs),
         ))  # fmt: skip
         created(name)
 
-    host.ask(Form("create a topic", [
-        Field("name"),
-        Field("partitions", hint="empty: the cluster's default"),
-        Field("replicas", hint="empty: the cluster's default"),
-        Field("settings", hint="such as retention.ms=60000 cleanup.policy=compact"),
-    ], done))  # fmt: skip
+    host.show_dialog(Form("create a topic", [
+        FormField("name"),
+        FormField("partitions", hint="empty: the cluster's default"),
+        FormField("replicas", hint="empty: the cluster's default"),
+        FormField("settings", hint="such as retention.ms=60000 cleanup.policy=compact"),
+    ], on_submit))  # fmt: skip
 
 
-def change(host: Host, topic: TopicFigures, defaults: Mapping[str, str]) -> None:
+def ask_to_change(host: PageHost, topic: TopicFigures, defaults: Mapping[str, str]) -> None:
     """Ask for partitions and settings, and change them. `defaults` are the settings of a topic that
     has none itself."""
     count = len(topic.partitions)
 
-    def done(texts: list[str]) -> None:
-        wanted = whole(texts[0])
+    def on_submit(texts: list[str]) -> None:
+        wanted = parse_integer(texts[0])
         if wanted < count:
             raise ValueError(f"{topic.name} has {count} partitions, and can only get more")
-        new = _settings(host, texts[1])
+        new = _parse_settings(host, texts[1])
         changed = {key: value for key, value in new.items() if topic.settings.get(key) != value}
         removed = [key for key in topic.settings if key not in new]
         if wanted == count and not changed and not removed:
             return
-        arguments = [topic.name, *_with("-p", [str(wanted)] * (wanted > count))]
-        arguments += _with("-X", [f"{key}={value}" for key, value in changed.items()])
-        arguments += _with("--delete-config", removed)
+        arguments = [topic.name, *_repeat_option("-p", [str(wanted)] * (wanted > count))]
+        arguments += _repeat_option("-X", [f"{key}={value}" for key, value in changed.items()])
+        arguments += _repeat_option("--delete-config", removed)
 
-        def act(admin: Admin) -> None:
+        def alter_topic(admin: Admin) -> None:
             if wanted > count:
                 admin.add_partitions(topic.name, wanted)
             if changed or removed:
@@ -115,7 +115,7 @@ def change(host: Host, topic: TopicFigures, defaults: Mapping[str, str]) -> None
 
         action = client_action(
             host.view, "topic alter", arguments, f"changing {topic.name}",
-            f"{topic.name} was changed", act,
+            f"{topic.name} was changed", alter_topic,
         )  # fmt: skip
         if topic.records != 0 and _deletes_more(
             {**defaults, **topic.settings}, {**defaults, **new}
@@ -123,13 +123,14 @@ def change(host: Host, topic: TopicFigures, defaults: Mapping[str, str]) -> None
             fact = "old records may be deleted with these settings"
             do_if_confirmed(host, action, f"change {topic.name}?", [fact], "yes, change it")
         else:
-            host.do(action)
+            host.perform_action(action)
 
     current = shlex.join(f"{key}={value}" for key, value in sorted(topic.settings.items()))
-    host.ask(Form(f"change {topic.name}", [
-        Field("partitions", str(count)),
-        Field("settings", current, hint="such as retention.ms=60000; none: the brokers' settings"),
-    ], done))  # fmt: skip
+    host.show_dialog(Form(f"change {topic.name}", [
+        FormField("partitions", str(count)),
+        FormField("settings", current,
+            hint="such as retention.ms=60000; none: the brokers' settings"),
+    ], on_submit))  # fmt: skip
 
 
 def _deletes_more(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
@@ -145,41 +146,41 @@ def _deletes_more(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
     return any(policy and policy not in before["cleanup.policy"] for policy in policies)
 
 
-def delete(host: Host, topic: TopicFigures) -> None:
+def ask_to_delete(host: PageHost, topic: TopicFigures) -> None:
     action = client_action(
         host.view, "topic delete", [topic.name], f"deleting {topic.name}",
         f"{topic.name} was deleted", lambda admin: admin.delete_topics(topic.name),
     )  # fmt: skip
-    partitions = counted(len(topic.partitions), "partition")
-    records = "records" if topic.records is None else counted(topic.records, "record")
+    partitions = pluralize(len(topic.partitions), "partition")
+    records = "records" if topic.records is None else pluralize(topic.records, "record")
     facts = [f"its {records} in {partitions} cannot be restored"]
     if topic.is_internal:
         facts.append("the brokers keep the state of groups or transactions in it")
     do_if_confirmed(host, action, f"delete the topic {topic.name}?", facts, "yes, delete it")
 
 
-def clean_up_now(host: Host, topic: TopicFigures) -> None:
+def clean_up_now(host: PageHost, topic: TopicFigures) -> None:
     """Have the brokers delete and compact what is due, which they otherwise do within minutes."""
 
-    def act() -> str:
+    def run_cleanup() -> str:
         with connect(host.view.name) as control, BusClient() as servers:
-            results = clean_up(control, servers, [topic.name], TIMEOUT_MS).partitions
+            results = clean_up_logs(control, servers, [topic.name], TIMEOUT_MS).partitions
         if not results:
             return f"{topic.name} was deleted"
         most = max(results, key=lambda result: (result.segments, result.compacted is not None))
-        others = f" ({counted(len(results) - 1, 'other partition')})" if len(results) > 1 else ""
-        return f"{most.tp}: {most.text}{others}"
+        others = f" ({pluralize(len(results) - 1, 'other partition')})" if len(results) > 1 else ""
+        return f"{most.tp}: {most.summary}{others}"
 
     command = command_line(host.view, "topic cleanup", [topic.name])
-    host.do(Action(command, -1, f"cleaning up {topic.name}", "", act))
+    host.perform_action(Action(command, -1, f"cleaning up {topic.name}", "", run_cleanup))
 
 
-def trim(host: Host, topic: TopicFigures) -> None:
+def ask_to_trim(host: PageHost, topic: TopicFigures) -> None:
     """Ask for a position, and then whether the records before it are to be deleted."""
 
-    def done(texts: list[str]) -> None:
+    def on_submit(texts: list[str]) -> None:
         before, index = (text.strip() for text in texts)
-        kept = position(before, "1200 or @-5m")
+        kept = parse_position(before, "1200 or @-5m")
         known = [p.partition for p in topic.partitions]
         if kept.place not in (Place.END, Place.OFFSET, Place.TIME):
             raise ValueError("it must be an offset, end, or a time such as @-5m")
@@ -191,25 +192,27 @@ def trim(host: Host, topic: TopicFigures) -> None:
             TopicPartition(topic.name, number) for number in ([int(index)] if index else known)
         ]
 
-        def look_up() -> dict[TopicPartition, int]:
+        def fetch_offsets() -> dict[TopicPartition, int]:
             with host.view.admin(TIMEOUT_MS) as admin:
                 return trimming.offsets_at(admin, wanted, kept)
 
         name = f"{topic.name}-{index}" if index else topic.name
-        host.work(look_up, lambda found: _ask_to_trim(host, topic, name, before, found))
+        host.run_in_thread(
+            fetch_offsets, lambda found: _confirm_trim(host, topic, name, before, found)
+        )
 
     one = len(topic.partitions) == 1
-    host.ask(Form(f"trim {topic.name}: delete its oldest records", [
-        Field("before", hint="an offset, end, or a time such as @-5m"),
-        Field("partition", "0" if one else "", hint="empty: all"),
-    ], done))  # fmt: skip
+    host.show_dialog(Form(f"trim {topic.name}: delete its oldest records", [
+        FormField("before", hint="an offset, end, or a time such as @-5m"),
+        FormField("partition", "0" if one else "", hint="empty: all"),
+    ], on_submit))  # fmt: skip
 
 
-def _ask_to_trim(
-    host: Host, topic: TopicFigures, name: str, before: str, kept: Mapping[TopicPartition, int]
+def _confirm_trim(
+    host: PageHost, topic: TopicFigures, name: str, before: str, kept: Mapping[TopicPartition, int]
 ) -> None:
-    def act(admin: Admin) -> None:
-        for tp, result in trimming.trim(admin, kept, TIMEOUT_MS).items():
+    def delete_records(admin: Admin) -> None:
+        for tp, result in trimming.trim_partitions(admin, kept, TIMEOUT_MS).items():
             if isinstance(result, ApiError):
                 raise UsageError(f"{tp} was not trimmed: {result}")
 
@@ -220,10 +223,10 @@ def _ask_to_trim(
     if not count:
         host.view.show_note(f"{name} has no records before {before}")
         return
-    records = f"{counted(count, 'record')} of {name}"
+    records = f"{pluralize(count, 'record')} of {name}"
     action = client_action(
         host.view, "topic trim", [name, "--before", before], f"trimming {name}",
-        f"{records} were deleted", act,
+        f"{records} were deleted", delete_records,
     )  # fmt: skip
     fact = "they are deleted from every replica and cannot be restored"
     do_if_confirmed(host, action, f"delete {records}?", [fact], "yes, delete them")
@@ -232,28 +235,30 @@ def _ask_to_trim(
 # --- records ------------------------------------------------------------------------------
 
 
-def write(host: Host, topic: str, key: bytes | None = None, partition: int | None = None) -> None:
+def ask_to_write(
+    host: PageHost, topic: str, key: bytes | None = None, partition: int | None = None
+) -> None:
     """Ask for a record, and write it. `key` and `partition` are suggested."""
 
-    def done(texts: list[str]) -> None:
+    def on_submit(texts: list[str]) -> None:
         own_key, value, headers, index = texts
         if index.strip() and not index.strip().isdecimal():
             raise ValueError(f"{index.strip()!r} is not the number of a partition")
-        _write(
-            host, topic, own_key or None, value or None, _headers(headers),
+        _write_record(
+            host, topic, own_key or None, value or None, _parse_headers(headers),
             int(index) if index.strip() else None,
         )  # fmt: skip
 
-    host.ask(Form(f"write a record to {topic}", [
-        Field("key", _text(key), hint="empty: no key"),
-        Field("value", hint="text or JSON; empty: null, which is a tombstone"),
-        Field("headers", hint="such as source=web trace=7"),
-        Field("partition", "" if partition is None else str(partition),
+    host.show_dialog(Form(f"write a record to {topic}", [
+        FormField("key", _suggested_key(key), hint="empty: no key"),
+        FormField("value", hint="text or JSON; empty: null, which is a tombstone"),
+        FormField("headers", hint="such as source=web trace=7"),
+        FormField("partition", "" if partition is None else str(partition),
               hint="empty: chosen by the key"),
-    ], done))  # fmt: skip
+    ], on_submit))  # fmt: skip
 
 
-def _text(key: bytes | None) -> str:
+def _suggested_key(key: bytes | None) -> str:
     """Return the key as text for the form, or "" if it would not be the same when it is written
     again."""
     try:
@@ -263,7 +268,7 @@ def _text(key: bytes | None) -> str:
     return text if text.isprintable() else ""
 
 
-def _headers(text: str) -> list[Header]:
+def _parse_headers(text: str) -> list[Header]:
     headers: list[Header] = []
     for word in shlex.split(text):
         name, equals, value = word.partition("=")
@@ -273,15 +278,15 @@ def _headers(text: str) -> list[Header]:
     return headers
 
 
-def _write(
-    host: Host,
+def _write_record(
+    host: PageHost,
     topic: str,
     key: str | None,
     value: str | None,
     headers: Sequence[Header],
     partition: int | None,
 ) -> None:
-    def act(_: Admin) -> str:
+    def produce_record(_: Admin) -> str:
         to = host.view.target
         with Producer(
             to.where, cluster=to.cluster, security=to.security, delivery_timeout_ms=WRITE_MS,
@@ -291,12 +296,14 @@ def _write(
             if delivery.error is not None:
                 raise delivery.error
         written = f"written to {delivery.tp} at offset {delivery.offset}"
-        return written + _warning_of_subject(host, topic, key, value)
+        return written + _missing_schema_warning(host, topic, key, value)
 
     arguments, after = [topic], ""
-    arguments += _with("-k", [] if key is None else [key])
-    arguments += _with("-H", [f"{name}={(content or b'').decode()}" for name, content in headers])
-    arguments += _with("-p", [str(partition)] * (partition is not None))
+    arguments += _repeat_option("-k", [] if key is None else [key])
+    arguments += _repeat_option(
+        "-H", [f"{name}={(content or b'').decode()}" for name, content in headers]
+    )
+    arguments += _repeat_option("-p", [str(partition)] * (partition is not None))
     if value is None:
         arguments += ["-i", "jsonl"]
         after = f" <<< {shlex.quote(json.dumps({'value': None}))}"
@@ -305,10 +312,16 @@ def _write(
     else:
         arguments.insert(1, value)
     action = client_action(
-        host.view, "produce", arguments, f"writing to {topic}", "written", act, after=after
+        host.view,
+        "produce",
+        arguments,
+        f"writing to {topic}",
+        "written",
+        produce_record,
+        after=after,
     )
     if value is not None or key is None:
-        host.do(action)
+        host.perform_action(action)
         return
 
     def write_tombstone(policy: str) -> None:
@@ -316,17 +329,17 @@ def _write(
             fact = f"compaction will delete all records with the key {key[:40]}"
             do_if_confirmed(host, action, f"write a tombstone to {topic}?", [fact], "yes, write it")
         else:
-            host.do(action)
+            host.perform_action(action)
 
     snapshot = host.view.snapshot
     own = snapshot.topic_settings.get(topic, {}) if snapshot is not None else {}
     if "cleanup.policy" in own:
         write_tombstone(own["cleanup.policy"])
     else:
-        host.work(lambda: _cleanup_policy(host, topic), write_tombstone)
+        host.run_in_thread(lambda: _cleanup_policy(host, topic), write_tombstone)
 
 
-def _warning_of_subject(host: Host, topic: str, key: str | None, value: str | None) -> str:
+def _missing_schema_warning(host: PageHost, topic: str, key: str | None, value: str | None) -> str:
     """Return a warning if the topic has a schema for a key or value that was written without it.
     Otherwise, return an empty string."""
     registry = host.view.registry
@@ -338,7 +351,7 @@ def _warning_of_subject(host: Host, topic: str, key: str | None, value: str | No
     return ""
 
 
-def _cleanup_policy(host: Host, topic: str) -> str:
+def _cleanup_policy(host: PageHost, topic: str) -> str:
     """The policy that the topic takes from the brokers. It is empty if they refuse to describe the
     topic, because a user may have the permission to write without that one."""
     try:

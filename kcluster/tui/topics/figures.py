@@ -83,11 +83,11 @@ def topic_figures(snapshot: ClusterSnapshot, past: Sequence[ClusterSnapshot]) ->
         was = leader_of(old) if old is not None and old is not partition else None
         if was is not None and (records := (now.log_end or 0) - (was.log_end or 0)) > 0:
             topic.records_per_s += records / passed_s
-            topic.bytes_per_s += appended(was, now) / passed_s
+            topic.bytes_per_s += appended_bytes(was, now) / passed_s
     return [topics[name] for name in sorted(topics)]
 
 
-def appended(was: ReplicaStatus, now: ReplicaStatus) -> int:
+def appended_bytes(was: ReplicaStatus, now: ReplicaStatus) -> int:
     """How many bytes were appended to a log. Deleted and compacted segments do not count."""
     if not was.segments:
         return sum(size for _, size in now.segments)

@@ -25,7 +25,7 @@ from typing import Final
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from kcluster.tui.terminal.ending import Ending
+from kcluster.tui.terminal.ending import ShutdownGuard
 from kcluster.tui.web import tab
 from kcluster.world.host_header import is_own_host
 
@@ -60,7 +60,7 @@ FILES: Final = {
 """What the page loads, by its name: the package, the path in it, and the media type."""
 
 
-class Server:
+class TuiWebServer:
     def __init__(
         self, command: Sequence[str], host: str, *, title: str, is_read_only: bool
     ) -> None:
@@ -77,7 +77,7 @@ class Server:
         and the next one waits for that."""
 
     async def serve(
-        self, listener: socket.socket, ending: Ending, on_ready: Callable[[], object]
+        self, listener: socket.socket, ending: ShutdownGuard, on_ready: Callable[[], object]
     ) -> None:
         """Serve until `ending` has a signal, and then close all tabs. If that takes too long, this
         process is forced to exit, and the processes of the tabs notice the end of their input."""
@@ -89,11 +89,11 @@ class Server:
 
     @contextlib.asynccontextmanager
     async def serving(self, listener: socket.socket) -> AsyncIterator[None]:
-        application = web.Application(middlewares=[self._check])
+        application = web.Application(middlewares=[self._check_request])
         application.add_routes([
-            web.get("/{token}", self._page),
-            web.get("/{token}/socket", self._socket),
-            web.get("/{token}/{name}", self._file),
+            web.get("/{token}", self._serve_page),
+            web.get("/{token}/socket", self._serve_websocket),
+            web.get("/{token}/{name}", self._serve_file),
         ])  # fmt: skip
         application.on_response_prepare.append(_add_headers)
         application.on_shutdown.append(self._close_tabs)
@@ -106,7 +106,7 @@ class Server:
             await runner.cleanup()
 
     @web.middleware
-    async def _check(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+    async def _check_request(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         host = request.headers.get("Host", "").lower()
         if not is_own_host(host, self._names):
             raise web.HTTPForbidden(
@@ -124,39 +124,44 @@ class Server:
             )
         return await handler(request)
 
-    async def _page(self, request: web.Request) -> web.Response:
+    async def _serve_page(self, request: web.Request) -> web.Response:
         page = Template((resources.files("kcluster.tui.web") / "page.html").read_text("utf-8"))
         text = page.substitute(token=self.token, title=html.escape(self._title))
         return web.Response(text=text, content_type="text/html")
 
-    async def _file(self, request: web.Request) -> web.Response:
+    async def _serve_file(self, request: web.Request) -> web.Response:
         if request.match_info["name"] not in FILES:
             raise web.HTTPNotFound
         package, path, kind = FILES[request.match_info["name"]]
         return web.Response(body=(resources.files(package) / path).read_bytes(), content_type=kind)
 
-    async def _socket(self, request: web.Request) -> web.WebSocketResponse:
+    async def _serve_websocket(self, request: web.Request) -> web.WebSocketResponse:
         try:
-            columns, rows = tab.size(request.query.get("width"), request.query.get("height"))
+            columns, rows = tab.clamp_size(request.query.get("width"), request.query.get("height"))
         except ValueError:
             raise web.HTTPBadRequest(text="width and height have to be whole numbers.\n") from None
         websocket = web.WebSocketResponse(heartbeat=HEARTBEAT_S, max_msg_size=MESSAGE_BYTES)
         await websocket.prepare(request)
         if sum(not other.closed for other in self._sockets) >= TABS_MAX:
-            await _end(websocket, f"{TABS_MAX} tabs show this TUI, and no more may. Close one.")
+            await _close_with_reason(
+                websocket, f"{TABS_MAX} tabs show this TUI, and no more may. Close one."
+            )
             return websocket
         self._sockets.add(websocket)
         try:
             async with self._processes:
                 if not websocket.closed:
-                    session = tab.Tab(websocket, is_read_only=self._is_read_only)
+                    session = tab.BrowserTab(websocket, is_read_only=self._is_read_only)
                     await session.run(self._command, columns, rows)
         finally:
             self._sockets.remove(websocket)
         return websocket
 
     async def _close_tabs(self, application: web.Application) -> None:
-        ends = [_end(websocket, "kcluster top --web was stopped.") for websocket in self._sockets]
+        ends = [
+            _close_with_reason(websocket, "kcluster top --web was stopped.")
+            for websocket in self._sockets
+        ]
         with contextlib.suppress(TimeoutError):  # a browser does not read
             await asyncio.wait_for(asyncio.gather(*ends), 1)
 
@@ -165,7 +170,7 @@ async def _add_headers(request: web.Request, response: web.StreamResponse) -> No
     response.headers.update(HEADERS)
 
 
-async def _end(websocket: web.WebSocketResponse, why: str) -> None:
+async def _close_with_reason(websocket: web.WebSocketResponse, why: str) -> None:
     with contextlib.suppress(ConnectionError):
         await websocket.send_json(["ended", why])
     await websocket.close()

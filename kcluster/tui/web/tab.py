@@ -36,13 +36,13 @@ ENVIRONMENT: Final = {
 }
 
 
-def size(columns: object, rows: object) -> tuple[int, int]:
+def clamp_size(columns: object, rows: object) -> tuple[int, int]:
     """Return the terminal size that a web page asks for, clamped to the limits. Raise ValueError if
     the values are not integers."""
     return min(max(int(str(columns)), 1), COLUMNS_MAX), min(max(int(str(rows)), 1), ROWS_MAX)
 
 
-class Tab:
+class BrowserTab:
     def __init__(self, socket: web.WebSocketResponse, *, is_read_only: bool) -> None:
         self._socket = socket
         self._is_read_only = is_read_only
@@ -75,11 +75,11 @@ class Tab:
             async for message in self._socket:
                 match message.json() if message.type is WSMsgType.TEXT else None:
                     case ["stdin", str(keys)]:
-                        await _write(stdin, b"D", keys)
+                        await _write_packet(stdin, b"D", keys)
                     case ["resize", {"width": width, "height": height}]:
-                        columns, rows = size(width, height)
+                        columns, rows = clamp_size(width, height)
                         resize = {"type": "resize", "width": columns, "height": rows}
-                        await _write(stdin, b"M", json.dumps(resize))
+                        await _write_packet(stdin, b"M", json.dumps(resize))
                     case ["ping", str(time)]:
                         await self._send(["pong", time])
                     case ["focus" | "blur"]:
@@ -91,10 +91,10 @@ class Tab:
         """Forward the TUI's output to the browser, and then what the process prints when it
         exits."""
         assert process.stdout is not None and process.stderr is not None
-        errors = asyncio.create_task(_last_text(process.stderr))
+        errors = asyncio.create_task(_read_tail(process.stderr))
         with contextlib.suppress(asyncio.IncompleteReadError):
             await self._pass_packets(process.stdout)
-        text = await _last_text(process.stdout) + await errors
+        text = await _read_tail(process.stdout) + await errors
         if await process.wait() != 0:
             with contextlib.suppress(OSError):  # the terminal of the server may be gone
                 sys.stderr.write(text)
@@ -128,7 +128,7 @@ class Tab:
                 await self._socket.send_json(message)
 
 
-async def _write(stdin: asyncio.StreamWriter, kind: bytes, text: str) -> None:
+async def _write_packet(stdin: asyncio.StreamWriter, kind: bytes, text: str) -> None:
     """Send a packet to the process, unless it has ended."""
     content = text.encode(errors="replace")
     if not stdin.is_closing():
@@ -137,7 +137,7 @@ async def _write(stdin: asyncio.StreamWriter, kind: bytes, text: str) -> None:
             await stdin.drain()
 
 
-async def _last_text(stream: asyncio.StreamReader) -> str:
+async def _read_tail(stream: asyncio.StreamReader) -> str:
     """Read a stream to its end, and return its last `TEXT_BYTES`."""
     kept = b""
     while more := await stream.read(TEXT_BYTES):

@@ -35,7 +35,7 @@ class Canvas(Widget):
         self._resized = resized
         self._clicked = clicked
         self._scrolled = scrolled
-        self._style_of = functools.cache(lambda name: Style.parse(palette.rich(name)))
+        self._style_of = functools.cache(lambda name: Style.parse(palette.rich_style(name)))
         self._lines: list[Line] = []
 
     def on_resize(self) -> None:

@@ -46,7 +46,7 @@ class Palette(NamedTuple):
                 return ""
         raise ValueError(f"there is no style {style!r}")
 
-    def rich(self, style: str) -> str:
+    def rich_style(self, style: str) -> str:
         """Translate the name of a style into Rich's notation."""
         bold = "bold " if style in BOLD else ""
         return bold + (self.colour(style) or ("reverse" if style == "reverse" else "default"))
@@ -67,7 +67,7 @@ EITHER: Final = Palette(
 """For terminals that do not say whether they are dark or light."""
 
 
-def fitting(background: tuple[int, int, int] | None) -> Palette:
+def palette_for(background: tuple[int, int, int] | None) -> Palette:
     """Return the colours for a terminal with this background: red, green and blue between 0 and
     255. When it is None, COLORFGBG may say more: rxvt and Konsole set it to the numbers of two of
     the sixteen colours, as in 15;0 for white on black."""

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from kcluster.errors import KclusterError, UsageError
-from kcluster.tui.widgets.lines import Line, Row, box, clean, cut, plain, width_of
+from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, plain_text, shorten, width_of
 from kcluster.tui.widgets.symbols import Symbols
 from kcluster.tui.widgets.text_field import TextField
 
@@ -40,7 +40,7 @@ class Dialog:
 
 
 @dataclass(slots=True)
-class Choice:
+class MenuChoice:
     key: str
     """The key that chooses it."""
     text: str
@@ -52,7 +52,7 @@ class Choice:
 @dataclass
 class Menu(Dialog):
     title: str
-    choices: list[Choice]
+    choices: list[MenuChoice]
     again: Callable[[str], Menu | None] | None = None
     """Makes the same menu for another broker, selected by the key. None when that key selects
     none."""
@@ -103,15 +103,15 @@ class Menu(Dialog):
             rows.append(((f"   {self.digits:<5}", "key"), ("select another broker", "")))
         rows.append((("   esc  ", "key"), ("back", "")))
         title = clean(self.title)
-        wide = min(width - 4, max(len(title) + 6, *(width_of(plain(row)) + 3 for row in rows)))
-        return box(title, rows, wide, min(height, len(rows) + 2), symbols, is_active=True)
+        wide = min(width - 4, max(len(title) + 6, *(width_of(plain_text(row)) + 3 for row in rows)))
+        return draw_box(title, rows, wide, min(height, len(rows) + 2), symbols, is_active=True)
 
 
-def confirm(question: str, facts: Sequence[str], yes: str, do: Callable[[], object]) -> Menu:
+def confirm_menu(question: str, facts: Sequence[str], yes: str, do: Callable[[], object]) -> Menu:
     """Return a yes/no menu for an action that loses data. The first choice is to go back, so Enter
     alone changes nothing."""
     return Menu(
-        question, [Choice("n", "no, go back", lambda: None), Choice("y", yes, do)],
+        question, [MenuChoice("n", "no, go back", lambda: None), MenuChoice("y", yes, do)],
         facts=list(facts),
     )  # fmt: skip
 
@@ -120,7 +120,7 @@ def confirm(question: str, facts: Sequence[str], yes: str, do: Callable[[], obje
 
 
 @dataclass(slots=True)
-class Field:
+class FormField:
     name: str
     text: str = ""
     hint: str = ""
@@ -132,7 +132,7 @@ class Form(Dialog):
     the last one."""
 
     def __init__(
-        self, title: str, fields: Sequence[Field], done: Callable[[list[str]], object]
+        self, title: str, fields: Sequence[FormField], done: Callable[[list[str]], object]
     ) -> None:
         """`done` is called with the text of each field when the form is submitted. When it raises
         ValueError or an error of kcluster, the form shows that and stays open."""
@@ -154,12 +154,12 @@ class Form(Dialog):
             case "enter" if self._at < len(self._fields) - 1:
                 self._at += 1
             case "enter" | "ctrl+s":
-                self._finish()
+                self._submit()
             case _:
                 self._edited[self._at].press(key, character)
         return True
 
-    def _finish(self) -> None:
+    def _submit(self) -> None:
         try:
             self._done([edited.text for edited in self._edited])
             self.is_open = False
@@ -183,16 +183,16 @@ class Form(Dialog):
         for place, (entry, edited) in enumerate(zip(self._fields, self._edited, strict=True)):
             is_active = place == self._at
             row = Row().add(f" {symbols.cursor if is_active else ' '} ", "focus")
-            row.add(entry.name, "label").gap(names + 4)
+            row.add(entry.name, "label").pad_to(names + 4)
             row.extend(edited.draw(room, is_active=is_active))
             if not edited.text:
-                row.add(cut(f" {entry.hint}", room - 2), "dim")
+                row.add(shorten(f" {entry.hint}", room - 2), "dim")
             rows.append(row.line())
         rows.append(())
         rows += [((f"   {text}", "bad"),) for text in textwrap.wrap(clean(self.problem), wide - 8)]
         rows.append((("   enter", "key"), (" next line, and at the end: do it   ", "dim"),
                      ("esc", "key"), (" back", "dim")))  # fmt: skip
-        return box(self.title, rows, wide, min(height, len(rows) + 2), symbols, is_active=True)
+        return draw_box(self.title, rows, wide, min(height, len(rows) + 2), symbols, is_active=True)
 
 
 class Prompt(Dialog):

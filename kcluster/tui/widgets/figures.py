@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import time
 
-from kcluster.basics.clock import time_of_day
-from kcluster.basics.quantities import size_text
+from kcluster.basics.clock import format_time_of_day
+from kcluster.basics.quantities import format_size
 
 NONE = "-"
 
-size = size_text
-clock = time_of_day
+size = format_size
+clock = format_time_of_day
 
 
-def count(number: int | None) -> str:
+def short_count(number: int | None) -> str:
     """Format a number briefly, such as "212", "9.1k" or "4.2M"."""
     if number is None:
         return NONE
@@ -31,10 +31,10 @@ def records_rate(per_s: float | None) -> str:
     """Format a rate in records per second, such as "0", "<1", "212" or "9.1k"."""
     if per_s is None:
         return NONE
-    return count(int(per_s + 0.5)) if per_s >= 1 or not per_s else "<1"
+    return short_count(int(per_s + 0.5)) if per_s >= 1 or not per_s else "<1"
 
 
-def rate(bytes_per_s: float | None) -> str:
+def byte_rate(bytes_per_s: float | None) -> str:
     """Format a rate in bytes per second with units of 1000, such as "0 B/s" or "1.4 MB/s"."""
     if bytes_per_s is None:
         return NONE
@@ -48,10 +48,10 @@ def rate(bytes_per_s: float | None) -> str:
 
 def short_rate(bytes_per_s: float | None) -> str:
     """Format a rate like `byte_rate`, but without "B/s", such as "1.4M"."""
-    return rate(bytes_per_s).removesuffix("B/s").replace(" ", "")
+    return byte_rate(bytes_per_s).removesuffix("B/s").replace(" ", "")
 
 
-def age(ms: int) -> str:
+def format_age(ms: int) -> str:
     """Format a duration in its largest unit, such as "8s", "3m", "2h" or "4d"."""
     seconds = max(0, ms) // 1000
     for unit, length in (("d", 86_400), ("h", 3600), ("m", 60)):
@@ -60,24 +60,24 @@ def age(ms: int) -> str:
     return f"{seconds}s"
 
 
-def uptime(ms: int) -> str:
+def format_uptime(ms: int) -> str:
     seconds = max(0, ms) // 1000
     days, seconds = divmod(seconds, 86_400)
     clock = f"{seconds // 3600:02d}:{seconds // 60 % 60:02d}:{seconds % 60:02d}"
     return f"{days}d {clock}" if days else clock
 
 
-def day(at_ms: int) -> str:
+def format_day(at_ms: int) -> str:
     return time.strftime("%Y-%m-%d", time.localtime(at_ms / 1000))
 
 
-def date(at_ms: int) -> str:
+def format_date(at_ms: int) -> str:
     """Format a timestamp as "12-31 23:59", or as "2024-12-31" if it is in another year."""
     then, now = time.localtime(at_ms / 1000), time.localtime()
     return time.strftime("%m-%d %H:%M" if then.tm_year == now.tm_year else "%Y-%m-%d", then)
 
 
-def latency(ms: float | None) -> str:
+def format_latency(ms: float | None) -> str:
     """Format a latency, such as "3.1 ms", "214 ms" or "1.2 s"."""
     if ms is None:
         return NONE

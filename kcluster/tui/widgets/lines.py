@@ -34,7 +34,7 @@ def clean(text: str) -> str:
     return "".join(char if char.isprintable() else "�" for char in text)
 
 
-def cut(text: str, width: int, more: str = "…") -> str:
+def shorten(text: str, width: int, more: str = "…") -> str:
     """Shorten the text to `width` cells. `more` is put at its end to show that something is
     missing."""
     if width_of(text) <= width:
@@ -44,27 +44,27 @@ def cut(text: str, width: int, more: str = "…") -> str:
     return (chop_cells(text, width - width_of(more)) or [""])[0] + more
 
 
-def cut_partition(topic: str, partition: int, width: int, more: str = "…") -> str:
+def shorten_partition(topic: str, partition: int, width: int, more: str = "…") -> str:
     """The name of a partition in at most `width` cells. Only its topic is shortened."""
     number = f"-{partition}"
-    return cut(clean(topic), width - len(number), more) + number
+    return shorten(clean(topic), width - len(number), more) + number
 
 
-def _cut_middle(text: str, width: int) -> str:
+def _shorten_middle(text: str, width: int) -> str:
     """Shorten the text to `width` cells, keeping its beginning and its end."""
     if width_of(text) <= width:
         return text
-    end = cut(text[::-1], 2 * width // 3, "")[::-1]
-    return cut(text, width - width_of(end)) + end
+    end = shorten(text[::-1], 2 * width // 3, "")[::-1]
+    return shorten(text, width - width_of(end)) + end
 
 
 def left(text: str, width: int) -> str:
-    text = cut(text, width)
+    text = shorten(text, width)
     return text + " " * (width - width_of(text))
 
 
 def right(text: str, width: int) -> str:
-    text = cut(text, width)
+    text = shorten(text, width)
     return " " * (width - width_of(text)) + text
 
 
@@ -88,7 +88,7 @@ class Row:
             self.add(text, style)
         return self
 
-    def gap(self, upto: int) -> Self:
+    def pad_to(self, upto: int) -> Self:
         """Add blanks up to the column `upto`."""
         return self.add(" " * (upto - self.width))
 
@@ -117,23 +117,23 @@ def _cut_spans(spans: Sequence[Span], width: int) -> list[Span]:
     return kept
 
 
-def plain(line: Line) -> str:
+def plain_text(line: Line) -> str:
     return "".join(text for text, _ in line)
 
 
-def fit(line: Line, width: int) -> Line:
+def fit_line(line: Line, width: int) -> Line:
     """Truncate or pad the line to exactly `width` cells."""
     return Row().extend(line).line(width)
 
 
-def labelled(label: Span, texts: Iterable[str], style: str = "") -> list[Line]:
+def labelled_lines(label: Span, texts: Iterable[str], style: str = "") -> list[Line]:
     """Return a line for each text. The first begins with the label, and the others with as many
     blanks."""
     blanks = (" " * width_of(label[0]), label[1])
     return [(blanks if place else label, (text, style)) for place, text in enumerate(texts)]
 
 
-def box(
+def draw_box(
     title: str,
     rows: Sequence[Line],
     width: int,
@@ -148,7 +148,7 @@ def box(
     long title loses its middle, because its end often has numbers."""
     edge = "focus" if is_active else "edge"
     inner = width - 2
-    title = _cut_middle(f" {title} ", inner - 2)
+    title = _shorten_middle(f" {title} ", inner - 2)
     hint = f" {hint} " if hint and width_of(title) + width_of(hint) + 6 <= inner else ""
     rule = symbols.across * (inner - 2 - width_of(title) - width_of(hint))
     title_style = title_style or ("title" if is_active else "label")
@@ -158,19 +158,19 @@ def box(
     )  # fmt: skip
     side = (symbols.down, edge)
     lines = [top]
-    lines += [(side, *fit(row, inner), side) for row in rows[: height - 2]]
+    lines += [(side, *fit_line(row, inner), side) for row in rows[: height - 2]]
     blank: Line = (side, (" " * inner, ""), side)
     lines += [blank] * (height - 1 - len(lines))
     lines.append(((symbols.corners[2] + symbols.across * inner + symbols.corners[3], edge),))
     return lines
 
 
-def beside(columns: Sequence[Sequence[Line]]) -> list[Line]:
+def join_columns(columns: Sequence[Sequence[Line]]) -> list[Line]:
     """Join blocks of lines of the same height from left to right."""
     return [tuple(span for line in row for span in line) for row in zip(*columns, strict=True)]
 
 
-def to_width(line: Line, at: int, *, is_rest: bool = False) -> Line:
+def split_at_column(line: Line, at: int, *, is_rest: bool = False) -> Line:
     """The part of the line before the column `at`, or with `is_rest` the part from there on. A wide
     character across that column becomes blanks."""
     before, behind = Row(), Row()

@@ -9,7 +9,7 @@ from kcluster.tui.widgets.lines import Line, Row
 T = TypeVar("T")
 
 
-class Places(Row, Generic[T]):
+class ClickableRow(Row, Generic[T]):
     """A line with clickable cells. Each cell has a value, which a click on it selects."""
 
     __slots__ = ("_places",)
@@ -18,10 +18,10 @@ class Places(Row, Generic[T]):
         super().__init__()
         self._places: list[tuple[int, int, T]] = []
 
-    def place(self, value: T, spans: Line) -> None:
+    def add_cell(self, value: T, spans: Line) -> None:
         begin = self.width
         self.extend(spans)
         self._places.append((begin, self.width, value))
 
-    def at(self, x: int) -> T | None:
+    def value_at(self, x: int) -> T | None:
         return next((value for begin, end, value in self._places if begin <= x < end), None)

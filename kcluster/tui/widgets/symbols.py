@@ -46,7 +46,7 @@ ASCII = Symbols(
 )
 
 
-def block(heights: str, share: float) -> str:
+def bar_character(heights: str, share: float) -> str:
     """Return the character of `heights` for a share between 0 and 1. The lowest bar also stands for
     0."""
     last = len(heights) - 1

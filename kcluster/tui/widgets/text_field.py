@@ -53,14 +53,14 @@ class TextField:
         shown."""
         shown = clean(self.text)
         if not is_active:
-            return ((_head(shown, width), ""),)
-        before = _tail(shown[: self._at], max(1, width * 2 // 3))
+            return ((_prefix_that_fits(shown, width), ""),)
+        before = _suffix_that_fits(shown[: self._at], max(1, width * 2 // 3))
         under = shown[self._at : self._at + 1] or " "
-        after = _head(shown[self._at + 1 :], max(0, width - width_of(before + under)))
+        after = _prefix_that_fits(shown[self._at + 1 :], max(0, width - width_of(before + under)))
         return ((before, ""), (under, "reverse"), (after, ""))
 
 
-def _head(text: str, width: int) -> str:
+def _prefix_that_fits(text: str, width: int) -> str:
     """As many characters from the beginning as fit into `width` cells."""
     text = text[:width]
     while width_of(text) > width:
@@ -68,7 +68,7 @@ def _head(text: str, width: int) -> str:
     return text
 
 
-def _tail(text: str, width: int) -> str:
+def _suffix_that_fits(text: str, width: int) -> str:
     text = text[-width:]
     while width_of(text) > width:
         text = text[1:]

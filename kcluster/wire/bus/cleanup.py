@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 
-class Kept:
+class KeepReason:
     """Why a leader keeps the oldest segment of a log."""
 
     NO_RECORDS: Final = "no records"
@@ -60,7 +60,7 @@ class CleanedLog(msgspec.Struct, frozen=True, omit_defaults=True):
     compacted: tuple[int, int] = (0, 0)
     """The number of records before and after the last of these compactions."""
     kept: str = ""
-    """One of `Kept`. Empty unless this replica is the leader and `is_done`."""
+    """One of `KeepReason`. Empty unless this replica is the leader and `is_done`."""
     value: int = 0
     """With `kept` ACTIVE or YOUNG, the age of the newest record in the oldest segment in ms; with
     SMALL, the size of the log."""

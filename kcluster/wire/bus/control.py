@@ -107,10 +107,10 @@ class Refused(msgspec.Struct, frozen=True, tag=True):
     exit_code: int = 1
 
     @classmethod
-    def of(cls, error: UsageError) -> Refused:
+    def from_error(cls, error: UsageError) -> Refused:
         return cls(error.what, error.why, error.hint, error.exit_code)
 
-    def error(self) -> UsageError:
+    def to_error(self) -> UsageError:
         return UsageError.kind_of(self.exit_code)(self.what, self.why, self.hint)
 
 
@@ -364,7 +364,7 @@ class Description(msgspec.Struct, frozen=True, tag=True):
         return self.options.get(LIKE_KAFKA, "")
 
 
-class Moment(msgspec.Struct, frozen=True):
+class ProcessEvent(msgspec.Struct, frozen=True):
     """Something that happened to a process while a command was carried out, with its time."""
 
     event: str
@@ -377,7 +377,7 @@ class Moment(msgspec.Struct, frozen=True):
     """For `died`: whether the other processes were not told."""
 
 
-class Recovery(msgspec.Struct, frozen=True):
+class BrokerRecovery(msgspec.Struct, frozen=True):
     """The progress of a starting broker that recovers its logs."""
 
     id: int
@@ -389,7 +389,7 @@ class Working(msgspec.Struct, frozen=True, tag=True):
     """Sent to a client that waits for brokers to start, while these recover their logs or wait for
     the end of a session. The response to the command follows later with the same number."""
 
-    recoveries: list[Recovery]
+    recoveries: list[BrokerRecovery]
     sessions_left_ms: dict[int, int] = {}
     """`ProcessInfo.session_left_ms` of the brokers that wait, by their ids."""
 
@@ -399,7 +399,7 @@ class Done(msgspec.Struct, frozen=True, tag=True):
 
     ids: list[int]
     """The processes that the command was about. After `Heal`, those that run again."""
-    moments: list[Moment] = []
+    moments: list[ProcessEvent] = []
     faults: list[ActiveFault] = []
     """The faults that the command has begun or ended."""
     is_active: bool = False

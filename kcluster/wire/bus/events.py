@@ -10,7 +10,13 @@ from collections.abc import Iterable
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR, NO_LEADER, OUTPUT_COORDINATOR, SUPERVISOR, output_id
+from kcluster.basics.model import (
+    COORDINATOR,
+    NO_LEADER,
+    OUTPUT_COORDINATOR,
+    SUPERVISOR,
+    process_output_id,
+)
 
 NO_BROKER = -1
 """The value of `broker` for an event that is not about one process."""
@@ -98,16 +104,16 @@ def first_after_loss(events: Iterable[ClusterEvent]) -> ClusterEvent | None:
     return first
 
 
-def leader_text(broker: int) -> str:
+def format_leader(broker: int) -> str:
     return "none" if broker == NO_LEADER else str(broker)
 
 
-def replicas_text(ids: Iterable[int]) -> str:
+def format_replicas(ids: Iterable[int]) -> str:
     """Format replica ids in the order of the assignment: the first one is the preferred leader."""
     return ",".join(map(str, ids)) or "none"
 
 
-def isr_text(ids: Iterable[int]) -> str:
+def format_isr(ids: Iterable[int]) -> str:
     return "{" + ",".join(map(str, sorted(ids))) + "}"
 
 
@@ -120,18 +126,18 @@ _HEAD_1 = _HEAD % 1
 _HEAD_2 = _HEAD % 2
 
 
-def to_line(event: ClusterEvent, first_id: int) -> bytes:
+def to_journal_line(event: ClusterEvent, first_id: int) -> bytes:
     """The event as a line of the journal. `first_id` is the first broker id of the cluster."""
     if COORDINATOR in (event.process, event.broker):
         event = msgspec.structs.replace(
             event,
-            process=output_id(event.process, first_id),
-            broker=output_id(event.broker, first_id),
+            process=process_output_id(event.process, first_id),
+            broker=process_output_id(event.broker, first_id),
         )
     return (_HEAD_1 if first_id else _HEAD_2) + _encoder.encode(event)[1:] + b"\n"
 
 
-def from_line(line: bytes) -> ClusterEvent:
+def from_journal_line(line: bytes) -> ClusterEvent:
     """Parse a line of the journal. Raises msgspec.DecodeError, for example on an incomplete
     line."""
     try:
@@ -140,10 +146,10 @@ def from_line(line: bytes) -> ClusterEvent:
         raise msgspec.DecodeError(str(error)) from None
     if OUTPUT_COORDINATOR in (event.process, event.broker) and line.startswith(_HEAD_1):
         event = msgspec.structs.replace(
-            event, process=_internal(event.process), broker=_internal(event.broker)
+            event, process=_internal_id(event.process), broker=_internal_id(event.broker)
         )
     return event
 
 
-def _internal(id: int) -> int:
+def _internal_id(id: int) -> int:
     return COORDINATOR if id == OUTPUT_COORDINATOR else id

@@ -15,9 +15,9 @@ from typing import ClassVar, Final, TypeAlias
 
 import msgspec
 
-from kcluster.basics.model import CONTROLLER_NAMES, COORDINATOR, SUPERVISOR, process_of_id
+from kcluster.basics.model import CONTROLLER_NAMES, COORDINATOR, SUPERVISOR, bus_address_of_id
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.wire.bus.request_fault import OnBrokers, RequestFault
+from kcluster.wire.bus.request_fault import BrokerFaultMixin, RequestFault
 
 ALL: Final = "all"
 
@@ -47,14 +47,14 @@ class MessageFault(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind"):
     """The share of messages that it affects, chosen at random. A rate holds for all of them."""
 
     @property
-    def loses(self) -> bool:
+    def drops_messages(self) -> bool:
         """Whether the messages that it affects are lost on the bus."""
         return self.drop
 
-    def _effects(self, noun: str, by: str = "by") -> list[str]:
+    def _describe_effects(self, noun: str, by: str = "by") -> list[str]:
         """Return a phrase for users about each effect. `noun` says what is affected, and `by` comes
         before the delay."""
-        which = self._which(noun)
+        which = self._describe_share(noun)
         phrases = [f"drops {which}"] if self.drop else []
         if self.delay_ms:
             phrases.append(f"delays {which} {by} {self.delay_ms:,} ms")
@@ -62,10 +62,10 @@ class MessageFault(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind"):
             phrases.append(f"transfers {self.bytes_per_s:,} bytes/s")
         return phrases
 
-    def _which(self, noun: str) -> str:
+    def _describe_share(self, noun: str) -> str:
         return f"all {noun}" if self.share == 1 else f"{100 * self.share:.6g}% of the {noun}"
 
-    def _problem(self, *, has_other: bool) -> str:
+    def _validation_error(self, *, has_other: bool) -> str:
         """Return why the fault is invalid, or "" if it is valid. `has_other` says whether a
         subclass adds an effect of its own."""
         has_other = bool(has_other or self.delay_ms or self.bytes_per_s)
@@ -123,7 +123,7 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
     def of_processes(self, known: Container[int]) -> LinkFault:
         """Return the fault with bus addresses in place of the ids that users give."""
         left, right = (
-            [process_of_id(id, known) for id in side] for side in (self.left, self.right)
+            [bus_address_of_id(id, known) for id in side] for side in (self.left, self.right)
         )
         return msgspec.structs.replace(self, left=left, right=right)
 
@@ -132,28 +132,28 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
         """What it affects, as users write it: 1-2, 1>2 or 1,2/3. `parse_link` reads it."""
         is_pair = max(len(self.left), len(self.right)) == 1
         between = ">" if self.is_one_way else "-" if is_pair else "/"
-        return _side(self.left) + between + _side(self.right)
+        return _format_process_ids(self.left) + between + _format_process_ids(self.right)
 
     @property
     def effect(self) -> str:
         """What it does, for users."""
-        phrases = self._effects("messages", "by up to" if self.reorder else "by")
+        phrases = self._describe_effects("messages", "by up to" if self.reorder else "by")
         if self.reorder:
             phrases.append("out of order")
         if self.repeat:
-            phrases.append(f"repeats {self._which('messages')}")
+            phrases.append(f"repeats {self._describe_share('messages')}")
         return ", ".join(phrases)
 
     def check(self) -> None:
         """Raise UsageError when it has no effect, or effects that exclude each other."""
-        problem = self._problem(has_other=self.repeat)
+        problem = self._validation_error(has_other=self.repeat)
         if self.reorder and not self.delay_ms:
             problem = "messages overtake each other only when they are delayed"
         if problem:
             raise InvalidInput("the link cannot have this fault", problem, LINK_EXAMPLE)
 
 
-class ClientFault(OnBrokers, MessageFault, frozen=True, tag="clients"):
+class ClientFault(BrokerFaultMixin, MessageFault, frozen=True, tag="clients"):
     """Requests of clients and their responses are lost or late, or connections are closed in the
     middle of a response. TCP loses nothing in between, so after a dropped request or response a
     connection transfers nothing more until the fault ends."""
@@ -173,23 +173,25 @@ class ClientFault(OnBrokers, MessageFault, frozen=True, tag="clients"):
         return self.only != REQUESTS
 
     @property
-    def loses(self) -> bool:
+    def drops_messages(self) -> bool:
         return self.drop or self.close
 
     @property
     def target(self) -> str:
-        return _side(self.brokers)
+        return _format_process_ids(self.brokers)
 
     @property
     def effect(self) -> str:
         affected = "responses" if self.only == RESPONSES else self.only
-        effects = self._effects(affected or "requests and responses")
+        effects = self._describe_effects(affected or "requests and responses")
         if self.close:
-            effects.append(f"closes connections in the middle of {self._which('responses')}")
+            effects.append(
+                f"closes connections in the middle of {self._describe_share('responses')}"
+            )
         return ", ".join(effects)
 
     def check(self) -> None:
-        problem = self._problem(has_other=self.close)
+        problem = self._validation_error(has_other=self.close)
         if self.close and (self.delay_ms or self.bytes_per_s):
             problem = "what ends in the middle cannot also be late; use two faults"
         if self.close and self.only == REQUESTS:
@@ -200,7 +202,7 @@ class ClientFault(OnBrokers, MessageFault, frozen=True, tag="clients"):
             raise InvalidInput("clients cannot have this fault", problem, CLIENTS_EXAMPLE)
 
 
-class DiskFault(OnBrokers, msgspec.Struct, frozen=True, tag="disk", tag_field="kind"):
+class DiskFault(BrokerFaultMixin, msgspec.Struct, frozen=True, tag="disk", tag_field="kind"):
     """The disks of processes are full, slow or broken. Reading still works."""
 
     stops_logs: ClassVar = True
@@ -221,12 +223,12 @@ class DiskFault(OnBrokers, msgspec.Struct, frozen=True, tag="disk", tag_field="k
         return self.topic in ("", directory, directory.rpartition("-")[0])
 
     def of_processes(self, known: Container[int]) -> DiskFault:
-        ids = [process_of_id(id, known) for id in self.brokers]
+        ids = [bus_address_of_id(id, known) for id in self.brokers]
         return msgspec.structs.replace(self, brokers=ids)
 
     @property
     def target(self) -> str:
-        return _side(self.brokers)
+        return _format_process_ids(self.brokers)
 
     @property
     def effect(self) -> str:
@@ -320,21 +322,21 @@ def parse_link(text: str) -> LinkFault:
     plain = re.sub(r"broker-|\s", "", text.lower())
     match = _LINK.fullmatch(plain)
     if match is None:
-        raise _not_a_link(text, "it needs two sides, such as 1-2 or 1,2/3")
-    left, right = (_ids(side, text) for side in (match[1], match[3]))
+        raise _link_error(text, "it needs two sides, such as 1-2 or 1,2/3")
+    left, right = (_parse_process_ids(side, text) for side in (match[1], match[3]))
     if not left and not right:
-        raise _not_a_link(text, "only one side can be `all`")
+        raise _link_error(text, "only one side can be `all`")
     if both := sorted(set(left) & set(right)):
-        raise _not_a_link(text, f"{_side(both)} is on both sides")
+        raise _link_error(text, f"{_format_process_ids(both)} is on both sides")
     return LinkFault(left, right, is_one_way=match[2] in ("->", ">"))
 
 
 def parse_disks(text: str) -> DiskFault:
     """Read the `target` of a `DiskFault`, as a fault without an effect."""
-    return DiskFault(_ids(text, text))
+    return DiskFault(_parse_process_ids(text, text))
 
 
-def _ids(side: str, text: str) -> list[int]:
+def _parse_process_ids(side: str, text: str) -> list[int]:
     if side == ALL:
         return []
     ids = []
@@ -344,13 +346,13 @@ def _ids(side: str, text: str) -> list[int]:
         elif word.isascii() and word.isdigit() and len(word) < 10:
             ids.append(int(word))
         else:
-            raise _not_a_link(text, f"{word!r} is neither a broker id nor `coordinator` or `all`")
+            raise _link_error(text, f"{word!r} is neither a broker id nor `coordinator` or `all`")
     return list(dict.fromkeys(ids))
 
 
-def _not_a_link(text: str, why: str) -> UsageError:
+def _link_error(text: str, why: str) -> UsageError:
     return InvalidInput(f"{text!r} is not a link", why, LINK_EXAMPLE)
 
 
-def _side(ids: Iterable[int]) -> str:
+def _format_process_ids(ids: Iterable[int]) -> str:
     return ",".join("coordinator" if id == COORDINATOR else str(id) for id in ids) or ALL

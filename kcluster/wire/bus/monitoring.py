@@ -71,7 +71,7 @@ class Replicas(msgspec.Struct, frozen=True, tag=True, omit_defaults=True):
     """For a watcher: partitions of which the broker no longer has a replica."""
     number: int = msgspec.field(default=0, name="told")
     """The number of this message to the watcher, see `Watch`."""
-    counters: Counters | None = None
+    counters: BrokerCounters | None = None
     transactions: list[CoordinatedTransaction] = []
     """The transactions that this broker coordinates and that have been open for over 1 s."""
 
@@ -90,7 +90,7 @@ class Watch(msgspec.Struct, frozen=True, tag=True):
     lease_ms: int = 10_000
 
 
-class Traffic(msgspec.Struct):
+class TrafficCounters(msgspec.Struct):
     """The traffic of clients since this incarnation started."""
 
     bytes_in: int = 0
@@ -111,7 +111,7 @@ class RequestTimes(msgspec.Struct, frozen=True):
     more entry for requests above the last bound."""
 
 
-class Throttled(msgspec.Struct, frozen=True):
+class ThrottleCounters(msgspec.Struct, frozen=True):
     """Responses with a throttle time, because the client was above a quota."""
 
     requests: int = 0
@@ -119,7 +119,7 @@ class Throttled(msgspec.Struct, frozen=True):
     """The sum of the throttle times."""
 
 
-class Shortage(msgspec.Struct, frozen=True):
+class ResourceShortage(msgspec.Struct, frozen=True):
     """A resource that a broker has nearly used up."""
 
     resource: str
@@ -132,19 +132,19 @@ class Shortage(msgspec.Struct, frozen=True):
 REQUEST_BOUNDS_MS: Final = (0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 5000)
 
 
-class Counters(msgspec.Struct, frozen=True):
+class BrokerCounters(msgspec.Struct, frozen=True):
     """Counters of one incarnation of a broker."""
 
-    traffic: Traffic
-    topics: dict[str, Traffic] = {}
+    traffic: TrafficCounters
+    topics: dict[str, TrafficCounters] = {}
     requests: list[RequestTimes] = []
     connections: int = 0
     """The number of open TCP connections."""
-    throttled: Throttled = Throttled()
+    throttled: ThrottleCounters = ThrottleCounters()
     bus_clients: int = 0
     """The number of clients that have sent a Kafka request over ZeroMQ in the last ten seconds.
     ZeroMQ does not report connections."""
-    shortages: list[Shortage] = []
+    shortages: list[ResourceShortage] = []
     """Resources that are nearly used up now."""
 
 

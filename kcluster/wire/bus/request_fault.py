@@ -14,7 +14,7 @@ EXAMPLE: Final = "kcluster fault request --api Produce --error NOT_LEADER_OR_FOL
 DELAY_MAX_MS: Final = 3_600_000
 
 
-class OnBrokers:
+class BrokerFaultMixin:
     """The methods of a fault whose field `brokers` says which processes carry it out."""
 
     __slots__ = ()
@@ -33,7 +33,7 @@ class OnBrokers:
 
 
 class RequestFault(
-    OnBrokers, msgspec.Struct, frozen=True, kw_only=True, tag="request", tag_field="kind"
+    BrokerFaultMixin, msgspec.Struct, frozen=True, kw_only=True, tag="request", tag_field="kind"
 ):
     """Some of the requests of clients fail. The brokers that receive them carry it out."""
 

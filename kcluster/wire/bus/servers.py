@@ -1,7 +1,7 @@
 """The messages that the processes of a cluster exchange over ZeroMQ, encoded as MessagePack.
 
     frame 0: Envelope      frames 1..n: payload, for example record batches
-    frame 0: both, when the payload is small: see `join`
+    frame 0: both, when the payload is small: see `join_frames`
 
 The `Envelope` names the sender and the receiver with their incarnations. A receiver drops messages
 for another incarnation of itself, and messages from a sender that has been restarted since. That is
@@ -523,13 +523,13 @@ _JOINED = Struct(">BI")
 """JOINED, and the size of the envelope."""
 
 
-def join(envelope: bytes, payload: bytes | bytearray | memoryview) -> bytes:
+def join_frames(envelope: bytes, payload: bytes | bytearray | memoryview) -> bytes:
     """Combine an envelope and its payload into one frame, which saves server processes some calls
     of ZeroMQ."""
     return b"".join((_JOINED.pack(JOINED, len(envelope)), envelope, payload))
 
 
-def split(frame: bytes) -> tuple[bytes, bytes]:
+def split_frame(frame: bytes) -> tuple[bytes, bytes]:
     """The envelope and the payload of a frame that begins with JOINED."""
     begin = _JOINED.size
     if len(frame) < begin:
@@ -538,7 +538,9 @@ def split(frame: bytes) -> tuple[bytes, bytes]:
     return frame[begin:end], frame[end:]
 
 
-def accepts(envelope: Envelope, id: int, incarnation: int, known: Mapping[int, int]) -> bool:
+def accepts_envelope(
+    envelope: Envelope, id: int, incarnation: int, known: Mapping[int, int]
+) -> bool:
     """Whether the process `id` in this `incarnation` may use a message that has arrived in its
     inbox.
 

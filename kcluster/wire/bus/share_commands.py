@@ -69,7 +69,7 @@ class Write(_Command, frozen=True):
 Command = Initialize | Delete | Describe | Read | Write
 
 
-class Result(msgspec.Struct, frozen=True, array_like=True):
+class ShareCommandResult(msgspec.Struct, frozen=True, array_like=True):
     error: int
     snapshot: ShareSnapshotValue | None = None
     """The result of `Describe` and `Read`."""
@@ -77,4 +77,4 @@ class Result(msgspec.Struct, frozen=True, array_like=True):
 
 encode: Final = msgspec.msgpack.Encoder().encode
 decode_commands: Final = msgspec.msgpack.Decoder(list[Command]).decode
-decode_results: Final = msgspec.msgpack.Decoder(list[Result]).decode
+decode_results: Final = msgspec.msgpack.Decoder(list[ShareCommandResult]).decode

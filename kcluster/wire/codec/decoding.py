@@ -24,14 +24,14 @@ from typing import Any, Final, NoReturn
 from kcluster.errors import RemoteProtocolError, TooManyElementsError
 from kcluster.wire.codec import varint
 from kcluster.wire.codec.plan import (
-    Field,
     Message,
+    MessageField,
     Struct,
     fields_of,
     flexible_versions,
-    least_size,
+    min_encoded_size,
 )
-from kcluster.wire.codec.source import Source
+from kcluster.wire.codec.source import FunctionSource
 from kcluster.wire.codec.types import WireType
 
 Decoder = Callable[[memoryview, int, int, int], tuple[Any, int, int]]
@@ -43,17 +43,17 @@ length."""
 
 
 @functools.cache
-def _layouts(code: str) -> tuple[Callable[..., tuple[Any, ...]], ...]:
+def _array_unpackers(code: str) -> tuple[Callable[..., tuple[Any, ...]], ...]:
     return tuple(struct.Struct(f">{count}{code}").unpack_from for count in range(SMALL_ARRAY))
 
 
-def refuse(what: str, count: int) -> NoReturn:
+def raise_bad_length(what: str, count: int) -> NoReturn:
     if count == -1:
         raise RemoteProtocolError(f"{what} must not be null")
     raise RemoteProtocolError(f"{what}: a length of {count} does not fit")
 
 
-def refuse_budget(what: str, budget: int) -> NoReturn:
+def raise_over_budget(what: str, budget: int) -> NoReturn:
     raise TooManyElementsError(what, -budget)
 
 
@@ -66,145 +66,150 @@ def skip_tagged(buffer: memoryview, position: int, end: int, budget: int) -> tup
     count, position = varint.read_unsigned(buffer, position)
     budget -= count
     if budget < 0:
-        refuse_budget("tagged fields", budget)
+        raise_over_budget("tagged fields", budget)
     for _ in range(count):
         _, position = varint.read_unsigned(buffer, position)
         size, position = varint.read_unsigned(buffer, position)
         position += size
         if position > end:
-            refuse("a tagged field", size)
+            raise_bad_length("a tagged field", size)
     return position, budget
 
 
 def build_decoder(cls: type[Message], version: int) -> Decoder:
     """Generate the function that decodes this version of `cls`."""
-    generator = _Decoding(version, version in flexible_versions(cls))
-    value = generator.struct(cls, cls.__name__)
+    generator = _DecoderGenerator(version, version in flexible_versions(cls))
+    value = generator.emit_struct(cls, cls.__name__)
     generator.source.line(f"return {value}, p, budget")
-    return generator.source.function(
+    return generator.source.compile_function(
         "def decode(b, p, end, budget):", f"<{cls.__name__} {version}>"
     )
 
 
-class _Decoding:
+class _DecoderGenerator:
     def __init__(self, version: int, flexible: bool) -> None:
         self.version = version
         self.flexible = flexible
-        self.source = Source()
+        self.source = FunctionSource()
         self.source.names.update(
             read_unsigned=varint.read_unsigned,
             skip_tagged=skip_tagged,
-            refuse=refuse,
-            refuse_budget=refuse_budget,
+            refuse=raise_bad_length,
+            refuse_budget=raise_over_budget,
             unpack_from=struct.unpack_from,
         )
         self._run: list[tuple[str, str]] = []
         """Consecutive fields of fixed size for which no code was written yet: (format character of
-        `struct`, name of the variable)."""
+        `emit_struct`, name of the variable)."""
 
     # --- fixed sizes ----------------------------------------------------------------------
 
-    def _flush(self) -> None:
+    def _emit_fixed_fields(self) -> None:
         """Write the code that reads the fields in `_run` with one call."""
         run, self._run = self._run, []
         if not run:
             return
         codes = "".join(code for code, _ in run)
         targets = "".join(f"{name}, " for _, name in run)
-        unpack = self.source.layout(codes, "unpack_from")
+        unpack = self.source.struct_method(codes, "unpack_from")
         self.source.line(f"{targets}= {unpack}(b, p); p += {struct.calcsize('>' + codes)}")
 
-    def _length(self, stem: str, code: str) -> str:
+    def _emit_length(self, stem: str, code: str) -> str:
         """Write the code that reads a length or count. Returns its variable, which is -1 for
         null."""
-        name = self.source.fresh(stem)
+        name = self.source.fresh_name(stem)
         if self.flexible:
-            self._flush()
-            self._unsigned(name)
+            self._emit_fixed_fields()
+            self._emit_varint(name)
             self.source.line(f"{name} -= 1")
         else:
             self._run.append((code, name))
-            self._flush()
+            self._emit_fixed_fields()
         return name
 
-    def _unsigned(self, name: str) -> None:
+    def _emit_varint(self, name: str) -> None:
         self.source.line(f"{name} = b[p]; p += 1")
         self.source.line(f"if {name} > 127: {name}, p = read_unsigned(b, p - 1)")
 
     # --- structs --------------------------------------------------------------------------
 
-    def struct(self, cls: type[Struct], path: str) -> str:
+    def emit_struct(self, cls: type[Struct], path: str) -> str:
         """Write the code that reads the fields of a struct. Returns the expression that creates the
         struct from them."""
         values = []
-        tagged: list[tuple[Field, str]] = []
+        tagged: list[tuple[MessageField, str]] = []
         for field in fields_of(cls):
-            name = self.source.fresh(field.name)
+            name = self.source.fresh_name(field.name)
             if self.version not in field.versions:
-                values.append(self._default(field))
+                values.append(self._default_expression(field))
                 continue
             values.append(name)
             if field.is_tagged(self.version):
                 tagged.append((field, name))
             else:
-                self._field(field, name, f"{path}.{field.name}")
-        self._flush()
+                self._emit_field(field, name, f"{path}.{field.name}")
+        self._emit_fixed_fields()
         if self.flexible:
-            self._tagged_section(tagged, path)
-        return f"{self.source.refer(cls.__name__, cls)}({', '.join(values)})"
+            self._emit_tagged_fields(tagged, path)
+        return f"{self.source.global_name(cls.__name__, cls)}({', '.join(values)})"
 
-    def _default(self, field: Field) -> str:
+    def _default_expression(self, field: MessageField) -> str:
         if isinstance(field.default, Struct):
-            return f"{self.source.refer(field.default.__class__.__name__, type(field.default))}()"
+            cls = type(field.default)
+            return f"{self.source.global_name(cls.__name__, cls)}()"
         return repr(field.default)
 
-    def _tagged_section(self, tagged: list[tuple[Field, str]], path: str) -> None:
+    def _emit_tagged_fields(self, tagged: list[tuple[MessageField, str]], path: str) -> None:
         source = self.source
         for field, name in tagged:
-            source.line(f"{name} = {self._default(field)}")
-        count = source.fresh("tags")
+            source.line(f"{name} = {self._default_expression(field)}")
+        count = source.fresh_name("tags")
         if not tagged:
             source.line("if b[p]: p, budget = skip_tagged(b, p, end, budget)")
             source.line("else: p += 1")
             return
-        self._unsigned(count)
+        self._emit_varint(count)
         source.line(f"budget -= {count}")
         source.line(f"if budget < 0: refuse_budget('tagged fields of {path}', budget)")
         with source.block(f"for _ in range({count}):"):
-            tag, size, stop = source.fresh("tag"), source.fresh("size"), source.fresh("stop")
-            self._unsigned(tag)
-            self._unsigned(size)
+            tag, size, stop = (
+                source.fresh_name("tag"),
+                source.fresh_name("size"),
+                source.fresh_name("stop"),
+            )
+            self._emit_varint(tag)
+            self._emit_varint(size)
             source.line(f"{stop} = p + {size}")
             source.line(f"if {stop} > end: refuse('a tagged field of {path}', {size})")
             for number, (field, name) in enumerate(tagged):
                 with source.block(f"{'el' if number else ''}if {tag} == {field.tag}:"):
-                    self._field(field, name, f"{path}.{field.name}")
-                    self._flush()
+                    self._emit_field(field, name, f"{path}.{field.name}")
+                    self._emit_fixed_fields()
                     source.line(f"if p != {stop}: refuse('{path}.{field.name}', {size})")
             source.line(f"else: p = {stop}")
 
     # --- fields ---------------------------------------------------------------------------
 
-    def _field(self, field: Field, name: str, path: str) -> None:
+    def _emit_field(self, field: MessageField, name: str, path: str) -> None:
         nullable = self.version in field.nullable
         if field.is_array:
-            self._array(field.type, name, path, nullable)
+            self._emit_array(field.type, name, path, nullable)
         elif isinstance(field.type, WireType):
-            self._value(field.type, name, path, nullable)
+            self._emit_value(field.type, name, path, nullable)
         elif nullable:
-            self._nullable_struct(field.type, name, path)
+            self._emit_nullable_struct(field.type, name, path)
         else:
-            self._flush()
-            value = self.struct(field.type, path)
+            self._emit_fixed_fields()
+            value = self.emit_struct(field.type, path)
             self.source.line(f"{name} = {value}")
 
-    def _value(self, kind: WireType, name: str, path: str, nullable: bool) -> None:
+    def _emit_value(self, kind: WireType, name: str, path: str, nullable: bool) -> None:
         if kind.code:
             self._run.append((kind.code, name))
             return
         source = self.source
-        length = self._length("n", "h" if kind.name == "string" else "i")
-        stop = source.fresh("stop")
+        length = self._emit_length("n", "h" if kind.name == "string" else "i")
+        stop = source.fresh_name("stop")
         with source.block(f"if {length} >= 0:"):
             source.line(f"{stop} = p + {length}")
             source.line(f"if {stop} > end: refuse('{path}', {length})")
@@ -214,26 +219,28 @@ class _Decoding:
                 "records": f"b[p:{stop}]",
             }[kind.name]
             source.line(f"{name} = {expression}; p = {stop}")
-        self._null_or_refuse(name, length, path, nullable)
+        self._emit_null_check(name, length, path, nullable)
 
-    def _null_or_refuse(self, name: str, length: str, path: str, nullable: bool) -> None:
+    def _emit_null_check(self, name: str, length: str, path: str, nullable: bool) -> None:
         if nullable:
             self.source.line(f"elif {length} == -1: {name} = None")
         self.source.line(f"else: refuse('{path}', {length})")
 
-    def _nullable_struct(self, cls: type[Struct], name: str, path: str) -> None:
-        null_byte = self.source.fresh("null_byte")  # negative for null
+    def _emit_nullable_struct(self, cls: type[Struct], name: str, path: str) -> None:
+        null_byte = self.source.fresh_name("null_byte")  # negative for null
         self._run.append(("b", null_byte))
-        self._flush()
+        self._emit_fixed_fields()
         with self.source.block(f"if {null_byte} >= 0:"):
-            value = self.struct(cls, path)
+            value = self.emit_struct(cls, path)
             self.source.line(f"{name} = {value}")
         self.source.line(f"else: {name} = None")
 
-    def _array(self, kind: WireType | type[Struct], name: str, path: str, nullable: bool) -> None:
+    def _emit_array(
+        self, kind: WireType | type[Struct], name: str, path: str, nullable: bool
+    ) -> None:
         source = self.source
-        count = self._length("n", "i")
-        least = least_size(kind, self.version, self.flexible)
+        count = self._emit_length("n", "i")
+        least = min_encoded_size(kind, self.version, self.flexible)
         with source.block(f"if {count} >= 0:"):
             source.line(f"if {count} * {least} > end - p: refuse('{path}', {count})")
             # Eight single bytes count as one element: a ShareFetch may have one for each record.
@@ -243,19 +250,19 @@ class _Decoding:
             if isinstance(kind, WireType) and kind.code and kind.name != "uuid":
                 layouts = f"layouts_{kind.code}"
                 if layouts not in source.names:
-                    source.names[layouts] = _layouts(kind.code)
+                    source.names[layouts] = _array_unpackers(kind.code)
                 source.line(f"if {count} < {SMALL_ARRAY}: {name} = list({layouts}[{count}](b, p))")
                 source.line(f"else: {name} = list(unpack_from(f'>{{{count}}}{kind.code}', b, p))")
                 source.line(f"p += {count} * {kind.size}")
             else:
-                item, add = source.fresh("item"), source.fresh("add")
+                item, add = source.fresh_name("item"), source.fresh_name("add")
                 source.line(f"{name} = []; {add} = {name}.append")
                 with source.block(f"for _ in range({count}):"):
                     if isinstance(kind, WireType):
-                        self._value(kind, item, path, nullable=False)
-                        self._flush()
+                        self._emit_value(kind, item, path, nullable=False)
+                        self._emit_fixed_fields()
                         source.line(f"{add}({item})")
                     else:
-                        value = self.struct(kind, path)
+                        value = self.emit_struct(kind, path)
                         source.line(f"{add}({value})")
-        self._null_or_refuse(name, count, path, nullable)
+        self._emit_null_check(name, count, path, nullable)

@@ -17,8 +17,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from kcluster.wire.codec import varint
-from kcluster.wire.codec.plan import Field, Message, Struct, fields_of, flexible_versions
-from kcluster.wire.codec.source import Source
+from kcluster.wire.codec.plan import Message, MessageField, Struct, fields_of, flexible_versions
+from kcluster.wire.codec.source import FunctionSource
 from kcluster.wire.codec.types import WireType
 
 Encoder = Callable[[Any], list[Any]]
@@ -33,7 +33,7 @@ length."""
 
 
 @functools.cache
-def _layouts(prefix: str, code: str) -> tuple[Callable[..., bytes], ...]:
+def _array_packers(prefix: str, code: str) -> tuple[Callable[..., bytes], ...]:
     return tuple(struct.Struct(f">{prefix}{count}{code}").pack for count in range(SMALL_ARRAY))
 
 
@@ -49,11 +49,11 @@ def size_of(records: Any) -> int:
     return size
 
 
-def _splice(parts: list[Any], out: list[bytes], records: Any) -> None:
+def _append_records(parts: list[Any], out: list[bytes], records: Any) -> None:
     """Append `records` after the bytes in `out`: to `out` if they are small, else as a part."""
     if isinstance(records, list):
         for part in records:
-            _splice(parts, out, part)
+            _append_records(parts, out, part)
     elif isinstance(records, (bytes, bytearray, memoryview)) and len(records) <= (
         JOINED_RECORDS_BYTES
     ):
@@ -65,7 +65,7 @@ def _splice(parts: list[Any], out: list[bytes], records: Any) -> None:
         parts.append(records)
 
 
-def explain(message: Struct, version: int, path: str = "") -> str:
+def describe_bad_field(message: Struct, version: int, path: str = "") -> str:
     """Describe the field of a message that cannot be encoded in this version, for the error."""
     path = path or f"{type(message).__name__} v{version}"
     for field in fields_of(type(message)):
@@ -79,15 +79,15 @@ def explain(message: Struct, version: int, path: str = "") -> str:
             continue
         for element in value if field.is_array else [value]:
             if isinstance(element, Struct):
-                problem = explain(element, version, where)
+                problem = describe_bad_field(element, version, where)
                 if " = " in problem:
                     return problem
-            elif isinstance(field.type, WireType) and not _fits(field.type, element):
+            elif isinstance(field.type, WireType) and not _is_encodable(field.type, element):
                 return f"{where} = {element!r}"
     return path
 
 
-def _fits(kind: WireType, value: Any) -> bool:
+def _is_encodable(kind: WireType, value: Any) -> bool:
     if kind.code:
         try:
             struct.pack(">" + kind.code, value)
@@ -99,34 +99,34 @@ def _fits(kind: WireType, value: Any) -> bool:
 
 def build_encoder(cls: type[Message], version: int) -> Encoder:
     """Generate the function that encodes this version of `cls`."""
-    generator = _Encoding(version, version in flexible_versions(cls))
+    generator = _EncoderGenerator(version, version in flexible_versions(cls))
     source = generator.source
     source.line("parts = []; out = []; w = out.append")
-    generator.struct(cls, "m", "w")
-    generator.flush("w")
+    generator.emit_struct(cls, "m", "w")
+    generator.emit_pending("w")
     source.line("if out: parts.append(join(out))")
     source.line("return parts")
-    return source.function("def encode(m):", f"<{cls.__name__} {version}>")
+    return source.compile_function("def encode(m):", f"<{cls.__name__} {version}>")
 
 
-class _Encoding:
+class _EncoderGenerator:
     def __init__(self, version: int, flexible: bool) -> None:
         self.version = version
         self.flexible = flexible
-        self.source = Source()
+        self.source = FunctionSource()
         self.source.names.update(
-            unsigned=varint.unsigned,
+            unsigned=varint.encode_unsigned,
             U=varint.TABLE,
             size_of=size_of,
-            splice=_splice,
+            splice=_append_records,
             join=b"".join,
             pack=struct.pack,
         )
         self._run: list[tuple[str, str]] = []
         """Consecutive values of fixed size for which no code was written yet: (format character of
-        `struct`, expression, or "" for a zero byte)."""
+        `emit_struct`, expression, or "" for a zero byte)."""
 
-    def flush(self, w: str) -> None:
+    def emit_pending(self, w: str) -> None:
         """Write the code that encodes the values in `_run` with one call. `w` is the name of the
         function that appends bytes to the output."""
         run, self._run = self._run, []
@@ -135,24 +135,24 @@ class _Encoding:
         codes = "".join(code for code, _ in run)
         if codes.strip("x"):
             values = ", ".join(value for _, value in run if value)
-            self.source.line(f"{w}({self.source.layout(codes, 'pack')}({values}))")
+            self.source.line(f"{w}({self.source.struct_method(codes, 'pack')}({values}))")
         else:
             self.source.line(f"{w}({bytes(len(codes))!r})")
 
-    def _length(self, length: str, code: str, w: str) -> None:
+    def _emit_length(self, length: str, code: str, w: str) -> None:
         """Write the code that encodes a length or count. `length` is an expression, with the value
         -1 for null."""
         if not self.flexible:
             self._run.append((code, length))
             return
-        self.flush(w)
-        name = self.source.fresh("n")
+        self.emit_pending(w)
+        name = self.source.fresh_name("n")
         self.source.line(f"{name} = {length} + 1")
         self.source.line(f"{w}(U[{name}] if {name} < {varint.TABLE_SIZE} else unsigned({name}))")
 
     # --- structs --------------------------------------------------------------------------
 
-    def struct(self, cls: type[Struct], value: str, w: str) -> None:
+    def emit_struct(self, cls: type[Struct], value: str, w: str) -> None:
         tagged = []
         for field in fields_of(cls):
             if self.version not in field.versions:
@@ -160,78 +160,81 @@ class _Encoding:
             if field.is_tagged(self.version):
                 tagged.append(field)
             else:
-                self._field(field, f"{value}.{field.name}", w)
+                self._emit_field(field, f"{value}.{field.name}", w)
         if not self.flexible:
             return
         if tagged:
-            self.flush(w)
-            self._tagged_section(sorted(tagged, key=lambda field: field.tag or 0), value, w)
+            self.emit_pending(w)
+            self._emit_tagged_fields(sorted(tagged, key=lambda field: field.tag or 0), value, w)
         else:
             self._run.append(("x", ""))
 
-    def _tagged_section(self, tagged: list[Field], value: str, w: str) -> None:
+    def _emit_tagged_fields(self, tagged: list[MessageField], value: str, w: str) -> None:
         """Write the code for the tagged fields, in the order of their tags. At run time, those with
         their default value are left out."""
         source = self.source
-        differs = {field.name: self._differs(field, f"{value}.{field.name}") for field in tagged}
+        differs = {
+            field.name: self._non_default_condition(field, f"{value}.{field.name}")
+            for field in tagged
+        }
         with source.block(f"if {' or '.join(differs.values())}:"):
-            tags = source.fresh("tags")
+            tags = source.fresh_name("tags")
             source.line(f"{tags} = []")
             for field in tagged:
                 with source.block(f"if {differs[field.name]}:"):
-                    inner, body = source.fresh("w"), source.fresh("body")
+                    inner, body = source.fresh_name("w"), source.fresh_name("body")
                     source.line(f"{body} = []; {inner} = {body}.append")
-                    self._field(field, f"{value}.{field.name}", inner)
-                    self.flush(inner)
+                    self._emit_field(field, f"{value}.{field.name}", inner)
+                    self.emit_pending(inner)
                     source.line(f"{body} = join({body})")
                     source.line(
-                        f"{tags}.append({varint.unsigned(field.tag or 0)!r}"
+                        f"{tags}.append({varint.encode_unsigned(field.tag or 0)!r}"
                         f" + unsigned(len({body})) + {body})"
                     )
             source.line(f"{w}(unsigned(len({tags})) + join({tags}))")
         source.line(f"else: {w}(b'\\0')")
 
-    def _differs(self, field: Field, value: str) -> str:
+    def _non_default_condition(self, field: MessageField, value: str) -> str:
         if field.default is None:
             return f"{value} is not None"
         if field.is_array and not field.default:
             return value
         if isinstance(field.default, Struct):
-            return f"{value} != {self.source.refer(field.name, field.default)}"
+            return f"{value} != {self.source.global_name(field.name, field.default)}"
         return f"{value} != {field.default!r}"
 
     # --- fields ---------------------------------------------------------------------------
 
-    def _field(self, field: Field, value: str, w: str) -> None:
+    def _emit_field(self, field: MessageField, value: str, w: str) -> None:
         nullable = self.version in field.nullable
         if field.is_array:
-            self._array(field.type, value, w, nullable)
+            self._emit_array(field.type, value, w, nullable)
         elif isinstance(field.type, WireType):
-            self._value(field.type, value, w, nullable)
+            self._emit_value(field.type, value, w, nullable)
         elif nullable:
-            self.flush(w)
-            name = self.source.fresh("s")
+            self.emit_pending(w)
+            name = self.source.fresh_name("s")
             self.source.line(f"{name} = {value}")
             self.source.line(rf"if {name} is None: {w}(b'\xff')")
             with self.source.block("else:"):
                 self._run.append(("b", "1"))
-                self.struct(field.type, name, w)
-                self.flush(w)
+                self.emit_struct(field.type, name, w)
+                self.emit_pending(w)
         else:
-            self.struct(field.type, value, w)
+            self.emit_struct(field.type, value, w)
 
-    def _value(self, kind: WireType, value: str, w: str, nullable: bool) -> None:
+    def _emit_value(self, kind: WireType, value: str, w: str, nullable: bool) -> None:
         if kind.code:
             self._run.append((kind.code, value))
         elif kind.name == "string":
-            self._string(value, w, nullable)
+            self._emit_string(value, w, nullable)
         elif kind.name == "bytes":
-            self._bytes(value, w, nullable)
+            self._emit_bytes(value, w, nullable)
         else:
-            self._records(value, w, nullable)
+            self._emit_records(value, w, nullable)
 
-    def _string(self, value: str, w: str, nullable: bool) -> None:
-        name, encoded = self.source.fresh("s"), self.source.fresh("e")
+    def _emit_string(self, value: str, w: str, nullable: bool) -> None:
+        name, encoded = self.source.fresh_name("s"), self.source.fresh_name("e")
         if nullable:
             self.source.line(f"{name} = {value}")
             self.source.line(f"if {name} is None: {encoded} = b''; {name} = -1")
@@ -240,61 +243,63 @@ class _Encoding:
         else:
             self.source.line(f"{encoded} = {value}.encode()")
             length = f"len({encoded})"
-        self._length(length, "h", w)
-        self.flush(w)
+        self._emit_length(length, "h", w)
+        self.emit_pending(w)
         self.source.line(f"{w}({encoded})")
 
-    def _bytes(self, value: str, w: str, nullable: bool) -> None:
-        name = self.source.fresh("s")
+    def _emit_bytes(self, value: str, w: str, nullable: bool) -> None:
+        name = self.source.fresh_name("s")
         self.source.line(f"{name} = {value}")
         length = f"len({name})"
         if nullable:
             length = f"(-1 if {name} is None else {length})"
-        self._length(length, "i", w)
-        self.flush(w)
+        self._emit_length(length, "i", w)
+        self.emit_pending(w)
         self.source.line(f"{w}({name} or b'')" if nullable else f"{w}({name})")
 
-    def _records(self, value: str, w: str, nullable: bool) -> None:
+    def _emit_records(self, value: str, w: str, nullable: bool) -> None:
         assert w == "w", "records in a tagged field"
-        name = self.source.fresh("s")
+        name = self.source.fresh_name("s")
         self.source.line(f"{name} = {value}")
         length = f"size_of({name})"
         if nullable:
             length = f"(-1 if {name} is None else {length})"
-        self._length(length, "i", w)
-        self.flush(w)
+        self._emit_length(length, "i", w)
+        self.emit_pending(w)
         guard = f"if {name} is not None: " if nullable else ""
         self.source.line(f"{guard}splice(parts, out, {name})")
 
-    def _array(self, kind: WireType | type[Struct], value: str, w: str, nullable: bool) -> None:
+    def _emit_array(
+        self, kind: WireType | type[Struct], value: str, w: str, nullable: bool
+    ) -> None:
         source = self.source
-        name = source.fresh("a")
+        name = source.fresh_name("a")
         source.line(f"{name} = {value}")
         if nullable:
-            self.flush(w)
+            self.emit_pending(w)
             null = b"\0" if self.flexible else b"\xff\xff\xff\xff"
             source.line(f"if {name} is None: {w}({null!r})")
             with source.block("else:"):
-                self._elements(kind, name, w)
+                self._emit_elements(kind, name, w)
         else:
-            self._elements(kind, name, w)
+            self._emit_elements(kind, name, w)
 
-    def _elements(self, kind: WireType | type[Struct], name: str, w: str) -> None:
+    def _emit_elements(self, kind: WireType | type[Struct], name: str, w: str) -> None:
         source = self.source
         if isinstance(kind, WireType) and kind.code and kind.name != "uuid":
-            self._numbers(kind.code, name, w)
+            self._emit_number_array(kind.code, name, w)
             return
-        self._length(f"len({name})", "i", w)
-        self.flush(w)
-        item = source.fresh("i")
+        self._emit_length(f"len({name})", "i", w)
+        self.emit_pending(w)
+        item = source.fresh_name("i")
         with source.block(f"for {item} in {name}:"):
             if isinstance(kind, WireType):
-                self._value(kind, item, w, nullable=False)
+                self._emit_value(kind, item, w, nullable=False)
             else:
-                self.struct(kind, item, w)
-            self.flush(w)
+                self.emit_struct(kind, item, w)
+            self.emit_pending(w)
 
-    def _numbers(self, code: str, name: str, w: str) -> None:
+    def _emit_number_array(self, code: str, name: str, w: str) -> None:
         """Write the code for an array of numbers: its count, its elements and the values in `_run`
         are encoded with one call.
 
@@ -304,18 +309,18 @@ class _Encoding:
         run, self._run = self._run, []
         codes = "".join(char for char, _ in run)
         values = "".join(f"{value}, " for _, value in run if value)
-        count = source.fresh("n")
+        count = source.fresh_name("n")
         source.line(f"{count} = len({name})")
         prefix, plus = ("B", " + 1") if self.flexible else ("i", "")
         layouts = f"layouts_{codes.replace('?', 'o')}{prefix}_{code}"
         if layouts not in source.names:
-            source.names[layouts] = _layouts(codes + prefix, code)
+            source.names[layouts] = _array_packers(codes + prefix, code)
         source.line(
             f"if {count} < {SMALL_ARRAY}: {w}({layouts}[{count}]({values}{count}{plus}, *{name}))"
         )
         with source.block("else:"):
             if codes:
                 self._run = run
-                self.flush(w)
+                self.emit_pending(w)
             head = f"unsigned({count} + 1)" if self.flexible else f"pack('>i', {count})"
             source.line(f"{w}({head} + pack(f'>{{{count}}}{code}', *{name}))")

@@ -69,7 +69,7 @@ def parse_request_header(
         api = apis.get(key)
         if api is None:
             raise RemoteProtocolError(f"no API has key {key}")
-        if not api.serves(version) and not (key == API_VERSIONS and version >= 0):
+        if not api.supports_version(version) and not (key == API_VERSIONS and version >= 0):
             raise RemoteProtocolError(f"{api.name} v{version} is not supported")
         position = _REQUEST.size
         client_id = None
@@ -129,7 +129,7 @@ def response_frame(
         head = _FLEXIBLE_RESPONSE.pack(size + 5, correlation_id)
     else:
         head = _PLAIN_RESPONSE.pack(size + 4, correlation_id)
-    return _put_before(head, body)
+    return _prepend_header(head, body)
 
 
 def request_frame(
@@ -144,10 +144,10 @@ def request_frame(
         + name
         + (b"\0" if api.is_flexible(version) else b"")
     )
-    return _put_before(SIZE.pack(len(head) + sum(map(size_of, body))) + head, body)
+    return _prepend_header(SIZE.pack(len(head) + sum(map(size_of, body))) + head, body)
 
 
-def _put_before(head: bytes, body: Sequence[Any]) -> list[Any]:
+def _prepend_header(head: bytes, body: Sequence[Any]) -> list[Any]:
     if not body:
         return [head]
     first = body[0]

@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 from kcluster.basics.limits import LIMITS
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.codec.decoding import Decoder, build_decoder
-from kcluster.wire.codec.encoding import Encoder, build_encoder, explain, size_of
+from kcluster.wire.codec.encoding import Encoder, build_encoder, describe_bad_field, size_of
 from kcluster.wire.codec.plan import Message, Struct, valid_versions
 
 __all__ = [
@@ -94,7 +94,7 @@ def encode_parts(message: Message, version: int) -> list[Any]:
     try:
         return encoder(message)
     except Exception as error:
-        error.add_note(explain(message, version))
+        error.add_note(describe_bad_field(message, version))
         raise
 
 

@@ -36,7 +36,7 @@ class Message(Struct, gc=False):
     """The versions with compact lengths and tagged fields (KIP-482)."""
 
 
-class Field(msgspec.Struct, frozen=True):
+class MessageField(msgspec.Struct, frozen=True):
     """A field of a message class."""
 
     name: str
@@ -55,20 +55,20 @@ class Field(msgspec.Struct, frozen=True):
 
 
 @functools.cache
-def fields_of(cls: type[Struct]) -> tuple[Field, ...]:
+def fields_of(cls: type[Struct]) -> tuple[MessageField, ...]:
     """The fields of a class, in the order in which they are encoded."""
     hints = typing.get_type_hints(cls, include_extras=True)
-    return tuple(_field(info, hints[info.name]) for info in msgspec.structs.fields(cls))
+    return tuple(_build_field(info, hints[info.name]) for info in msgspec.structs.fields(cls))
 
 
-def _field(info: msgspec.structs.FieldInfo, hint: Any) -> Field:
-    facts, wire_type, is_array = _parse(hint)
+def _build_field(info: msgspec.structs.FieldInfo, hint: Any) -> MessageField:
+    facts, wire_type, is_array = _parse_annotation(hint)
     assert facts is not None, f"{info.name} has no versions in its annotation"
     default = info.default
     if default is msgspec.NODEFAULT:
         assert info.default_factory is not msgspec.NODEFAULT, f"{info.name} has no default"
         default = info.default_factory()
-    return Field(
+    return MessageField(
         info.name,
         wire_type,
         is_array,
@@ -80,7 +80,7 @@ def _field(info: msgspec.structs.FieldInfo, hint: Any) -> Field:
     )
 
 
-def _parse(hint: Any) -> tuple[FieldVersions | None, WireType | type[Struct], bool]:
+def _parse_annotation(hint: Any) -> tuple[FieldVersions | None, WireType | type[Struct], bool]:
     """Return (versions, type, whether it is an array) for an annotation, which may be nested in
     Annotated, `| None` and list."""
     facts: FieldVersions | None = None
@@ -94,10 +94,10 @@ def _parse(hint: Any) -> tuple[FieldVersions | None, WireType | type[Struct], bo
                 return facts, extra, False
     if typing.get_origin(hint) in (typing.Union, types.UnionType):
         [hint] = [part for part in typing.get_args(hint) if part is not types.NoneType]
-        return facts, *_parse(hint)[1:]
+        return facts, *_parse_annotation(hint)[1:]
     if typing.get_origin(hint) is list:
         [element] = typing.get_args(hint)
-        return facts, _parse(element)[1], True
+        return facts, _parse_annotation(element)[1], True
     assert isinstance(hint, type) and issubclass(hint, Struct), hint
     return facts, hint, False
 
@@ -112,7 +112,7 @@ def flexible_versions(cls: type[Message]) -> VersionRange:
     return version_range(cls.FLEXIBLE)
 
 
-def least_size(kind: WireType | type[Struct], version: int, flexible: bool) -> int:
+def min_encoded_size(kind: WireType | type[Struct], version: int, flexible: bool) -> int:
     """The smallest size of an encoded value in bytes. The decoder refuses an array whose elements
     cannot fit into the remaining bytes."""
     if isinstance(kind, WireType):
@@ -128,7 +128,7 @@ def least_size(kind: WireType | type[Struct], version: int, flexible: bool) -> i
         if field.is_array:
             size += 1 if flexible else 4
         elif isinstance(field.type, WireType) or version not in field.nullable:
-            size += least_size(field.type, version, flexible)
+            size += min_encoded_size(field.type, version, flexible)
         else:
             size += 1
     return max(size, 1)

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from typing import Any
 
 
-class Source:
+class FunctionSource:
     def __init__(self) -> None:
         self.lines: list[str] = []
         self.names: dict[str, Any] = {}
@@ -32,22 +32,22 @@ class Source:
         yield
         self._depth -= 1
 
-    def fresh(self, stem: str) -> str:
+    def fresh_name(self, stem: str) -> str:
         """Return a variable name that the generated function does not use yet."""
         self._fresh += 1
         return f"{stem}_{self._fresh}"
 
-    def refer(self, stem: str, value: Any) -> str:
+    def global_name(self, stem: str, value: Any) -> str:
         """Make `value` available to the generated code, and return its global name. The same object
         always gets the same name."""
         for name, known in self.names.items():
             if known is value:
                 return name
-        name = self.fresh(stem)
+        name = self.fresh_name(stem)
         self.names[name] = value
         return name
 
-    def layout(self, codes: str, method: str) -> str:
+    def struct_method(self, codes: str, method: str) -> str:
         """Return the global name under which the generated code calls `unpack_from` or `pack` of
         `struct.Struct(codes)`."""
         name = f"{method}_{codes.replace('?', 'o')}"
@@ -55,7 +55,7 @@ class Source:
             self.names[name] = getattr(struct.Struct(">" + codes), method)
         return name
 
-    def function(self, head: str, filename: str) -> Callable[..., Any]:
+    def compile_function(self, head: str, filename: str) -> Callable[..., Any]:
         """Compile the lines to a function. `head` is its first line, with `def`."""
         text = "\n".join([head, *self.lines, ""])
         name = head.removeprefix("def ").partition("(")[0]

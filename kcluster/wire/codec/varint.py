@@ -50,7 +50,7 @@ def read_signed_long(buffer: Buffer, position: int) -> tuple[int, int]:
     return value >> 1 ^ -(value & 1), position
 
 
-def _unsigned(value: int) -> bytes:
+def _encode_large(value: int) -> bytes:
     out = bytearray()
     while value > 0x7F:
         out.append(value & 0x7F | 0x80)
@@ -67,13 +67,13 @@ TABLE: Final = tuple(
 """The varints of small numbers, by number. Nearly all lengths and counts are in this table."""
 
 
-def unsigned(value: int) -> bytes:
+def encode_unsigned(value: int) -> bytes:
     """Encode a number from 0 to 2**32 - 1 as a varint."""
     assert 0 <= value < 1 << 32
-    return TABLE[value] if value < TABLE_SIZE else _unsigned(value)
+    return TABLE[value] if value < TABLE_SIZE else _encode_large(value)
 
 
-def signed(value: int) -> bytes:
+def encode_signed(value: int) -> bytes:
     """Encode a signed number of up to 64 bits as a zigzag varint."""
     value = value << 1 if value >= 0 else (-value << 1) - 1
-    return TABLE[value] if value < TABLE_SIZE else _unsigned(value)
+    return TABLE[value] if value < TABLE_SIZE else _encode_large(value)

@@ -145,7 +145,7 @@ def read_header(buffer: Buffer, position: int = 0) -> BatchHeader:
         raise RemoteProtocolError("a record batch is cut short") from None
 
 
-def batches(buffer: Buffer, position: int = 0) -> Iterator[tuple[int, BatchHeader]]:
+def iter_batches(buffer: Buffer, position: int = 0) -> Iterator[tuple[int, BatchHeader]]:
     """Yield the position and the header of each complete batch from `position` on, up to the first
     incomplete one.
 
@@ -179,7 +179,7 @@ def check_crc(buffer: Buffer, position: int, size: int) -> bool:
     return bool(claimed == crc_of(buffer, position, size))
 
 
-def patch(
+def patch_header(
     buffer: bytearray | memoryview,
     position: int,
     base_offset: int,
@@ -194,10 +194,10 @@ def patch(
     _OFFSET.pack_into(buffer, position, base_offset)
     _LENGTH.pack_into(buffer, position + 12, leader_epoch)
     if log_append_time is not None:
-        stamp(buffer, position, log_append_time, is_log_append_time=True)
+        set_max_timestamp(buffer, position, log_append_time, is_log_append_time=True)
 
 
-def stamp(
+def set_max_timestamp(
     buffer: bytearray | memoryview, position: int, timestamp: int, *, is_log_append_time: bool
 ) -> None:
     """Set the largest timestamp of a batch and the kind of its timestamps, and renew the CRC. This
@@ -248,7 +248,7 @@ class BatchBuilder:
         assert offset_delta > self.last_offset_delta
         # The varints of small numbers are taken from a table, at twice the number because of zigzag
         # encoding. Function calls would take a third of the time of a producer of small records.
-        signed, table = varint.signed, varint.TABLE
+        signed, table = varint.encode_signed, varint.TABLE
         since = timestamp - self.base_timestamp
         if key is None:
             key_size, key = b"\x01", b""
@@ -269,7 +269,7 @@ class BatchBuilder:
                 key,
                 value_size,
                 value,
-                b"\0" if not headers else _headers(headers),
+                b"\0" if not headers else _encode_headers(headers),
             )
         )
         length = len(body)
@@ -322,12 +322,12 @@ class BatchBuilder:
         return batch
 
 
-def _headers(headers: Sequence[Header]) -> bytes:
-    parts = [varint.signed(len(headers))]
+def _encode_headers(headers: Sequence[Header]) -> bytes:
+    parts = [varint.encode_signed(len(headers))]
     for name, value in headers:
         encoded = name.encode("utf-8", "surrogateescape")
-        parts += (varint.signed(len(encoded)), encoded)
-        parts.append(b"\x01" if value is None else varint.signed(len(value)) + value)
+        parts += (varint.encode_signed(len(encoded)), encoded)
+        parts.append(b"\x01" if value is None else varint.encode_signed(len(value)) + value)
     return b"".join(parts)
 
 
@@ -407,7 +407,7 @@ def read_part(
     if not 0 <= count * LEAST_RECORD_BYTES <= len(body):
         raise RemoteProtocolError(f"{count} records in {len(body)} bytes")
     try:
-        records, at = _read_all(header, body, count, name_errors)
+        records, at = _decode_records(header, body, count, name_errors)
     except IndexError:
         raise RemoteProtocolError("a record is cut short") from None
     if at != len(body):
@@ -415,7 +415,7 @@ def read_part(
     return records
 
 
-def _read_all(
+def _decode_records(
     header: BatchHeader, body: bytes, count: int, name_errors: str
 ) -> tuple[list[Record], int]:
     """Decode `count` records, and return them with the position after them.
@@ -468,7 +468,7 @@ def _read_all(
             at = begin + (length >> 1)
             key = body[begin:at]
         else:
-            key, at = _field(body, at, stop)
+            key, at = _read_field(body, at, stop)
         length = body[at]
         value: bytes | None = None
         if length < 0x80 and not length & 1:
@@ -480,7 +480,7 @@ def _read_all(
             at = begin + ((length & 0x7F | second << 7) >> 1)
             value = body[begin:at]
         else:
-            value, at = _field(body, at, stop)
+            value, at = _read_field(body, at, stop)
         headers: Sequence[Header] = ()
         if body[at]:
             headers, at = _read_headers(body, at, stop, name_errors)
@@ -514,15 +514,15 @@ def _read_headers(body: bytes, at: int, stop: int, errors: str) -> tuple[list[He
         raise RemoteProtocolError(f"{count} headers in a record")
     headers: list[Header] = []
     for _ in range(count):
-        name, at = _field(body, at, stop)
+        name, at = _read_field(body, at, stop)
         if name is None:
             raise RemoteProtocolError("a record header without a name")
-        content, at = _field(body, at, stop)
+        content, at = _read_field(body, at, stop)
         headers.append((name.decode("utf-8", errors), content))
     return headers, at
 
 
-def _field(body: bytes, at: int, stop: int) -> tuple[bytes | None, int]:
+def _read_field(body: bytes, at: int, stop: int) -> tuple[bytes | None, int]:
     size, at = varint.read_signed(body, at)
     if size < 0:
         if size != -1:

@@ -128,7 +128,7 @@ def xerial_frame(parts: Iterable[bytes | bytearray | memoryview]) -> bytes:
     import cramjam  # noqa: PLC0415
 
     frame = [_XERIAL_HEADER]
-    for plain in _cut(parts, _XERIAL_BLOCK_BYTES):
+    for plain in _split_into_blocks(parts, _XERIAL_BLOCK_BYTES):
         block = bytes(cramjam.snappy.compress_raw(plain))
         frame += (struct.pack(">i", len(block)), block)
     return b"".join(frame)
@@ -139,7 +139,7 @@ def lz4_frame(parts: Iterable[bytes | bytearray | memoryview]) -> bytes:
     import cramjam  # noqa: PLC0415
 
     frame = [_LZ4_HEADER]
-    for plain in _cut(parts, _LZ4_BLOCK_BYTES):
+    for plain in _split_into_blocks(parts, _LZ4_BLOCK_BYTES):
         block = bytes(cramjam.lz4.compress_block(plain, store_size=False))
         if len(block) < len(plain):
             frame += (struct.pack("<I", len(block)), block)
@@ -149,7 +149,9 @@ def lz4_frame(parts: Iterable[bytes | bytearray | memoryview]) -> bytes:
     return b"".join(frame)
 
 
-def _cut(parts: Iterable[bytes | bytearray | memoryview], size: int) -> Iterator[memoryview]:
+def _split_into_blocks(
+    parts: Iterable[bytes | bytearray | memoryview], size: int
+) -> Iterator[memoryview]:
     """Split each part into blocks of `size` bytes. The last block of a part may be smaller."""
     for part in parts:
         view = memoryview(part)

@@ -108,7 +108,7 @@ _KINDS: Final[tuple[tuple[type[Key], type[Value]], ...]] = (
 _VALUES: Final[dict[type[Key], type[Value]]] = dict(_KINDS)
 
 
-def _prefixed(prefix: int, message: Message, version: int) -> bytes:
+def _encode_with_prefix(prefix: int, message: Message, version: int) -> bytes:
     """Encode a message after an INT16 prefix. Raise ApiError with INVALID_REQUEST for a string that
     is allowed in a request, but too long for a record."""
     try:
@@ -118,7 +118,7 @@ def _prefixed(prefix: int, message: Message, version: int) -> bytes:
 
 
 def encode_key(key: Key) -> bytes:
-    return _prefixed(key.KEY, key, 0)
+    return _encode_with_prefix(key.KEY, key, 0)
 
 
 def encode_value(value: Value) -> bytes:
@@ -127,10 +127,10 @@ def encode_value(value: Value) -> bytes:
     version = min(VALUE_VERSION, valid_versions(type(value)).high)
     if isinstance(value, OffsetCommitValue) and value.expire_timestamp >= 0:
         version = EXPIRING_VERSION
-    return _prefixed(version, value, version)
+    return _encode_with_prefix(version, value, version)
 
 
-def encoded(entries: Iterable[tuple[Key, Value | None]], wall_ms: int) -> list[Record]:
+def encode_records(entries: Iterable[tuple[Key, Value | None]], wall_ms: int) -> list[Record]:
     """Encode pairs of key and value as records of `__consumer_offsets`. A value of None makes a
     tombstone."""
     return [

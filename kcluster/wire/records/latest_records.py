@@ -67,7 +67,7 @@ class LatestRecords:
             for key, (offset, value) in records.items():
                 yield key, value, offset, producer_id
 
-    def take(self, data: bytes, first_offset: int) -> None:
+    def add_batches(self, data: bytes, first_offset: int) -> None:
         """Add the records in `data`, which consists of whole batches.
 
         The first batch contains `first_offset`; its records before that are ignored, and so are
@@ -75,7 +75,7 @@ class LatestRecords:
         position, end = 0, len(data)
         while position < end:
             if position or read_header(data).base_offset >= first_offset:
-                position = self._take_plain(data, position)
+                position = self._add_plain_batches(data, position)
                 if position == end:
                     return
             header = read_header(data, position)
@@ -85,20 +85,24 @@ class LatestRecords:
                     self._end_transaction(header.producer_id, is_commit=marker.is_commit)
             else:
                 is_transactional = header.attributes & TRANSACTIONAL
-                latest = self._of(header.producer_id) if is_transactional else self.committed
+                latest = (
+                    self._open_transaction(header.producer_id)
+                    if is_transactional
+                    else self.committed
+                )
                 for record in read_records(data, position):
                     if record.key is not None and record.offset >= first_offset:
                         if record.value is None:
-                            self._delete(record.key)
+                            self._delete_key(record.key)
                         else:
                             latest.pop(record.key, None)
                             latest[record.key] = record.offset, record.value
             position += header.size
 
-    def _of(self, producer_id: int) -> Latest:
+    def _open_transaction(self, producer_id: int) -> Latest:
         return self.open.setdefault(producer_id, {})
 
-    def _delete(self, key: bytes) -> None:
+    def _delete_key(self, key: bytes) -> None:
         """Delete a key from the committed records and from all open transactions."""
         self.committed.pop(key, None)
         for records in self.open.values():
@@ -112,7 +116,7 @@ class LatestRecords:
                 if key not in committed or committed[key][0] < offset:
                     committed[key] = offset, value
 
-    def _take_plain(self, data: bytes, position: int) -> int:
+    def _add_plain_batches(self, data: bytes, position: int) -> int:
         """Read batches as coordinators write them: uncompressed, with small records that have the
         same timestamp and no headers.
 
@@ -141,7 +145,7 @@ class LatestRecords:
                     continue
                 if attributes & ~TRANSACTIONAL:
                     return position
-                latest = self._of(producer_id) if attributes else self.committed
+                latest = self._open_transaction(producer_id) if attributes else self.committed
                 pop = latest.pop
                 for _ in range(count):
                     size, attributes, timestamp, delta, key_size, following = read_start(data, at)
@@ -185,7 +189,7 @@ class LatestRecords:
                         return position
                     at += 1
                     if value is None:
-                        self._delete(key)
+                        self._delete_key(key)
                     else:
                         pop(key, None)
                         latest[key] = base_offset + (delta >> 1), value

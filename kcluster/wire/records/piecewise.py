@@ -87,10 +87,10 @@ def record_parts(
     else:
         yield body, count
         return
-    yield from _whole_records(unpack(data, Compression(codec), limit), count)
+    yield from _regroup_by_record(decompress_pieces(data, Compression(codec), limit), count)
 
 
-def _whole_records(pieces: Iterable[Buffer], count: int) -> Iterator[tuple[bytes, int]]:
+def _regroup_by_record(pieces: Iterable[Buffer], count: int) -> Iterator[tuple[bytes, int]]:
     """Regroup decompressed pieces, so that each part consists of whole records."""
     waiting: list[Buffer] = []
     size = needed = 0
@@ -100,7 +100,7 @@ def _whole_records(pieces: Iterable[Buffer], count: int) -> Iterator[tuple[bytes
         if size < needed:
             continue
         body = b"".join(waiting)
-        end, found, needed = _end_of_whole(body, count)
+        end, found, needed = _scan_whole_records(body, count)
         waiting = [body[end:]]
         size = len(body) - end
         if found:
@@ -113,7 +113,7 @@ def _whole_records(pieces: Iterable[Buffer], count: int) -> Iterator[tuple[bytes
         raise RemoteProtocolError("bytes after the last record")
 
 
-def _end_of_whole(body: bytes, count: int) -> tuple[int, int, int]:
+def _scan_whole_records(body: bytes, count: int) -> tuple[int, int, int]:
     """Find up to `count` whole records in `body`. Return the end of the last one, their number, and
     the size that the next one needs."""
     at = found = 0
@@ -132,7 +132,7 @@ def _end_of_whole(body: bytes, count: int) -> tuple[int, int, int]:
     return at, found, 0
 
 
-def pack(parts: Iterable[bytes], codec: Compression) -> bytes:
+def compress_parts(parts: Iterable[bytes], codec: Compression) -> bytes:
     """Compress the concatenation of `parts`. Unlike `compress`, this never needs all of them in
     memory. Only the boundaries of blocks differ in the result."""
     match codec:
@@ -150,40 +150,42 @@ def pack(parts: Iterable[bytes], codec: Compression) -> bytes:
     return b"".join((*packed, packer.flush()))
 
 
-def unpack(data: Buffer, codec: Compression, limit: int | None = None) -> Iterator[Buffer]:
+def decompress_pieces(
+    data: Buffer, codec: Compression, limit: int | None = None
+) -> Iterator[Buffer]:
     """Decompress `data`. Yields pieces, none of them empty.
 
     Raises TooLargeError after `limit` bytes, and RemoteProtocolError if the data is damaged, after
     the pieces before the damage."""
     total = 0
-    for piece in _pieces(data, codec):
+    for piece in _codec_pieces(data, codec):
         total += len(piece)
         if limit is not None and total > limit:
             raise TooLargeError(limit)
         yield piece
 
 
-def _pieces(data: Buffer, codec: Compression) -> Iterator[Buffer]:
+def _codec_pieces(data: Buffer, codec: Compression) -> Iterator[Buffer]:
     view = memoryview(data)
     match codec:
         case Compression.NONE:
             if view:
                 yield view
         case Compression.GZIP:
-            yield from _gzip(view)
+            yield from _gzip_pieces(view)
         case Compression.SNAPPY:
-            yield from _snappy(view)
+            yield from _snappy_pieces(view)
         case Compression.LZ4:
-            yield from _lz4(view)
+            yield from _lz4_pieces(view)
         case _:
-            yield from _zstd(view)
+            yield from _zstd_pieces(view)
 
 
-def _damaged(why: object) -> DecompressionError:
+def _damage_error(why: object) -> DecompressionError:
     return DecompressionError(f"a compressed batch is damaged: {why}")
 
 
-def _gzip(view: memoryview) -> Iterator[Buffer]:
+def _gzip_pieces(view: memoryview) -> Iterator[Buffer]:
     decoder = zlib.decompressobj(_GZIP_WINDOW)
     is_begun = False
     for at in range(0, len(view), _FED_BYTES):
@@ -196,7 +198,7 @@ def _gzip(view: memoryview) -> Iterator[Buffer]:
             try:
                 piece = decoder.decompress(fed, PIECE_BYTES)
             except zlib.error as error:
-                raise _damaged(error) from None
+                raise _damage_error(error) from None
             fed = decoder.unused_data if decoder.eof else decoder.unconsumed_tail
             if piece:
                 yield piece
@@ -207,10 +209,10 @@ def _gzip(view: memoryview) -> Iterator[Buffer]:
             break
         yield piece
     if not decoder.eof:
-        raise _damaged("gzip data is cut short")
+        raise _damage_error("gzip data is cut short")
 
 
-def _zstd(view: memoryview) -> Iterator[Buffer]:
+def _zstd_pieces(view: memoryview) -> Iterator[Buffer]:
     zstd = _zstd_module()
     fed: Buffer = view
     while len(fed):
@@ -221,12 +223,12 @@ def _zstd(view: memoryview) -> Iterator[Buffer]:
                 if piece:
                     yield piece
                 elif decoder.needs_input:
-                    raise _damaged("a zstd frame is cut short")
+                    raise _damage_error("a zstd frame is cut short")
                 if decoder.eof:
                     break
                 piece = decoder.decompress(b"", PIECE_BYTES)
         except zstd.ZstdError as error:
-            raise _damaged(error) from None
+            raise _damage_error(error) from None
         fed = decoder.unused_data
 
 
@@ -238,18 +240,18 @@ def _zstd_module() -> Any:
     return zstd
 
 
-def _snappy(view: memoryview) -> Iterator[Buffer]:
+def _snappy_pieces(view: memoryview) -> Iterator[Buffer]:
     if bytes(view[: len(XERIAL_MAGIC)]) != XERIAL_MAGIC:
         yield from _snappy_block(view)
         return
     at = XERIAL_HEADER_BYTES
     while at < len(view):
         if len(view) - at < 4:
-            raise _damaged("a snappy frame is cut short")
+            raise _damage_error("a snappy frame is cut short")
         [size] = struct.unpack_from(">i", view, at)
         at += 4
         if not 0 <= size <= len(view) - at:
-            raise _damaged(f"a snappy block of {size} bytes")
+            raise _damage_error(f"a snappy block of {size} bytes")
         yield from _snappy_block(view[at : at + size])
         at += size
 
@@ -260,13 +262,13 @@ def _snappy_block(block: memoryview) -> Iterator[Buffer]:
     try:
         size = cramjam.snappy.decompress_raw_len(block)
         if size > len(block) * _SNAPPY_RATIO:
-            raise _damaged(f"a snappy block of {len(block)} bytes claims to contain {size}")
+            raise _damage_error(f"a snappy block of {len(block)} bytes claims to contain {size}")
         output = bytearray(size)
         written = cramjam.snappy.decompress_raw_into(block, output)
     except (cramjam.DecompressionError, OSError, ValueError) as error:
-        raise _damaged(error) from None
+        raise _damage_error(error) from None
     if written != size:
-        raise _damaged("a snappy block is cut short")
+        raise _damage_error("a snappy block is cut short")
     if size:
         yield output
 
@@ -274,13 +276,13 @@ def _snappy_block(block: memoryview) -> Iterator[Buffer]:
 # --- lz4 ----------------------------------------------------------------------------------
 
 
-def _lz4(view: memoryview) -> Iterator[Buffer]:
+def _lz4_pieces(view: memoryview) -> Iterator[Buffer]:
     """Decompress the blocks of one frame. If they are not independent, a block can refer to the
-    64 KiB before it. `_lz4_behind` then puts these bytes before its output."""
+    64 KiB before it. `_lz4_window_prefix` then puts these bytes before its output."""
     import cramjam  # noqa: PLC0415
 
     try:
-        flags, room, at = _lz4_header(view)
+        flags, room, at = _read_lz4_header(view)
         window = b""
         while True:
             [size] = struct.unpack_from("<I", view, at)
@@ -290,46 +292,46 @@ def _lz4(view: memoryview) -> Iterator[Buffer]:
             is_plain = bool(size & _LZ4_PLAIN)
             size &= _LZ4_PLAIN - 1
             if size > min(room, len(view) - at):
-                raise _damaged(f"an lz4 block of {size} bytes")
+                raise _damage_error(f"an lz4 block of {size} bytes")
             block = view[at : at + size]
             at += size + (4 if flags & _LZ4_BLOCK_CHECKSUM else 0)
             if is_plain:
                 piece = bytes(block)
             else:
-                head, skipped = _lz4_behind(window)
+                head, skipped = _lz4_window_prefix(window)
                 output = bytearray(skipped + room)
                 written = cramjam.lz4.decompress_block_into(
                     b"".join((head, block)) if head else block, output
                 )
                 piece = bytes(memoryview(output)[skipped:written])
             if not flags & _LZ4_INDEPENDENT:
-                # The window has at least the length of a match, which `_lz4_behind` needs. The
-                # zeros before the first byte are never referred to.
+                # The window has at least the length of a match, which `_lz4_window_prefix` needs.
+                # The zeros before the first byte are never referred to.
                 window = ((window or bytes(_LZ4_LEAST_MATCH)) + piece)[-_LZ4_DISTANCE:]
             if piece:
                 yield piece
     except struct.error:
-        raise _damaged("an lz4 frame is cut short") from None
+        raise _damage_error("an lz4 frame is cut short") from None
     except (cramjam.DecompressionError, OSError, ValueError) as error:
-        raise _damaged(error) from None
+        raise _damage_error(error) from None
 
 
-def _lz4_header(view: memoryview) -> tuple[int, int, int]:
+def _read_lz4_header(view: memoryview) -> tuple[int, int, int]:
     """Read the header of an LZ4 frame. Return its flags, the largest size of a block, and the
     position of the first block."""
     magic, flags, sizes = struct.unpack_from("<IBB", view)
     if magic != _LZ4_MAGIC or flags & _LZ4_VERSION_MASK != _LZ4_VERSION:
-        raise _damaged("it does not begin with an lz4 frame")
+        raise _damage_error("it does not begin with an lz4 frame")
     if flags & _LZ4_DICTIONARY:
-        raise _damaged("an lz4 frame with a dictionary")
+        raise _damage_error("an lz4 frame with a dictionary")
     code = sizes >> 4 & 7
     if code < 4:
-        raise _damaged(f"an lz4 frame with blocks of size {code}")
+        raise _damage_error(f"an lz4 frame with blocks of size {code}")
     # The header has magic, flags and sizes (6 bytes), maybe the content size, and a checksum.
     return flags, 1 << 8 + 2 * code, 6 + (8 if flags & _LZ4_CONTENT_SIZE else 0) + 1
 
 
-def _lz4_behind(window: bytes) -> tuple[bytes, int]:
+def _lz4_window_prefix(window: bytes) -> tuple[bytes, int]:
     """Return compressed bytes to put before a block, so that its output begins with `window`, and
     how many bytes of output they produce.
 

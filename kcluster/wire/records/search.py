@@ -38,7 +38,7 @@ SHORT_ESCAPES: Final = dict(zip('"\\/\b\f\n\r\t', '"\\/bfnrt', strict=True))
 """The letters after the backslash for these characters in JSON (RFC 8259, section 7)."""
 
 
-class Search:
+class RecordSearch:
     """A search for strings in record batches. A record matches if each of the texts is in its key,
     its value, or the name or value of one of its headers. Texts are compared as UTF-8. A character
     also matches its escapes in JSON, which many producers write in its place. With `decode`, a text
@@ -55,12 +55,12 @@ class Search:
         self._decode = decode
         # The longest text is likely to be the rarest, so the first two steps look for it.
         longest_first = sorted(texts, key=len, reverse=True)
-        self._texts = [_Text(text, ignores_case=ignores_case) for text in longest_first]
+        self._texts = [_SearchTerm(text, ignores_case=ignores_case) for text in longest_first]
 
     def position_in(self, content: bytes) -> int:
         """Return the position in `content` of the longest search string that it contains, or -1 if
         it contains none."""
-        content = self._folded(content)
+        content = self._fold_case(content)
         places = (text.finder_for(content)(content, 0) for text in self._texts)
         return next((at for at in places if at >= 0), -1)
 
@@ -74,7 +74,7 @@ class Search:
             if self._decode is not None and may_name_schema(body, count):
                 self.decoded_count += count
                 encoded, records = body, read_part(header, body, count)
-            elif kept := self._candidates(body):
+            elif kept := self._candidate_records(body):
                 encoded = b"".join(kept)
                 records = read_part(header, encoded, len(kept))
             else:
@@ -82,15 +82,15 @@ class Search:
             if matches := list(filter(self._matches, records)):
                 yield matches, len(encoded)
 
-    def _folded(self, content: bytes) -> bytes:
+    def _fold_case(self, content: bytes) -> bytes:
         """Lowercase the ASCII letters if the search ignores case. All bytes keep their
         positions."""
         return content.lower() if self._ignores_case else content
 
-    def _candidates(self, body: bytes) -> list[bytes]:
+    def _candidate_records(self, body: bytes) -> list[bytes]:
         """Return the encoded records of `body` in which an occurrence of the longest search string
         begins."""
-        folded = self._folded(body)
+        folded = self._fold_case(body)
         find = self._texts[0].finder_for(folded)
         kept: list[bytes] = []
         begin = end = 0
@@ -119,22 +119,22 @@ class Search:
             fields += name.encode(), content
         decode = self._decode
         for text in self._texts:
-            if self._has(text, fields):
+            if self._any_field_contains(text, fields):
                 continue
-            if decode is None or not self._has(text, decoded := decode(record)):
+            if decode is None or not self._any_field_contains(text, decoded := decode(record)):
                 return False
             fields += decoded
             decode = None
         return True
 
-    def _has(self, text: _Text, fields: Sequence[bytes | None]) -> bool:
+    def _any_field_contains(self, text: _SearchTerm, fields: Sequence[bytes | None]) -> bool:
         for field in fields:
             if field and text.is_in(field.lower() if self._ignores_case else field):
                 return True
         return False
 
 
-class _Text:
+class _SearchTerm:
     """One text of a search. With `ignores_case`, it expects bytes whose ASCII letters are in lower
     case."""
 
@@ -142,12 +142,12 @@ class _Text:
         plain = max(re.split(r"[^\0-\x7f]", text), key=len)
         self._plain = (plain.lower() if ignores_case else plain).encode()
         """The longest part of the text in ASCII."""
-        choices = [_spellings(char, ignores_case=ignores_case) for char in text]
+        choices = [_byte_variants(char, ignores_case=ignores_case) for char in text]
         self._most_bytes = sum(max(map(len, variants)) for variants in choices)
-        self._pattern = re.compile(b"".join(map(_one_of, choices)))
-        forms = {form for char in plain for form in _spellings(char, ignores_case=ignores_case)}
+        self._pattern = re.compile(b"".join(map(_alternatives_pattern, choices)))
+        forms = {form for char in plain for form in _byte_variants(char, ignores_case=ignores_case)}
         escapes = sorted(form[1:] for form in forms if form.startswith(b"\\") and form[1:])
-        self._escape = re.compile(rb"\\" + _one_of(escapes))
+        self._escape = re.compile(rb"\\" + _alternatives_pattern(escapes))
         """An escape of a character of `_plain`."""
         self._is_ascii = plain == text
 
@@ -185,11 +185,11 @@ class _Text:
         return self._find_pattern(content, max(start, near - self._most_bytes))
 
 
-def _one_of(forms: list[bytes]) -> bytes:
+def _alternatives_pattern(forms: list[bytes]) -> bytes:
     return b"(?:%b)" % b"|".join(map(re.escape, forms))
 
 
-def _spellings(character: str, *, ignores_case: bool) -> list[bytes]:
+def _byte_variants(character: str, *, ignores_case: bool) -> list[bytes]:
     """Return the byte sequences that match a character: its UTF-8 form and its JSON escapes, also
     in the other case if case is ignored."""
     forms = {character}

@@ -35,7 +35,7 @@ from kcluster.wire.records.batches import (
     Buffer,
 )
 from kcluster.wire.records.compression import Compression, TooLargeError, decompress
-from kcluster.wire.records.piecewise import WHOLE_BYTES, unpack
+from kcluster.wire.records.piecewise import WHOLE_BYTES, decompress_pieces
 
 HEAD_BYTES: Final = 32
 """More than the size of the fields before a record's key, which are varints and the attributes."""
@@ -46,7 +46,9 @@ Skimmed = tuple[int, int, bool]
 ms since 1970; -1 for none."""
 
 
-def skim(header: Header, batch: Buffer, *, checks_fields: bool = False) -> Iterator[Skimmed]:
+def skim_records(
+    header: Header, batch: Buffer, *, checks_fields: bool = False
+) -> Iterator[Skimmed]:
     """Yield (offset delta, timestamp, whether it has a key) for each record of a batch. Raise
     RemoteProtocolError unless the offset deltas rise, and with `checks_fields` also unless key,
     value and headers fill each record exactly."""
@@ -57,14 +59,14 @@ def skim(header: Header, batch: Buffer, *, checks_fields: bool = False) -> Itera
     if is_too_long and not checks_fields:
         raise TooLargeError(LIMITS.unpacked_batch_bytes)
     headers_left = LIMITS.unpacked_records
-    pieces = _pieces(header, batch)
+    pieces = _record_pieces(header, batch)
     read_signed, read_signed_long = varint.read_signed, varint.read_signed_long
     body, start = b"", 0
     before = -1
     try:
         for _ in range(LIMITS.unpacked_records if is_too_long else count):
             if len(body) - start < HEAD_BYTES:
-                body, start = _next(body, start, pieces), 0
+                body, start = _refill_buffer(body, start, pieces), 0
             # Varints of one and two bytes are read without function calls, which would take most
             # of the time.
             size = body[start]
@@ -122,22 +124,22 @@ def skim(header: Header, batch: Buffer, *, checks_fields: bool = False) -> Itera
             if checks_fields:
                 at += length if has_key else 1
                 if end > len(body):
-                    body, at, end = _next(body, at, pieces, end - at), 0, end - at
+                    body, at, end = _refill_buffer(body, at, pieces, end - at), 0, end - at
                 headers_left -= _check_fields(body, at, end, headers_left)
             start = end
         if is_too_long:
             raise TooLargeError(LIMITS.unpacked_batch_bytes)
-        rest = _next(body, start, pieces)
+        rest = _refill_buffer(body, start, pieces)
     except IndexError:
         raise RemoteProtocolError("a record is cut short") from None
     if rest:
         raise RemoteProtocolError(f"bytes after the last record, in a batch of {size_of_all} bytes")
 
 
-def times(header: Header, batch: Buffer) -> Iterator[tuple[int, int]]:
+def record_timestamps(header: Header, batch: Buffer) -> Iterator[tuple[int, int]]:
     """Yield the offset and the timestamp in ms of each record of a batch, as consumers see them."""
     stamped = header[Field.MAX_TIMESTAMP] if header[Field.ATTRIBUTES] & LOG_APPEND_TIME else None
-    for delta, timestamp, _ in skim(header, batch):
+    for delta, timestamp, _ in skim_records(header, batch):
         yield header[Field.BASE_OFFSET] + delta, timestamp if stamped is None else stamped
 
 
@@ -165,7 +167,7 @@ def _skip_field(body: bytes, at: int, least: int) -> int:
     return at + size if size > 0 else at
 
 
-def _pieces(header: Header, batch: Buffer) -> Iterator[Buffer]:
+def _record_pieces(header: Header, batch: Buffer) -> Iterator[Buffer]:
     codec = header[Field.ATTRIBUTES] & COMPRESSION_MASK
     packed = memoryview(batch)[HEADER_BYTES:]
     if not codec:
@@ -176,10 +178,12 @@ def _pieces(header: Header, batch: Buffer) -> Iterator[Buffer]:
     try:
         return iter((decompress(packed, Compression(codec), min(WHOLE_BYTES, limit)),))
     except TooLargeError:
-        return unpack(packed, Compression(codec), limit)
+        return decompress_pieces(packed, Compression(codec), limit)
 
 
-def _next(body: bytes, start: int, pieces: Iterator[Buffer], least: int = HEAD_BYTES) -> bytes:
+def _refill_buffer(
+    body: bytes, start: int, pieces: Iterator[Buffer], least: int = HEAD_BYTES
+) -> bytes:
     """Return the decompressed bytes from `start` on, a position that may be beyond the end of
     `body`.
 

@@ -38,7 +38,7 @@ from kcluster.wire.records.batches import (
     crc_of,
 )
 from kcluster.wire.records.compression import Compression
-from kcluster.wire.records.piecewise import pack, record_parts
+from kcluster.wire.records.piecewise import compress_parts, record_parts
 
 Walked = tuple[int, int, int, int, bytes | None, bool]
 """One record: (start, end, timestamp delta, offset delta, key, whether it has a value). `start` and
@@ -54,7 +54,7 @@ _CRC: Final = struct.Struct(">I")
 _CRC_AT: Final = 17
 
 
-class Walk:
+class RecordWalker:
     """The records of a batch, in parts. It can be iterated several times.
 
     A batch of usual size has one part, which is kept. One that is large after decompression has
@@ -78,7 +78,7 @@ class Walk:
         codec = header[Field.ATTRIBUTES] & COMPRESSION_MASK
         before = -1
         for body, count in record_parts(packed, codec, header[Field.RECORD_COUNT]):
-            walked = list(_walk(header, body, count, before))
+            walked = list(_locate_records(header, body, count, before))
             if count == header[Field.RECORD_COUNT]:
                 self._whole = body, walked
             if walked:
@@ -86,7 +86,7 @@ class Walk:
             yield body, walked
 
 
-def _walk(header: Header, body: bytes, count: int, before: int) -> Iterator[Walked]:
+def _locate_records(header: Header, body: bytes, count: int, before: int) -> Iterator[Walked]:
     """Yield the position and the key of the `count` records in `body`. Their offset deltas must
     rise, from above `before` to at most that of the batch. Values and record headers are skipped.
 
@@ -182,7 +182,7 @@ def empty_batch(
         attributes & LOG_APPEND_TIME, last_offset - base_offset, NO_TIMESTAMP, max_timestamp,
         *producer, 0,
     )  # fmt: skip
-    return _sealed(header, b"")
+    return _pack_with_crc(header, b"")
 
 
 def starts_empty_before(batch: Buffer, offset: int) -> bool:
@@ -208,7 +208,7 @@ def start_empty_at(batch: Buffer, offset: int) -> bytes:
     return cut + bytes(memoryview(batch)[size_of(header) :])
 
 
-def with_records(
+def rebuild_batch(
     header: Header, parts: Iterable[tuple[bytes, Sequence[Walked]]], horizon_ms: int | None
 ) -> bytes:
     """Build a batch with only some of its records: `parts` has the decompressed bytes, and the
@@ -236,9 +236,9 @@ def with_records(
             if horizon_ms is None:
                 yield b"".join([body[start:end] for start, end, *_ in kept])
             else:
-                yield b"".join([_shifted(body, record, shift) for record in kept])
+                yield b"".join([_shift_timestamp(body, record, shift) for record in kept])
 
-    records = pack(kept_bytes(), Compression(attributes & COMPRESSION_MASK))
+    records = compress_parts(kept_bytes(), Compression(attributes & COMPRESSION_MASK))
     max_timestamp = header[Field.MAX_TIMESTAMP]
     if not attributes & LOG_APPEND_TIME:
         max_timestamp = base_timestamp + shift + latest
@@ -257,19 +257,19 @@ def with_records(
         header[Field.BASE_SEQUENCE],
         count,
     )
-    return _sealed(sealed, records)
+    return _pack_with_crc(sealed, records)
 
 
-def _shifted(body: bytes, record: Walked, shift: int) -> bytes:
+def _shift_timestamp(body: bytes, record: Walked, shift: int) -> bytes:
     """The bytes of a record, with `shift` added to its timestamp delta."""
     start, end, timestamp, *_ = record
     _, at = varint.read_signed(body, start)
     _, after = varint.read_signed_long(body, at + 1)
-    rest = body[at : at + 1] + varint.signed(timestamp + shift) + body[after:end]
-    return varint.signed(len(rest)) + rest
+    rest = body[at : at + 1] + varint.encode_signed(timestamp + shift) + body[after:end]
+    return varint.encode_signed(len(rest)) + rest
 
 
-def _sealed(header: Header, records: bytes) -> bytes:
+def _pack_with_crc(header: Header, records: bytes) -> bytes:
     batch = bytearray(HEADER.pack(*header))
     batch += records
     _CRC.pack_into(batch, _CRC_AT, crc_of(batch, 0, len(batch)))

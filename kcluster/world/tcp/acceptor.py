@@ -1,7 +1,8 @@
 """The listening sockets of a broker.
 
-A broker may listen on several addresses and ports. Each accepted connection gets an `Origin`, which
-says where the client has connected to. Responses that contain broker addresses depend on it.
+A broker may listen on several addresses and ports. Each accepted connection gets an
+`RequestOrigin`, which says where the client has connected to. Responses that contain broker
+addresses depend on it.
 
 When the process has no file descriptor left, `accept` fails, and the client would wait in the
 backlog until it times out. So one descriptor is kept in reserve. It is closed to accept the
@@ -19,7 +20,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.core.turn import Listener, Origin
+from kcluster.core.turn import Listener, RequestOrigin
 from kcluster.world.epoll_loop import Cancellable, Loop
 
 BACKLOG: Final = 1024
@@ -50,7 +51,7 @@ class Acceptor:
         self,
         binds: Sequence[Bind],
         loop: Loop,
-        take: Callable[[socket.socket, Origin], None],
+        take: Callable[[socket.socket, RequestOrigin], None],
         refused: Callable[[], None],
     ) -> None:
         """Bind all addresses. Connections are accepted from `start` on.
@@ -77,7 +78,7 @@ class Acceptor:
         try:
             for bind in self._binds:
                 try:
-                    self._open(bind)
+                    self._listen_on(bind)
                 except OSError as error:
                     is_last = len(self.absent) == len(self._binds) - 1
                     if error.errno not in ABSENT or is_last:
@@ -87,7 +88,7 @@ class Acceptor:
             self.close()
             raise
 
-    def _open(self, bind: Bind) -> None:
+    def _listen_on(self, bind: Bind) -> None:
         family = socket.AF_INET6 if ":" in bind.host else socket.AF_INET
         where = (bind.host, bind.port or self.port)
         # `create_server` makes IPv6 sockets that accept no IPv4 connections. Each family has its
@@ -100,14 +101,14 @@ class Acceptor:
     def start(self) -> None:
         self._has_started = True
         self._reserve = _spare_descriptor()
-        self._resume()
+        self._watch_sockets()
 
     def reopen(self) -> None:
         """Listen again, if the sockets were closed before `start`. Raises OSError when a port is in
         use."""
         if not self._sockets:
             self._open_all()
-            self._resume()
+            self._watch_sockets()
 
     def close(self) -> None:
         """Close the listening sockets. Accepted connections stay open. May be called twice."""
@@ -123,7 +124,7 @@ class Acceptor:
             os.close(self._reserve)
             self._reserve = -1
 
-    def _resume(self) -> None:
+    def _watch_sockets(self) -> None:
         self._pause = None
         for listening, listener in self._sockets:
             self._loop.add_reader(listening.fileno(), self._accept, listening, listener)
@@ -137,16 +138,16 @@ class Acceptor:
         except OSError as error:
             # Any other error concerns only this connection, which its client has closed already.
             if error.errno in EXHAUSTED:
-                self._refuse(listening)
+                self._refuse_connection(listening)
             return
         accepted.setblocking(False)
         with contextlib.suppress(OSError):
             # macOS refuses options (EINVAL) once the client has reset the connection. The next read
             # then shows its end.
             accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._take(accepted, Origin(address[0], local, listener))
+        self._take(accepted, RequestOrigin(address[0], local, listener))
 
-    def _refuse(self, listening: socket.socket) -> None:
+    def _refuse_connection(self, listening: socket.socket) -> None:
         """Accept and close the first connection in the backlog, with the reserved descriptor."""
         if self._reserve >= 0:
             os.close(self._reserve)
@@ -162,7 +163,7 @@ class Acceptor:
 
     def _accept_again(self) -> None:
         self._reserve = _spare_descriptor()
-        self._resume()
+        self._watch_sockets()
 
 
 def _spare_descriptor() -> int:

@@ -28,7 +28,7 @@ SMALLEST_POOLED = 64 << 10
 SMALLEST_BUFFER = 16 << 10
 
 
-def is_free(data: bytearray) -> bool:
+def has_no_views(data: bytearray) -> bool:
     """Whether no memoryview of `data` exists. A bytearray with views cannot be resized, so this
     removes and appends one byte. Neither step moves the memory."""
     try:
@@ -38,7 +38,7 @@ def is_free(data: bytearray) -> bool:
     return True
 
 
-class Pool:
+class BufferPool:
     """Buffers that may be used again, the longest unused first."""
 
     def __init__(
@@ -51,28 +51,28 @@ class Pool:
     def __len__(self) -> int:
         return len(self._buffers)
 
-    def find(self, size: int) -> bytearray | None:
+    def take_pooled(self, size: int) -> bytearray | None:
         """Remove and return a buffer of at least `size` bytes that has no views."""
         for index, data in enumerate(self._buffers):
-            if len(data) >= size and is_free(data):
+            if len(data) >= size and has_no_views(data):
                 del self._buffers[index]
                 return data
         return None
 
-    def take(self, size: int, have: int) -> bytearray | mmap.mmap:
+    def acquire_buffer(self, size: int, have: int) -> bytearray | mmap.mmap:
         """A buffer for a frame of `size` bytes, of which `have` bytes have arrived. A new buffer
         may be smaller than the frame: memory is allocated for bytes that have arrived, not for
         those that a client has announced."""
         if size > self._size_max:
-            reserved = platform.reserve(size)
+            reserved = platform.reserve_address_space(size)
             if reserved is not None:
                 return reserved
-        data = self.find(size) if size >= SMALLEST_POOLED else None
+        data = self.take_pooled(size) if size >= SMALLEST_POOLED else None
         if data is not None:
             return data
-        return bytearray(min(_rounded(size), max(2 * have, SMALLEST_BUFFER)))
+        return bytearray(min(_round_up_size(size), max(2 * have, SMALLEST_BUFFER)))
 
-    def give(self, data: bytearray | mmap.mmap) -> None:
+    def release_buffer(self, data: bytearray | mmap.mmap) -> None:
         """Return a buffer that is no longer written to. Views of it may still exist."""
         if isinstance(data, bytearray) and SMALLEST_POOLED <= len(data) <= self._size_max:
             self._buffers.append(data)
@@ -80,13 +80,13 @@ class Pool:
                 del self._buffers[0]
 
 
-def _rounded(size: int) -> int:
+def _round_up_size(size: int) -> int:
     """Round up, so that frames of nearly the same size can use the same buffers."""
     unit = 4 << 10 if size < SMALLEST_POOLED else 64 << 10
     return (size + unit - 1) // unit * unit
 
 
-class Arenas:
+class ReceiveArena:
     """The shared buffer (arena) into which all connections of an event loop currently receive.
 
     `view` is a view of all of `data`, and the next bytes are received at `end`. The receiver then
@@ -94,7 +94,7 @@ class Arenas:
 
     __slots__ = ("_size", "_turn_over", "data", "end", "pool", "view")
 
-    def __init__(self, pool: Pool, size: int = LIMITS.arena_bytes) -> None:
+    def __init__(self, pool: BufferPool, size: int = LIMITS.arena_bytes) -> None:
         self.pool = pool
         self._size = size
         self._turn_over = False
@@ -114,12 +114,12 @@ class Arenas:
             self._turn_over = False
             if self.end:
                 self.view.release()
-                if is_free(self.data):
+                if has_no_views(self.data):
                     self.end = 0
                 self.view = memoryview(self.data)
         if self._size - self.end < ARENA_ROOM:
             self.view.release()
-            self.pool.give(self.data)
-            self.data = self.pool.find(self._size) or bytearray(self._size)
+            self.pool.release_buffer(self.data)
+            self.data = self.pool.take_pooled(self._size) or bytearray(self._size)
             self.view = memoryview(self.data)
             self.end = 0

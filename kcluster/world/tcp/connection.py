@@ -9,7 +9,7 @@ frame are received into that buffer, and the bytes after it into the arena, with
 it is writable. Until then nothing is read, so a client that does not read its replies cannot send
 more requests.
 
-The bytes themselves pass through a `Stream` (`socket_stream.py`).
+The bytes themselves pass through a `ByteStream` (`socket_stream.py`).
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.turn import Origin, Part, Request, Span
-from kcluster.world.tcp.muting import Muting
+from kcluster.core.turn import FileSpan, Part, Request, RequestOrigin
+from kcluster.world.tcp.muting import MuteState
 from kcluster.world.tcp.rounds import ITERATION_BYTES
-from kcluster.world.tcp.socket_stream import FileRange, Parts, Stream
+from kcluster.world.tcp.socket_stream import ByteStream, FileRange, Parts
 
 if TYPE_CHECKING:
     from kcluster.wire.bus.faults import ClientFault
@@ -59,7 +59,7 @@ class TcpConnection:
     )  # fmt: skip
 
     def __init__(
-        self, id: int, stream: Stream, origin: Origin, server: KafkaServer, now: float
+        self, id: int, stream: ByteStream, origin: RequestOrigin, server: KafkaServer, now: float
     ) -> None:
         self.id = id
         self.origin = origin
@@ -94,33 +94,33 @@ class TcpConnection:
         """When the connection expires, by the loop's clock, unless the client sends or reads."""
         self._is_queued = False
         """Whether the connection waits in `ReadingRounds` for its turn to read a large frame."""
-        self._muting: Muting | None = None
+        self._muting: MuteState | None = None
         self.is_paused = False
         """Whether nothing is read because the process has too many bytes of requests."""
         self.is_closing = False
         self.is_closed = False
-        self.look()
+        self.read_if_allowed()
 
     @property
     def is_incomplete(self) -> bool:
         """Whether the connection waits for the rest of an incomplete frame."""
-        return self._buffer is not None and not self._is_full
+        return self._buffer is not None and not self._is_at_request_limit
 
     @property
-    def _is_full(self) -> bool:
+    def _is_at_request_limit(self) -> bool:
         in_flight = len(self.in_flight)
         return in_flight >= LIMITS.requests_in_flight or (
-            self._muting is not None and self._muting.takes_none(in_flight)
+            self._muting is not None and self._muting.blocks_requests(in_flight)
         )
 
-    def note_authenticated(self) -> None:
+    def mark_authenticated(self) -> None:
         """Lift the limits for unauthenticated clients, because the client has authenticated."""
         self.request_bytes_max = self._server.request_bytes_max
         self._server.silent.pop(self.id, None)
 
     def mute(self, seconds: float) -> None:
         """Handle no requests for `seconds`. Replies are still sent."""
-        self._muting = self._muting or Muting(self._server.loop, self.resume)
+        self._muting = self._muting or MuteState(self._server.loop, self.resume)
         self._muting.begin(seconds)
         if self._server.incomplete.pop(self.id, None) is not None:
             self.deadline = self._server.loop.time() + self._server.idle_s
@@ -135,17 +135,17 @@ class TcpConnection:
             is_writing = before.is_writing
             before.stop_reading()
             before.stop_writing()
-            self.look()
+            self.read_if_allowed()
             if is_writing:
-                self._stream.start_writing(self._writable)
+                self._stream.start_writing(self._on_writable)
 
     # --- in -------------------------------------------------------------------------------
 
-    def look(self) -> None:
+    def read_if_allowed(self) -> None:
         """Start reading if it is allowed. A reason not to read has usually gone by the end of the
         turn. So reading is stopped only when bytes arrive in the meantime (`_on_readable`)."""
         if not self._stream.is_reading and self._may_read:
-            self._stream.start_reading(self._readable)
+            self._stream.start_reading(self._on_readable)
 
     @property
     def _may_read(self) -> bool:
@@ -154,7 +154,7 @@ class TcpConnection:
             or self.is_paused
             or self._is_queued
             or self._out
-            or ((self.in_flight or self._muting) and self._is_full)
+            or ((self.in_flight or self._muting) and self._is_at_request_limit)
         )
 
     def pause(self, now: float) -> None:
@@ -179,7 +179,7 @@ class TcpConnection:
             and self._end < had_s * LIMITS.slow_frame_bytes_per_s
         )
 
-    def _readable(self) -> None:
+    def _on_readable(self) -> None:
         if not self._may_read:
             self._stream.stop_reading()
         elif self._buffer is not None and self.needs > self._server.large_bytes:
@@ -193,7 +193,7 @@ class TcpConnection:
         self._is_queued = False
         if self._may_read:
             self._read()
-            self.look()
+            self.read_if_allowed()
 
     def _read(self) -> None:
         server = self._server
@@ -228,33 +228,33 @@ class TcpConnection:
             return
         if self._buffer is not None:
             mine = min(size, missing)
-            server.rounds.spend(mine)
+            server.rounds.count_read_bytes(mine)
             self._end += mine
             server.queued_bytes += mine
             size -= mine
-            self._parse_own()
+            self._parse_buffered()
             if self.is_closed:
                 return
         if size:
             start = arenas.end
             end = start + size
-            position = self._parse(arenas.data, arenas.view, start, end)
+            position = self._post_complete_frames(arenas.data, arenas.view, start, end)
             arenas.end = position
             if position < end and not self.is_closed:
-                self._keep(arenas.view[position:end])
+                self._buffer_remainder(arenas.view[position:end])
 
     def resume(self) -> None:
         """Continue with waiting frames, after a request got a response or memory has become
         free."""
-        if self._buffer is not None and not self._is_full and not self.is_closing:
-            self._parse_own()
-        self.look()
+        if self._buffer is not None and not self._is_at_request_limit and not self.is_closing:
+            self._parse_buffered()
+        self.read_if_allowed()
 
-    def _parse_own(self) -> None:
+    def _parse_buffered(self) -> None:
         buffer = self._buffer
         assert buffer is not None, "a frame's bytes came for a buffer that is gone"
         before = self._start
-        position = self._parse(buffer, self._view, before, self._end)
+        position = self._post_complete_frames(buffer, self._view, before, self._end)
         if self.is_closed:
             return
         self._start = position
@@ -264,16 +264,18 @@ class TcpConnection:
             self._server.incomplete.pop(self.id, None)
         if position == self._end:
             self._drop_buffer()
-        elif not self._is_full:
+        elif not self._is_at_request_limit:
             if position or self._end == len(buffer):
                 # Posted frames still use the start of the buffer, or the buffer is full.
                 rest = self._view[position : self._end]
                 self._drop_buffer()
-                self._keep(rest)
+                self._buffer_remainder(rest)
             else:
-                self._await_rest()
+                self._start_frame_deadline()
 
-    def _parse(self, data: bytearray | mmap.mmap, view: memoryview, position: int, end: int) -> int:
+    def _post_complete_frames(
+        self, data: bytearray | mmap.mmap, view: memoryview, position: int, end: int
+    ) -> int:
         """Post the complete frames from `position` on. Returns the start of the first frame that
         was not posted."""
         server = self._server
@@ -283,9 +285,9 @@ class TcpConnection:
             length = _length_at(data, position)[0]
             if not 0 < length <= self.request_bytes_max:
                 if length >> 16 == TLS_BEGIN and not self._has_framed:
-                    server.failed(self.origin, "it uses TLS, and this cluster does not")
+                    server.report_failure(self.origin, "it uses TLS, and this cluster does not")
                 elif self.request_bytes_max < min(length, server.request_bytes_max):
-                    server.failed(
+                    server.report_failure(
                         self.origin,
                         f"its request has {length} bytes, and sasl.server.max.receive.size allows"
                         f" {self.request_bytes_max} before authentication",
@@ -303,7 +305,7 @@ class TcpConnection:
             if following > end:
                 self.needs = 4 + length
                 break
-            if (self.in_flight or self._muting) and self._is_full:
+            if (self.in_flight or self._muting) and self._is_at_request_limit:
                 break
             server.post(Request(self.id, view[position + 4 : following], self.origin))
             self.in_flight.append(length)
@@ -320,21 +322,21 @@ class TcpConnection:
             self.deadline = server.loop.time() + server.idle_s
         return position
 
-    def _keep(self, rest: memoryview) -> None:
+    def _buffer_remainder(self, rest: memoryview) -> None:
         """Copy `rest` to the start of a new buffer of the connection."""
         size = len(rest)
         server = self._server
-        self._buffer = server.pool.take(max(self.needs, size), size)
-        server.rounds.spend(size)
+        self._buffer = server.pool.acquire_buffer(max(self.needs, size), size)
+        server.rounds.count_read_bytes(size)
         self._view = memoryview(self._buffer)
         self._view[:size] = rest
         self._start = 0
         self._end = size
         server.queued_bytes += size
-        if not self._is_full:
-            self._await_rest()
+        if not self._is_at_request_limit:
+            self._start_frame_deadline()
 
-    def _await_rest(self) -> None:
+    def _start_frame_deadline(self) -> None:
         """Start the deadline of an incomplete frame, if it does not run yet."""
         server = self._server
         if self.id not in server.incomplete:
@@ -346,12 +348,12 @@ class TcpConnection:
     def _drop_buffer(self) -> None:
         if self._buffer is not None:
             self._server.queued_bytes -= self._end - self._start
-            self._server.pool.give(self._buffer)
+            self._server.pool.release_buffer(self._buffer)
             self._buffer = None
             self._view = memoryview(b"")
             self._start = self._end = 0
 
-    def handled(self) -> None:
+    def mark_handled(self) -> None:
         """Record that the broker has handled all posted requests. Requests that are still open no
         longer need their frames."""
         waiting = len(self.in_flight)
@@ -366,9 +368,9 @@ class TcpConnection:
         if self.in_flight:
             self._server.queued_bytes -= self.in_flight.popleft()
             api, begun_ns = self._begun.popleft()
-            self._server.meter.responded(api, time.perf_counter_ns() - begun_ns)
+            self._server.meter.record_request_time(api, time.perf_counter_ns() - begun_ns)
         for part in parts:
-            if type(part) is Span:
+            if type(part) is FileSpan:
                 try:
                     file = self._server.disk.open(part.path)
                     if self.out_bytes + part.size > READ_BYTES:
@@ -397,7 +399,7 @@ class TcpConnection:
         if not self.is_closed and (self._buffer is not None or not self._stream.is_reading):
             self.resume()
 
-    def _writable(self) -> None:
+    def _on_writable(self) -> None:
         self._write()
         if not self.is_closed and not self._out:
             self.resume()
@@ -430,12 +432,12 @@ class TcpConnection:
             if self.out_bytes > LIMITS.reply_queue_bytes:
                 self.close()
             elif not stream.is_writing:
-                stream.start_writing(self._writable)
+                stream.start_writing(self._on_writable)
             return
         if stream.is_writing:
             stream.stop_writing()
         if self.is_closing:
-            stream.discard()
+            stream.discard_unread()
             self.close()
 
     # --- the end --------------------------------------------------------------------------
@@ -446,7 +448,7 @@ class TcpConnection:
         if self._out and not self.is_closed:
             self._stream.stop_reading()
         else:
-            self._stream.discard()
+            self._stream.discard_unread()
             self.close()
 
     def close(self) -> None:
@@ -462,7 +464,7 @@ class TcpConnection:
         self._server.reply_bytes -= self.out_bytes
         self.out_bytes = 0
         self._stream.close()
-        self._server.closed(self)
+        self._server.on_connection_closed(self)
 
     def expire(self, now: float) -> None:
         """Handle a passed deadline: close the connection, unless the client waits for this

@@ -19,28 +19,28 @@ from typing import Final
 
 from kcluster.wire.bus.faults import ClientFault
 from kcluster.world.epoll_loop import Cancellable, Loop
-from kcluster.world.tcp.socket_stream import FileRange, Parts, Stream
+from kcluster.world.tcp.socket_stream import ByteStream, FileRange, Parts
 
 RATE_STEP_S: Final = 0.05
 """With a limited rate, as much is transferred at once as fits in this time."""
 
 
-class Cut(ConnectionError):
+class ClosedByFault(ConnectionError):
     """A fault has closed the connection."""
 
 
-def with_faults(stream: Stream, faults: Sequence[ClientFault], loop: Loop) -> Stream:
+def with_faults(stream: ByteStream, faults: Sequence[ClientFault], loop: Loop) -> ByteStream:
     """The same connection with these faults and no others. `stream` may not be used any more if the
     result is another object."""
     if isinstance(stream, FaultyStream):
         if not faults:
             return stream.inner
-        stream.change(faults)
+        stream.set_faults(faults)
         return stream
     return FaultyStream(stream, faults, loop) if faults else stream
 
 
-class _Way:
+class _FaultyDirection:
     """The faults and delays of one direction of a connection: requests or responses."""
 
     def __init__(self) -> None:
@@ -52,11 +52,11 @@ class _Way:
         """When a limited rate lets the next bytes pass."""
         self.timer: Cancellable | None = None
 
-    def change(self, faults: Sequence[ClientFault]) -> None:
+    def set_faults(self, faults: Sequence[ClientFault]) -> None:
         self.faults = faults
         self.is_stuck = any(fault.drop for fault in faults) and self.is_stuck
 
-    def begin(self, now: float, chance: Random) -> bool:
+    def begin_message(self, now: float, chance: Random) -> bool:
         """Apply the faults to a request or response that begins now. Returns False when the
         connection has to be closed in the middle of it."""
         self.due = now
@@ -73,16 +73,16 @@ class _Way:
         """Return for how many seconds no bytes may pass."""
         return max(self.free_at, self.due or 0.0) - now
 
-    def room(self) -> int:
+    def chunk_limit(self) -> int:
         """How many bytes may pass at once; 0 for no limit."""
         rates = [fault.bytes_per_s for fault in self.faults if fault.bytes_per_s]
         return max(1, int(min(rates) * RATE_STEP_S)) if rates else 0
 
-    def passed(self, size: int, now: float) -> None:
+    def count_bytes(self, size: int, now: float) -> None:
         if rates := [fault.bytes_per_s for fault in self.faults if fault.bytes_per_s]:
             self.free_at = max(now, self.free_at) + size / min(rates)
 
-    def stop(self) -> None:
+    def cancel_timer(self) -> None:
         if self.timer is not None:
             self.timer.cancel()
             self.timer = None
@@ -94,7 +94,7 @@ class FaultyStream:
         "inner", "is_reading", "is_writing", "turn_bytes",
     )  # fmt: skip
 
-    def __init__(self, inner: Stream, faults: Sequence[ClientFault], loop: Loop) -> None:
+    def __init__(self, inner: ByteStream, faults: Sequence[ClientFault], loop: Loop) -> None:
         """Wrap the stream `inner`, which nobody else may use afterwards."""
         self.inner = inner
         self.turn_bytes = inner.turn_bytes
@@ -102,15 +102,15 @@ class FaultyStream:
         self.is_reading = False
         self.is_writing = False
         self._chance = Random()
-        self._in, self._out = _Way(), _Way()
+        self._in, self._out = _FaultyDirection(), _FaultyDirection()
         self._readable: Callable[[], None] = lambda: None
         self._writable: Callable[[], None] = lambda: None
-        self.change(faults)
+        self.set_faults(faults)
 
-    def change(self, faults: Sequence[ClientFault]) -> None:
+    def set_faults(self, faults: Sequence[ClientFault]) -> None:
         """Replace the faults. Bytes that a remaining fault holds back keep waiting."""
-        self._in.change([fault for fault in faults if fault.has_requests])
-        self._out.change([fault for fault in faults if fault.has_responses])
+        self._in.set_faults([fault for fault in faults if fault.has_requests])
+        self._out.set_faults([fault for fault in faults if fault.has_responses])
         if self.is_reading:
             self.start_reading(self._readable)
         if self.is_writing:
@@ -121,41 +121,41 @@ class FaultyStream:
     def start_reading(self, readable: Callable[[], None]) -> None:
         self._readable = readable
         self.is_reading = True
-        self._in.stop()
-        self.inner.start_reading(self._arrived)
+        self._in.cancel_timer()
+        self.inner.start_reading(self._on_inner_readable)
 
-    def _arrived(self) -> None:
+    def _on_inner_readable(self) -> None:
         """Report that bytes can be received. While a fault holds them back, stop watching the
         socket and wait."""
         way, now = self._in, self._loop.time()
         if way.due is None:
-            way.begin(now, self._chance)
+            way.begin_message(now, self._chance)
         wait_s = way.wait_s(now)
         if way.is_stuck or wait_s > 0:
             self.inner.stop_reading()
             if not way.is_stuck:
-                way.timer = self._loop.call_later(wait_s, self._look_again)
+                way.timer = self._loop.call_later(wait_s, self._resume_reading)
             return
         self._readable()
 
-    def _look_again(self) -> None:
+    def _resume_reading(self) -> None:
         self._in.timer = None
         if self.is_reading:
-            self.inner.start_reading(self._arrived)
+            self.inner.start_reading(self._on_inner_readable)
 
     def stop_reading(self) -> None:
         self.is_reading = False
-        self._in.stop()
+        self._in.cancel_timer()
         self.inner.stop_reading()
 
     def receive(self, buffer: memoryview) -> int:
         way = self._in
         if way.is_stuck:
             raise BlockingIOError
-        room = way.room()
+        room = way.chunk_limit()
         wanted = min(room or len(buffer), len(buffer))
         size = self.inner.receive(buffer[:wanted])
-        way.passed(size, self._loop.time())
+        way.count_bytes(size, self._loop.time())
         if size < wanted:
             way.due = None
         return size
@@ -168,43 +168,43 @@ class FaultyStream:
     def start_writing(self, writable: Callable[[], None]) -> None:
         self._writable = writable
         self.is_writing = True
-        self._await_turn()
+        self._schedule_write()
 
-    def _await_turn(self) -> None:
+    def _schedule_write(self) -> None:
         way = self._out
-        way.stop()
+        way.cancel_timer()
         wait_s = way.wait_s(self._loop.time())
         if way.is_stuck:
             self.inner.stop_writing()
         elif wait_s > 0:
             self.inner.stop_writing()
-            way.timer = self._loop.call_later(wait_s, self._await_turn)
+            way.timer = self._loop.call_later(wait_s, self._schedule_write)
         else:
-            self.inner.start_writing(self._may_write)
+            self.inner.start_writing(self._on_inner_writable)
 
-    def _may_write(self) -> None:
+    def _on_inner_writable(self) -> None:
         self._writable()
         if self.is_writing:
-            self._await_turn()
+            self._schedule_write()
 
     def stop_writing(self) -> None:
         self.is_writing = False
-        self._out.stop()
+        self._out.cancel_timer()
         self.inner.stop_writing()
 
     def _begin_to_send(self, parts: Parts) -> int:
         """Apply the faults before a send, and return how many bytes may be sent now; 0 for no
         limit."""
         way, now = self._out, self._loop.time()
-        if way.due is None and not way.begin(now, self._chance):
+        if way.due is None and not way.begin_message(now, self._chance):
             self._send_half(parts)
-            raise Cut("closed by a fault")
+            raise ClosedByFault("closed by a fault")
         if way.is_stuck or way.wait_s(now) > 0:
             raise BlockingIOError
-        return way.room()
+        return way.chunk_limit()
 
-    def _sent(self, size: int, parts: Parts) -> int:
-        self._out.passed(size, self._loop.time())
+    def _count_sent(self, size: int, parts: Parts) -> int:
+        self._out.count_bytes(size, self._loop.time())
         if not parts:
             self._out.due = None
         return size
@@ -217,20 +217,20 @@ class FaultyStream:
     def send(self, parts: Parts) -> int:
         room = self._begin_to_send(parts)
         inner = self.inner
-        return self._sent(inner.send_some(parts, room) if room else inner.send(parts), parts)
+        return self._count_sent(inner.send_some(parts, room) if room else inner.send(parts), parts)
 
     def send_some(self, parts: Parts, size_max: int) -> int:
         room = self._begin_to_send(parts)
-        return self._sent(self.inner.send_some(parts, min(size_max, room or size_max)), parts)
+        return self._count_sent(self.inner.send_some(parts, min(size_max, room or size_max)), parts)
 
     def send_file(self, parts: Parts, size_max: int) -> int:
         room = self._begin_to_send(parts)
-        return self._sent(self.inner.send_file(parts, min(size_max, room or size_max)), parts)
+        return self._count_sent(self.inner.send_file(parts, min(size_max, room or size_max)), parts)
 
     # --- the end --------------------------------------------------------------------------
 
-    def discard(self) -> None:
-        self.inner.discard()
+    def discard_unread(self) -> None:
+        self.inner.discard_unread()
 
     def close(self) -> None:
         self.stop_reading()

@@ -30,7 +30,7 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.turn import Origin
+from kcluster.core.turn import RequestOrigin
 from kcluster.world.epoll_loop import Loop
 from kcluster.world.tcp.tls_stream import RECEIVED_BYTES, RECORD_BYTES, TlsStream
 
@@ -45,7 +45,7 @@ CLIENT_AUTH: Final = {
 """The verify modes of `ssl`, by the values of Kafka's `ssl.client.auth`."""
 
 
-class Certificates:
+class BrokerTlsConfig:
     """The TLS settings of a broker, with its current certificate."""
 
     def __init__(self, directory: Path, client_auth: str = "none") -> None:
@@ -54,7 +54,7 @@ class Certificates:
         self._path = str(directory / "broker.pem")
         self._client_auth = CLIENT_AUTH[client_auth]
         self._version = self._file_version()
-        self._context = self._load()
+        self._context = self._load_context()
 
     def context(self) -> ssl.SSLContext:
         """Return the SSL context for a new connection, and reload the certificate if its file has
@@ -62,7 +62,7 @@ class Certificates:
         try:
             version = self._file_version()
             if version != self._version:
-                self._context = self._load()
+                self._context = self._load_context()
                 self._version = version
         except OSError:
             # The file is damaged, or was deleted. The next connection tries again.
@@ -73,7 +73,7 @@ class Certificates:
         status = os.stat(self._path)  # noqa: PTH116 - for each connection
         return status.st_ino, status.st_mtime_ns
 
-    def _load(self) -> ssl.SSLContext:
+    def _load_context(self) -> ssl.SSLContext:
         """Create a new SSL context from the certificate files. The old one is not reused, because
         its sessions would continue without a check of the new certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -92,7 +92,7 @@ class Handshake(msgspec.Struct, eq=False):
     """A connection whose handshake is not complete."""
 
     sock: socket.socket
-    origin: Origin
+    origin: RequestOrigin
     since: float
     tls: ssl.SSLObject | None = None
     """None until the client has sent something."""
@@ -103,14 +103,14 @@ class Handshake(msgspec.Struct, eq=False):
     is_queued: bool = False
 
 
-class Handshakes(msgspec.Struct, eq=False):
+class HandshakeRunner(msgspec.Struct, eq=False):
     """Runs the TLS handshakes of a broker's new connections."""
 
-    _certificates: Certificates
+    _certificates: BrokerTlsConfig
     _loop: Loop
-    _opened: Callable[[TlsStream, Origin], None]
+    _opened: Callable[[TlsStream, RequestOrigin], None]
     """Gets each connection when it can be used."""
-    _failed: Callable[[Origin, str], None]
+    _failed: Callable[[RequestOrigin, str], None]
     """Gets the cause when a handshake has failed."""
     _user_of: Callable[[bytes], str]
     """Returns the user that a certificate (in DER) names, or raises ValueError."""
@@ -131,15 +131,15 @@ class Handshakes(msgspec.Struct, eq=False):
     def __len__(self) -> int:
         return len(self._all)
 
-    def begin(self, sock: socket.socket, origin: Origin) -> None:
+    def begin(self, sock: socket.socket, origin: RequestOrigin) -> None:
         handshake = Handshake(sock, origin, self._loop.time())
         self._all[sock.fileno()] = handshake
         self._await_client(handshake)
 
     def _await_client(self, handshake: Handshake) -> None:
-        self._loop.add_reader(handshake.sock.fileno(), self._readable, handshake)
+        self._loop.add_reader(handshake.sock.fileno(), self._on_readable, handshake)
 
-    def _readable(self, handshake: Handshake) -> None:
+    def _on_readable(self, handshake: Handshake) -> None:
         self._loop.remove_reader(handshake.sock.fileno())
         handshake.is_queued = True
         if handshake.tls is None:
@@ -159,10 +159,10 @@ class Handshakes(msgspec.Struct, eq=False):
         if self._queue:  # otherwise the broker ends
             handshake = self._queue.popleft()
             handshake.is_queued = False
-            self._step(handshake)
+            self._read_client_bytes(handshake)
             self._schedule_step()
 
-    def _step(self, handshake: Handshake) -> None:
+    def _read_client_bytes(self, handshake: Handshake) -> None:
         """Read what the client has sent, and pass the handshake to the thread for its next step."""
         try:
             size = handshake.sock.recv_into(self._received[:RECORD_BYTES])
@@ -173,19 +173,19 @@ class Handshakes(msgspec.Struct, eq=False):
             size = 0
         handshake.received += size
         if not size or handshake.received > LIMITS.handshake_bytes:
-            self._end(handshake)
+            self._abort_handshake(handshake)
             return
         if handshake.tls is None:
             if self._received[0] != HANDSHAKE_RECORD:
                 self._failed(handshake.origin, "it does not use TLS")
-                self._end(handshake)
+                self._abort_handshake(handshake)
                 return
-            self._allocate(handshake)
+            self._create_tls_object(handshake)
         handshake.incoming.write(self._received[:size])
         handshake.is_queued = self._is_busy = True
         self._work.put(handshake)
 
-    def _run(self) -> None:
+    def _run_handshake_thread(self) -> None:
         """Run handshake steps in the thread. It uses nothing but the `SSLObject` of a handshake,
         which nobody else uses at that time."""
         while (handshake := self._work.get()) is not None:
@@ -195,39 +195,41 @@ class Handshakes(msgspec.Struct, eq=False):
                 handshake.tls.do_handshake()
             except ssl.SSLError as error:
                 problem = error
-            self._loop.call_soon_threadsafe(self._stepped, handshake, problem)
+            self._loop.call_soon_threadsafe(self._on_step_done, handshake, problem)
 
-    def _stepped(self, handshake: Handshake, problem: ssl.SSLError | None) -> None:
+    def _on_step_done(self, handshake: Handshake, problem: ssl.SSLError | None) -> None:
         handshake.is_queued = self._is_busy = False
         is_failed = problem is not None and not isinstance(problem, ssl.SSLWantReadError)
         if handshake.sock.fileno() < 0:
             return  # the broker ends
         if problem is not None and is_failed:
-            self._failed(handshake.origin, cause_of(problem))
-        if self._send(handshake):  # also the alert that tells the client of a failure
+            self._failed(handshake.origin, describe_tls_error(problem))
+        if self._send_handshake_bytes(
+            handshake
+        ):  # also the alert that tells the client of a failure
             if is_failed:
-                self._end(handshake)
+                self._abort_handshake(handshake)
             elif problem is None:
-                self._finish(handshake)
+                self._complete_handshake(handshake)
             else:
                 self._await_client(handshake)
         self._schedule_step()
 
-    def _allocate(self, handshake: Handshake) -> None:
+    def _create_tls_object(self, handshake: Handshake) -> None:
         if len(self._begun) >= LIMITS.handshakes:
             for other in self._begun.values():
                 if not other.is_queued:
-                    self._end(other)  # its client has been silent for longest
+                    self._abort_handshake(other)  # its client has been silent for longest
                     break
         if self._thread is None:
-            self._thread = Thread(target=self._run, name="handshakes", daemon=True)
+            self._thread = Thread(target=self._run_handshake_thread, name="handshakes", daemon=True)
             self._thread.start()
         self._begun[handshake.sock.fileno()] = handshake
         handshake.tls = self._certificates.context().wrap_bio(
             handshake.incoming, handshake.outgoing, server_side=True
         )
 
-    def _send(self, handshake: Handshake) -> bool:
+    def _send_handshake_bytes(self, handshake: Handshake) -> bool:
         """Send our part of the handshake. Aborts it when the socket does not take that, because a
         new socket has room for these few KiB."""
         data = handshake.outgoing.read()
@@ -236,10 +238,10 @@ class Handshakes(msgspec.Struct, eq=False):
                 return True
         except OSError:
             pass
-        self._end(handshake)
+        self._abort_handshake(handshake)
         return False
 
-    def _finish(self, handshake: Handshake) -> None:
+    def _complete_handshake(self, handshake: Handshake) -> None:
         tls = handshake.tls
         assert tls is not None
         origin = handshake.origin
@@ -249,47 +251,47 @@ class Handshakes(msgspec.Struct, eq=False):
                 origin = msgspec.structs.replace(origin, user=self._user_of(certificate))
             except ValueError as error:
                 self._failed(origin, str(error))
-                self._end(handshake)
+                self._abort_handshake(handshake)
                 return
-        self._forget(handshake)
+        self._forget_handshake(handshake)
         stream = TlsStream(
             handshake.sock, self._loop, tls, handshake.incoming, handshake.outgoing, self._received
         )
         self._opened(stream, origin)
 
-    def _forget(self, handshake: Handshake) -> None:
+    def _forget_handshake(self, handshake: Handshake) -> None:
         fd = handshake.sock.fileno()
         del self._all[fd]
         self._begun.pop(fd, None)
 
-    def _end(self, handshake: Handshake) -> None:
-        self._forget(handshake)
+    def _abort_handshake(self, handshake: Handshake) -> None:
+        self._forget_handshake(handshake)
         self._loop.remove_reader(handshake.sock.fileno())
         handshake.sock.close()
 
     def expire(self) -> None:
         """Close the connections whose clients have taken too long."""
         oldest = self._loop.time() - LIMITS.handshake_ms / 1000
-        self._end_late(
+        self._abort_timed_out(
             deque(takewhile(lambda pending: pending.since <= oldest, self._all.values()))
         )
 
-    def _end_late(self, late: deque[Handshake]) -> None:
+    def _abort_timed_out(self, late: deque[Handshake]) -> None:
         """Close the first of these connections that still waits for its client. The next iteration
         of the loop closes the next one."""
         while late:
             handshake = late.popleft()
             is_pending = self._all.get(handshake.sock.fileno()) is handshake
             if is_pending and not handshake.is_queued:
-                self._end(handshake)
-                self._loop.call_soon(self._end_late, late)
+                self._abort_handshake(handshake)
+                self._loop.call_soon(self._abort_timed_out, late)
                 return
 
     def close(self) -> None:
         self._queue.clear()
         self._work.put(None)
         for handshake in list(self._all.values()):
-            self._end(handshake)
+            self._abort_handshake(handshake)
 
 
 _CAUSES: Final = {
@@ -305,7 +307,7 @@ _CAUSES: Final = {
 """The explanations of failed handshakes, by the names that OpenSSL has for errors."""
 
 
-def cause_of(error: ssl.SSLError) -> str:
+def describe_tls_error(error: ssl.SSLError) -> str:
     """Why a handshake has failed, as a clause about the client."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not valid: {error.verify_message}"

@@ -35,19 +35,19 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.turn import ConnectionFailed, Disconnected, Event, Origin, Reply
+from kcluster.core.turn import ConnectionFailed, Disconnected, Event, Reply, RequestOrigin
 from kcluster.wire.bus.faults import ClientFault
 from kcluster.world.disk import RealDisk
 from kcluster.world.epoll_loop import Cancellable, Loop
 from kcluster.world.tcp.acceptor import Acceptor, Bind
-from kcluster.world.tcp.arenas import Arenas, Pool
+from kcluster.world.tcp.arenas import BufferPool, ReceiveArena
 from kcluster.world.tcp.connection import TcpConnection
 from kcluster.world.tcp.meter import RequestMeter
 from kcluster.world.tcp.rounds import PAUSE_S, ReadingRounds
-from kcluster.world.tcp.socket_stream import SocketStream, Stream
+from kcluster.world.tcp.socket_stream import ByteStream, SocketStream
 
 if TYPE_CHECKING:
-    from kcluster.world.tcp.handshakes import Certificates, Handshakes
+    from kcluster.world.tcp.handshakes import BrokerTlsConfig, HandshakeRunner
 
 SWEEP_S = 1.0
 """How often deadlines are checked. A connection may expire this much too late."""
@@ -106,9 +106,9 @@ class KafkaServer:
         self.connections_max = connections_max
         self.descriptors_max = descriptors_max
         self.idle_s = idle_ms / 1000
-        self.post: Callable[[Event], None] = _not_started
-        self.pool = Pool()
-        self.arenas = Arenas(self.pool)
+        self.post: Callable[[Event], None] = _fail_before_start
+        self.pool = BufferPool()
+        self.arenas = ReceiveArena(self.pool)
         self.rounds = ReadingRounds(loop)
         self.meter = RequestMeter()
         self.connections: dict[int, TcpConnection] = {}
@@ -130,7 +130,7 @@ class KafkaServer:
         memory that it used."""
         self.evicted = 0
         """How many connections without requests were closed to make room for a new one."""
-        self._handshakes: Handshakes | None = None
+        self._handshakes: HandshakeRunner | None = None
         """None when the bytes of connections are not encrypted."""
         self._faults: Sequence[ClientFault] = ()
         self._told = (0, 0, 0)
@@ -142,16 +142,18 @@ class KafkaServer:
         self._is_unpausing = False
         self._last_id = 0
         self._sweep_handle: Cancellable | None = None
-        self.acceptor = Acceptor(binds, loop, self._take, self._refuse)
+        self.acceptor = Acceptor(binds, loop, self._admit_connection, self._count_refusal)
         self.port = self.acceptor.port
         self.absent = self.acceptor.absent
         """The configured addresses that this machine does not have."""
 
-    def encrypt(self, certificates: Certificates, user_of: Callable[[bytes], str]) -> None:
+    def enable_tls(self, certificates: BrokerTlsConfig, user_of: Callable[[bytes], str]) -> None:
         """Use TLS for all connections. See `HandshakeRunner` for `user_of`."""
-        from kcluster.world.tcp.handshakes import Handshakes  # noqa: PLC0415 - imports ssl
+        from kcluster.world.tcp.handshakes import HandshakeRunner  # noqa: PLC0415 - imports ssl
 
-        self._handshakes = Handshakes(certificates, self.loop, self._open, self.failed, user_of)
+        self._handshakes = HandshakeRunner(
+            certificates, self.loop, self._open_connection, self.report_failure, user_of
+        )
 
     def start(self, post: Callable[[Event], None]) -> None:
         self.post = post
@@ -168,30 +170,30 @@ class KafkaServer:
             if connection is not None:
                 connection.respond(reply.parts)
                 if reply.is_authenticated:
-                    connection.note_authenticated()
+                    connection.mark_authenticated()
                 if reply.mute_ms:
                     connection.mute(reply.mute_ms / 1000)
                 touched[reply.connection] = connection
         for connection in touched.values():
             connection.flush()
         if self.reply_bytes > LIMITS.all_replies_bytes:
-            self._cut_off_readers()
+            self._close_slow_readers()
         for id in closes:
             connection = self.connections.get(id)
             if connection is not None:
                 connection.close_when_sent()
         if self._paused:
-            self._make_way()
+            self._schedule_unpause()
 
     def release(self) -> None:
         """Free the frames of all posted requests, which the broker has now handled. Called
         after a turn if there are `unhandled` ones."""
         self.arenas.release()
         for connection in self.unhandled.values():
-            connection.handled()
+            connection.mark_handled()
         self.unhandled.clear()
         if self._paused:
-            self._make_way()
+            self._schedule_unpause()
 
     def set_faults(self, faults: Sequence[ClientFault]) -> None:
         """Replace the faults that affect all connections, also later ones."""
@@ -219,18 +221,18 @@ class KafkaServer:
         connection.pause(self.loop.time())
         self._paused[connection.id] = connection
         if self._relief_handle is None:
-            self._relief_handle = self.loop.call_later(RELIEF_S, self._relieve)
+            self._relief_handle = self.loop.call_later(RELIEF_S, self._close_slow_senders)
 
-    def closed(self, connection: TcpConnection) -> None:
+    def on_connection_closed(self, connection: TcpConnection) -> None:
         del self.connections[connection.id]
         self.silent.pop(connection.id, None)
         self._paused.pop(connection.id, None)
         self.unhandled.pop(connection.id, None)
         self.post(Disconnected(connection.id))
         if self._paused:
-            self._make_way()
+            self._schedule_unpause()
 
-    def _make_way(self) -> None:
+    def _schedule_unpause(self) -> None:
         """Memory may have become free. Resume the paused connections, once in each iteration."""
         if not self._is_unpausing:
             self._is_unpausing = True
@@ -250,7 +252,7 @@ class KafkaServer:
             del self._paused[connection.id]
             connection.unpause(self.loop.time())
 
-    def _relieve(self) -> None:
+    def _close_slow_senders(self) -> None:
         """Close all connections with slow frames, and not only as many as are needed right now.
         Otherwise the waiting connections would be delayed again and again."""
         now = self.loop.time()
@@ -259,19 +261,19 @@ class KafkaServer:
             self.cut_off += 1
             connection.close()
         if len(slow) > CUTS_AT_ONCE:
-            self._relief_handle = self.loop.call_later(PAUSE_S, self._relieve)
+            self._relief_handle = self.loop.call_later(PAUSE_S, self._close_slow_senders)
         elif self._paused:
-            self._relief_handle = self.loop.call_later(RELIEF_S, self._relieve)
+            self._relief_handle = self.loop.call_later(RELIEF_S, self._close_slow_senders)
         else:
             self._relief_handle = None
 
-    def _cut_off_readers(self) -> None:
+    def _close_slow_readers(self) -> None:
         by_size = sorted(self.connections.values(), key=lambda reader: reader.out_bytes)
         while self.reply_bytes > LIMITS.all_replies_bytes and by_size:
             self.cut_off += 1
             by_size.pop().close()
 
-    def _take(self, accepted: socket.socket, origin: Origin) -> None:
+    def _admit_connection(self, accepted: socket.socket, origin: RequestOrigin) -> None:
         """Take a new connection, if there is room for it, or if an unused one can be closed."""
         self._sweep_later()
         now = self.loop.time()
@@ -280,37 +282,37 @@ class KafkaServer:
         if count >= min(self.connections_max(), self.descriptors_max()):
             oldest = next(iter(self.silent.values()), None)
             if oldest is None or now - oldest.opened_at < LIMITS.silent_ms / 1000:
-                self._refuse()
+                self._count_refusal()
                 accepted.close()
                 return
             self.evicted += 1
             oldest.close()
         if handshakes is None:
-            self._open(SocketStream(accepted, self.loop), origin)
+            self._open_connection(SocketStream(accepted, self.loop), origin)
         else:
             handshakes.begin(accepted, origin)
 
-    def _open(self, stream: Stream, origin: Origin) -> None:
+    def _open_connection(self, stream: ByteStream, origin: RequestOrigin) -> None:
         self._last_id += 1
         connection = TcpConnection(self._last_id, stream, origin, self, self.loop.time())
         self.connections[connection.id] = self.silent[connection.id] = connection
         if self._faults:
             connection.set_faults(self._faults)
 
-    def failed(self, origin: Origin, cause: str) -> None:
+    def report_failure(self, origin: RequestOrigin, cause: str) -> None:
         """Tell the broker why a connection cannot be used, because its user may want to know."""
         self.post(ConnectionFailed(origin.client, cause))
 
-    def _refuse(self) -> None:
+    def _count_refusal(self) -> None:
         self._sweep_later()
         self.refused += 1
         self.refused_at = self.loop.time()
 
     def _sweep_later(self) -> None:
         if self._sweep_handle is None:
-            self._sweep_handle = self.loop.call_later(SWEEP_S, self._sweep)
+            self._sweep_handle = self.loop.call_later(SWEEP_S, self._sweep_expired)
 
-    def _sweep(self) -> None:
+    def _sweep_expired(self) -> None:
         """Close expired connections and handshakes. Runs once a second while there is any
         connection."""
         self._sweep_handle = None
@@ -348,16 +350,16 @@ class KafkaServer:
             self._sweep_handle.cancel()
         if self._relief_handle is not None:
             self._relief_handle.cancel()
-        self.post = _ignore
+        self.post = _ignore_event
         if self._handshakes is not None:
             self._handshakes.close()
         for connection in list(self.connections.values()):
             connection.close()
 
 
-def _not_started(event: Event) -> None:
+def _fail_before_start(event: Event) -> None:
     raise AssertionError("an event came before the server was started")
 
 
-def _ignore(event: Event) -> None:
+def _ignore_event(event: Event) -> None:
     return

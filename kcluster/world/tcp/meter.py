@@ -20,7 +20,7 @@ class RequestMeter:
         """The total time in ns, then the number of requests within each bound and above the
         last."""
 
-    def responded(self, api: int, took_ns: int) -> None:
+    def record_request_time(self, api: int, took_ns: int) -> None:
         counts = self._by_api.get(api)
         if counts is None:
             if api not in APIS:

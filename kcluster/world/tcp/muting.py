@@ -15,7 +15,7 @@ KEEPS_WITHIN_S = 10
 """For how long after a mute the requests of a connection are handled one at a time."""
 
 
-class Muting:
+class MuteState:
     """Tracks whether a connection is muted because its client is over a quota, and until when."""
 
     __slots__ = ("_is_on", "_loop", "_over", "_until")
@@ -33,18 +33,18 @@ class Muting:
         self._until = max(self._until, until)
         if not self._is_on:
             self._is_on = True
-            self._loop.call_at(until, self._look)
+            self._loop.call_at(until, self._unmute_if_due)
 
-    def takes_none(self, in_flight: int) -> bool:
+    def blocks_requests(self, in_flight: int) -> bool:
         """Whether no further request may be handled while `in_flight` requests are open."""
         if self._is_on:
             return True
         return in_flight > 0 and self._loop.time() < self._until + KEEPS_WITHIN_S
 
-    def _look(self) -> None:
+    def _unmute_if_due(self) -> None:
         if self._loop.time() < self._until:
             # The mute has been extended in the meantime.
-            self._loop.call_at(self._until, self._look)
+            self._loop.call_at(self._until, self._unmute_if_due)
             return
         self._is_on = False
         self._over()

@@ -40,14 +40,14 @@ class ReadingRounds:
         """Add a connection to the queue. `read` is called when it is its turn, and must report with
         `count_read_bytes` how many bytes it has read."""
         self._queue.append(read)
-        self._arm()
+        self._schedule_round()
 
-    def spend(self, size: int) -> None:
+    def count_read_bytes(self, size: int) -> None:
         self._spent += size
         self.is_spent = self._spent >= ITERATION_BYTES
-        self._arm()
+        self._schedule_round()
 
-    def _arm(self) -> None:
+    def _schedule_round(self) -> None:
         if not self._is_armed:
             self._is_armed = True
             if len(self._queue) > SHORT_QUEUE:
@@ -62,4 +62,4 @@ class ReadingRounds:
         while self._queue and not self.is_spent:
             self._queue.popleft()()
         if self._queue:
-            self._arm()
+            self._schedule_round()

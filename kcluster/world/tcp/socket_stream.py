@@ -1,8 +1,8 @@
 """A TCP connection as a stream of bytes, without any knowledge of their meaning.
 
-`TcpConnection` uses its socket only through a `Stream`. There are three kinds: `SocketStream` here,
-`TlsStream`, which encrypts the bytes, and `FaultyStream`, which loses or delays those of another
-one. All keep these rules:
+`TcpConnection` uses its socket only through a `ByteStream`. There are three kinds: `SocketStream`
+here, `TlsStream`, which encrypts the bytes, and `FaultyStream`, which loses or delays those of
+another one. All keep these rules:
 
 - Every method returns at once. `receive`, `receive_both`, `send`, `send_some` and `send_file` raise
   BlockingIOError when they can do nothing now, and another OSError when the connection is broken.
@@ -51,7 +51,7 @@ Parts = deque[Buffer | FileRange]
 """What is to be sent, in order. Buffers are not empty."""
 
 
-class Stream(Protocol):
+class ByteStream(Protocol):
     """The non-blocking bytes of one client connection. The module's docstring has the rules, and
     `SocketStream` says what each method does."""
 
@@ -72,7 +72,7 @@ class Stream(Protocol):
     def stop_reading(self) -> None: ...
     def start_writing(self, writable: Callable[[], None]) -> None: ...
     def stop_writing(self) -> None: ...
-    def discard(self) -> None: ...
+    def discard_unread(self) -> None: ...
     def close(self) -> None: ...
 
 
@@ -175,7 +175,7 @@ class SocketStream(WatchedSocket):
         self.is_reading = True
         self._loop.add_reader(self._fd, readable)
 
-    def discard(self) -> None:
+    def discard_unread(self) -> None:
         """Receive and ignore the bytes that have arrived. Closing a socket with unread bytes resets
         the connection, and the client would lose replies that it has not read yet."""
         waste = memoryview(bytearray(DISCARD_BYTES))

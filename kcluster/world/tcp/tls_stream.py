@@ -81,7 +81,7 @@ class TlsStream(WatchedSocket):
         """What the socket has not taken yet."""
         self._plain_size = 0
         """The size of the parts that `_ciphertext` was made of."""
-        self._readable: Callable[[], None] = _nothing
+        self._readable: Callable[[], None] = _do_nothing
 
     # --- in -------------------------------------------------------------------------------
 
@@ -104,7 +104,7 @@ class TlsStream(WatchedSocket):
             if not size and not self._has_ended:
                 raise BlockingIOError
         if self._is_ahead:
-            self._call_again()
+            self._schedule_buffered_read()
         return size
 
     def receive_both(self, first: memoryview, second: memoryview) -> int:
@@ -134,14 +134,14 @@ class TlsStream(WatchedSocket):
             self._is_ahead = True
         return size
 
-    def _call_again(self) -> None:
+    def _schedule_buffered_read(self) -> None:
         """Schedule the reader's callback for bytes that were already received from the socket,
         because the socket does not signal these."""
         if self.is_reading and not self._is_armed:
             self._is_armed = True
-            self._loop.call_soon(self._read_on)
+            self._loop.call_soon(self._deliver_buffered)
 
-    def _read_on(self) -> None:
+    def _deliver_buffered(self) -> None:
         self._is_armed = False
         if self.is_reading and self._is_ahead:
             self._readable()
@@ -151,7 +151,7 @@ class TlsStream(WatchedSocket):
         self.is_reading = True
         self._loop.add_reader(self._fd, readable)
         if self._is_ahead:
-            self._call_again()
+            self._schedule_buffered_read()
 
     # --- out ------------------------------------------------------------------------------
 
@@ -168,7 +168,7 @@ class TlsStream(WatchedSocket):
                 views.append(memoryview(part)[:room])  # type: ignore[arg-type]
                 room -= len(views[-1])
             self._encrypt(views[0] if len(views) == 1 else memoryview(b"".join(views)))
-        sent = self._transmit(MORE if type(parts[-1]) is FileRange else 0)
+        sent = self._send_ciphertext(MORE if type(parts[-1]) is FileRange else 0)
         left = sent
         while left:
             first = memoryview(parts[0])  # type: ignore[arg-type]
@@ -188,7 +188,7 @@ class TlsStream(WatchedSocket):
             if not content:
                 return 0
             self._encrypt(memoryview(content))
-        sent = self._transmit(0)
+        sent = self._send_ciphertext(0)
         part.position += sent
         part.size -= sent
         if not part.size:
@@ -203,7 +203,7 @@ class TlsStream(WatchedSocket):
             self._ciphertext.append(self._outgoing.read())
             content = content[written:]
 
-    def _transmit(self, flags: int) -> int:
+    def _send_ciphertext(self, flags: int) -> int:
         """Send all ciphertext, and return the size of its content. Raises BlockingIOError when the
         socket has not taken all of it. A later call then continues."""
         waiting = self._ciphertext
@@ -220,7 +220,7 @@ class TlsStream(WatchedSocket):
 
     # --- the end --------------------------------------------------------------------------
 
-    def discard(self) -> None:
+    def discard_unread(self) -> None:
         try:
             for _ in range(DISCARDS):
                 if not self._socket.recv_into(self._received[:DISCARD_BYTES]):
@@ -234,11 +234,11 @@ class TlsStream(WatchedSocket):
         self.stop_reading()
         self.stop_writing()
         if not self._ciphertext:
-            send_end(self._socket, self._tls, self._outgoing)
+            send_close_notify(self._socket, self._tls, self._outgoing)
         self._socket.close()
 
 
-def send_end(sock: socket.socket, tls: ssl.SSLObject, outgoing: ssl.MemoryBIO) -> None:
+def send_close_notify(sock: socket.socket, tls: ssl.SSLObject, outgoing: ssl.MemoryBIO) -> None:
     """Send the alert `close_notify`, or the one of an error, if the socket takes it."""
     with contextlib.suppress(ssl.SSLError):  # it would also wait for the alert of the client
         tls.unwrap()
@@ -247,5 +247,5 @@ def send_end(sock: socket.socket, tls: ssl.SSLObject, outgoing: ssl.MemoryBIO) -
             sock.send(outgoing.read())
 
 
-def _nothing() -> None:
+def _do_nothing() -> None:
     return

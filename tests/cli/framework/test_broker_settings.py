@@ -6,13 +6,13 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.cli.framework import output
-from kcluster.cli.framework.broker_settings import note_topic_settings
-from kcluster.cluster.description import Description
+from kcluster.cli.framework.broker_settings import note_ineffective_configs
+from kcluster.cluster.description import ClusterSpec
 from kcluster.errors import UsageError
 
 
 def broker_settings(given: dict[str, str]) -> object:
-    return Description(name="a", reader="up", warn=output.note, config=given, file=False).config
+    return ClusterSpec(name="a", reader="up", warn=output.note, config=given, file=False).config
 
 
 def test_settings_without_effect_are_accepted_and_named(capsys: pytest.CaptureFixture[str]) -> None:
@@ -40,7 +40,7 @@ def test_topic_settings_without_effect_are_named_for_a_cluster_of_kcluster(
     is_local: bool, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("kcluster.cli.framework.broker_settings.is_local", lambda: is_local)
-    note_topic_settings({"retention.ms": "1", "remote.copy.lag.ms": "1"})
+    note_ineffective_configs({"retention.ms": "1", "remote.copy.lag.ms": "1"})
     note = "configs without effect: remote.copy.lag.ms. kcluster has no tiered storage.\n"
     assert capsys.readouterr().err == (note if is_local else "")
 

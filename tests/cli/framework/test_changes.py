@@ -13,16 +13,16 @@ import pytest
 from kcluster.cli import main
 from kcluster.cli.framework import changes, connection_options, loader, parameters
 from kcluster.cli.framework.foreign_commands import DELETING
-from kcluster.client.admin import admin_for
+from kcluster.client.admin import connect_admin
 from kcluster.client.producer import Producer
 from kcluster.client.transport.connect import Target
 from kcluster.errors import UsageError
-from kcluster.supervisor_client.find import saved_file
+from kcluster.supervisor_client.find import saved_cluster_file
 from kcluster.supervisor_client.saved import SavedCluster
 from tests.support.cli.prompts import answer
 from tests.support.client.secure_broker import SecureBroker, running
 
-COMMANDS = dict(parameters.commands_in(loader.commands()))
+COMMANDS = dict(parameters.commands_in(loader.load_commands()))
 DELETIONS = [
     "topic delete orders", "topic trim orders --before end", "group delete billing",
     "group reset billing --to start", "acl rm --topic orders",
@@ -63,7 +63,7 @@ def run(
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     run(f"top -b {broker.address} --save-read-only prod")
     run(f"top -b {broker.address} --save test")
-    saved_file("old").write_text(json.dumps({"bootstrap": broker.address}))
+    saved_cluster_file("old").write_text(json.dumps({"bootstrap": broker.address}))
     return run
 
 
@@ -76,7 +76,7 @@ def reached(run: Run, monkeypatch: pytest.MonkeyPatch) -> list[Target]:
         targets.append(target)
         raise UsageError("the test ends the command here", "", "")
 
-    monkeypatch.setattr(Target, "reach", stop)
+    monkeypatch.setattr(Target, "connect", stop)
     return targets
 
 
@@ -119,7 +119,7 @@ def test_every_command_is_refused_unless_it_is_known_to_only_read(run: Run) -> N
     for name, command in {**COMMANDS, "topic of-tomorrow": COMMANDS["topic ls"]}.items():
         values = {param.name: "prod" for param in command.params} | {"dry_run": False}
         try:
-            changes.check(name, SimpleNamespace(params=values, command=command))
+            changes.check_change_allowed(name, SimpleNamespace(params=values, command=command))
         except UsageError:
             continue
         passed.add(name)
@@ -133,11 +133,11 @@ def test_every_command_is_refused_unless_it_is_known_to_only_read(run: Run) -> N
 def test_a_read_only_connection_sends_no_change(run: Run, broker: SecureBroker) -> None:
     target = connection_options.saved_target("prod")
     assert target is not None
-    with admin_for(target, 5_000) as admin:
+    with connect_admin(target, 5_000) as admin:
         assert [topic.name for topic in admin.topics()] == ["orders"]
         with pytest.raises(UsageError, match="a DeleteTopics request could change it"):
             admin.delete_topics(["orders"])
-    transport = target.reach()
+    transport = target.connect()
     with pytest.raises(UsageError, match="read-only"), Producer(transport) as producer:
         producer.send("new", b"a")
         producer.flush()
@@ -146,8 +146,8 @@ def test_a_read_only_connection_sends_no_change(run: Run, broker: SecureBroker) 
 
 def test_an_older_release_finds_no_address_under_a_read_only_name(run: Run) -> None:
     with pytest.raises(msgspec.ValidationError, match="bootstrap"):
-        msgspec.json.decode(saved_file("prod").read_bytes(), type=SavedCluster)
-    assert msgspec.json.decode(saved_file("test").read_bytes(), type=SavedCluster)
+        msgspec.json.decode(saved_cluster_file("prod").read_bytes(), type=SavedCluster)
+    assert msgspec.json.decode(saved_cluster_file("test").read_bytes(), type=SavedCluster)
 
 
 def test_ls_shows_read_only_names_and_forget_frees_them(run: Run, broker: SecureBroker) -> None:

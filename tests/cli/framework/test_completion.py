@@ -11,11 +11,11 @@ import pytest
 
 from kcluster.basics.command_hints import COMMANDS
 from kcluster.cli import main
-from kcluster.cli.commands.completion import SCRIPTS, Shell
+from kcluster.cli.commands.completion import SCRIPTS, CompletionShell
 from kcluster.core.traces import GroupDeleted
-from kcluster.processes.datadir.snapshot_files import Snapshot, complete, copy_cluster
+from kcluster.processes.datadir.snapshot_files import Snapshot, copy_cluster, finish_save
 from kcluster.processes.datadir.workdir import Workdir
-from kcluster.wire.bus.events import to_line
+from kcluster.wire.bus.events import to_journal_line
 from tests.support.observe.fake_journal import FakeJournal
 
 
@@ -35,10 +35,10 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     journal = FakeJournal()
     journal.by(0, 1, GroupDeleted("billing"), GroupDeleted("b\x1b[2J"))
     (tmp_path / "dev/logs").mkdir(exist_ok=True)
-    lines = b"".join(to_line(event, 1) for event in journal.events)
+    lines = b"".join(to_journal_line(event, 1) for event in journal.events)
     (tmp_path / "dev/logs/events.jsonl").write_bytes(lines)
     for number, snapshot in enumerate(("before", "later")):
-        complete(copy_cluster(tmp_path / "dev", [], []), Snapshot(snapshot, number, []))
+        finish_save(copy_cluster(tmp_path / "dev", [], []), Snapshot(snapshot, number, []))
     return tmp_path
 
 
@@ -112,8 +112,10 @@ def test_completing_a_command_imports_no_slow_library(home: Path) -> None:
     assert set(commands) == {*COMMANDS, "--help"} - {"groups"}
 
 
-@pytest.mark.parametrize("shell", Shell)
-def test_each_shell_reads_its_script(shell: Shell, capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize("shell", CompletionShell)
+def test_each_shell_reads_its_script(
+    shell: CompletionShell, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert main.run(["completion", shell]) == 0
     script = capsys.readouterr().out
     assert script == SCRIPTS[shell] + "\n"
@@ -128,7 +130,7 @@ def test_each_shell_reads_its_script(shell: Shell, capsys: pytest.CaptureFixture
 def test_bash_completes(home: Path) -> None:
     script = f"""
 kcluster() {{ {sys.executable} -m kcluster.cli.main "$@"; }}
-{SCRIPTS[Shell.BASH]}
+{SCRIPTS[CompletionShell.BASH]}
 COMP_WORDS=(kcluster kill-broker --leader-of orders-)
 COMP_CWORD=3
 _kcluster

@@ -83,7 +83,7 @@ def test_a_saved_name_means_the_address_and_the_credentials(
 
 
 def test_commands_declare_their_cluster_before_the_address_that_depends_on_it() -> None:
-    commands = [loader.commands()]
+    commands = [loader.load_commands()]
     for command in commands:
         commands += getattr(command, "commands", {}).values()
         names = [param.name for param in command.params]
@@ -147,6 +147,6 @@ def test_options_that_do_not_go_together_are_refused(
 
 def test_a_missing_right_is_named_with_the_command_that_shows_the_rights() -> None:
     code = ErrorCode.TOPIC_AUTHORIZATION_FAILED
-    error = options.refusal(code, f"topic a cannot be written to: {code.name}", "a", " -c x")
+    error = options.error_for_code(code, f"topic a cannot be written to: {code.name}", "a", " -c x")
     assert error.what == "topic a cannot be written to: access is denied"
     assert error.hint == "kcluster acl ls -c x"

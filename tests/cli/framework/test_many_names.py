@@ -38,7 +38,7 @@ class Deleting(FakeAdminCluster):
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Deleting:
     cluster = Deleting()
     admin = SimpleNamespace(do=lambda operation: run(cluster, operation), topics=lambda **_: [])
-    monkeypatch.setattr(topic, "admin_of", lambda *_: nullcontext(admin))
+    monkeypatch.setattr(topic, "open_admin", lambda *_: nullcontext(admin))
     return cluster
 
 

@@ -22,21 +22,21 @@ from kcluster.errors import UsageError
     ],
 )  # fmt: skip
 def test_numbers_have_units(text: str, count: float, size: float) -> None:
-    assert numbers.number(text) == count
-    assert numbers.number(text, is_size=True) == size
+    assert numbers.parse_number(text) == count
+    assert numbers.parse_number(text, is_size=True) == size
 
 
 def test_sizes_may_name_bytes() -> None:
     for text in ("64k", "64K", "64kb", "64 KiB", "65536", "65_536B"):
-        assert numbers.size(text, "--bytes", "64k") == 65536
+        assert numbers.parse_size(text, "--bytes", "64k") == 65536
 
 
 @pytest.mark.parametrize("text", ["", "k", "1,000", "1x", "nan", "inf", "1k5", "0x10", "1__0", "٣"])
 def test_other_text_is_not_a_number(text: str) -> None:
     with pytest.raises(ValueError, match="is not a number"):
-        numbers.number(text)
+        numbers.parse_number(text)
     with pytest.raises(UsageError, match="is not a size"):
-        numbers.size(text, "--bytes", "64k")
+        numbers.parse_size(text, "--bytes", "64k")
 
 
 @pytest.mark.parametrize(
@@ -49,13 +49,13 @@ def test_other_text_is_not_a_number(text: str) -> None:
     ],
 )  # fmt: skip
 def test_durations_have_units(text: str, ms: int) -> None:
-    assert numbers.milliseconds(text) == ms
+    assert numbers.parse_duration_ms(text) == ms
 
 
 @pytest.mark.parametrize("text", ["", "s", "-5s", "5x", "1m30", "5 5", "nan", "1e99s", "5s!"])
 def test_other_text_is_not_a_duration(text: str) -> None:
     with pytest.raises(UsageError):
-        numbers.milliseconds(text)
+        numbers.parse_duration_ms(text)
 
 
 @pytest.mark.parametrize(
@@ -67,7 +67,7 @@ def test_other_text_is_not_a_duration(text: str) -> None:
     ],
 )  # fmt: skip
 def test_positions_accept_numbers_with_units(text: str, place: From) -> None:
-    assert positions.position(text) == place
+    assert positions.parse_position(text) == place
 
 
 def test_every_option_that_is_a_number_takes_units() -> None:
@@ -79,15 +79,15 @@ def test_every_option_that_is_a_number_takes_units() -> None:
         for below in getattr(command, "commands", {}).values():
             look(below)
         for param in command.params:
-            reader = parameters.reader(param)
-            if reader.declared.kind in (int, float):
+            reader = parameters.parser_of(param)
+            if reader.declaration.kind in (int, float):
                 found += 1
-                low, high = reader.declared.low or 0, reader.declared.high or 10**9
+                low, high = reader.declaration.low or 0, reader.declaration.high or 10**9
                 if low <= 1000 <= high and param.metavar not in (*numbers.SIZES, numbers.SECONDS):
                     assert reader.read("1k") == 1000, param.name
                     assert reader.read("1_000") == 1000, param.name
 
-    look(loader.commands())
+    look(loader.load_commands())
     assert found > 30
 
 

@@ -20,11 +20,18 @@ def test_a_name_cannot_control_the_terminal_or_begin_a_line(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True, readline=str))
-    for show in (output.data, output.line, output.note, output.tick, output.live, output.confirms):
+    for show in (
+        output.data,
+        output.line,
+        output.note,
+        output.success,
+        output.show_progress,
+        output.ask_yes_no,
+    ):
         show(NAME)
-    output.finding("ok", NAME, NAME, NAME)
+    output.print_check("ok", NAME, NAME, NAME)
     output.table(["NAME"], [[NAME]])
-    output.console().print(output.styled(NAME))
+    output.console().print(output.styled_line(NAME))
     output.error(UsageError(NAME, NAME, NAME))
     output.error(ApiError(ErrorCode.INVALID_REQUEST, NAME))
     lines = "".join(capsys.readouterr()).replace("\r\x1b[K", "").split("\n")

@@ -16,7 +16,7 @@ from kcluster.cli.framework import connection_options
 from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import Target
 from kcluster.errors import UsageError
-from kcluster.supervisor_client.find import saved_file
+from kcluster.supervisor_client.find import saved_cluster_file
 from kcluster.supervisor_client.saved import SavedCluster
 
 PROD, OTHER, SAVED = "127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"
@@ -38,8 +38,8 @@ def run(tmp_path: Path, config_home: Path, monkeypatch: pytest.MonkeyPatch) -> R
     )
     Path("admin").write_text(security)
     Path("prod").write_text(f"bootstrap.servers={PROD},127.0.0.1:4\n{security}")
-    saved_file("saved").parent.mkdir(parents=True)
-    saved_file("saved").write_bytes(SavedCluster(SAVED).encoded())
+    saved_cluster_file("saved").parent.mkdir(parents=True)
+    saved_cluster_file("saved").write_bytes(SavedCluster(SAVED).to_json())
     (config_home / "kcluster").mkdir(parents=True)
     chosen: list[str] = []
 
@@ -49,8 +49,10 @@ def run(tmp_path: Path, config_home: Path, monkeypatch: pytest.MonkeyPatch) -> R
             chosen.append(f"{user}@{to.where or to.cluster}".lstrip("@").split(",")[0])
         raise UsageError("the test ends the command here", "", "")
 
-    monkeypatch.setattr(Target, "reach", stop)
-    monkeypatch.setattr("kcluster.tools.copy.run.Copy", lambda a, b, _: stop(a.brokers, b.brokers))
+    monkeypatch.setattr(Target, "connect", stop)
+    monkeypatch.setattr(
+        "kcluster.tools.copy.run.ClusterCopy", lambda a, b, _: stop(a.brokers, b.brokers)
+    )
     monkeypatch.setattr("kcluster.registry.client.local_registry", lambda _: None)
 
     def run(line: str, project: str = "", user: str = "", **variables: str) -> list[str]:
@@ -188,6 +190,6 @@ def test_a_file_does_not_turn_a_typed_name_into_all_clusters(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ended: list[str] = []
-    monkeypatch.setattr(clusters, "end", lambda name, *_, **__: ended.append(name))
+    monkeypatch.setattr(clusters, "stop_cluster", lambda name, *_, **__: ended.append(name))
     run("down -c x", "[down]\nall = true")
     assert ended == ["x"]

@@ -18,10 +18,10 @@ from kcluster.cli.framework.foreign_commands import (
     VERBS,
     WORDS,
 )
-from kcluster.cli.framework.suggest import Commands, unknown_command
+from kcluster.cli.framework.suggest import CommandTree, unknown_command_error
 from tests.support.cli.parsing import ALL
 
-KNOWN = Commands(loader.syntax())
+KNOWN = CommandTree(loader.cached_commands())
 
 
 @pytest.mark.parametrize(
@@ -161,7 +161,7 @@ def test_no_misspelling_leads_to_a_deletion() -> None:
     for name in DELETING:
         for typed in (name[:-1], f"{name}x", f"{name}-all"):
             for rest in ("-c other", "2", "billing"):
-                _, *line = shlex.split(unknown_command([*typed.split(), *rest.split()]).hint)
+                _, *line = shlex.split(unknown_command_error([*typed.split(), *rest.split()]).hint)
                 assert " ".join(KNOWN.find(line).name) not in DELETING or "--help" in line
 
 
@@ -184,7 +184,7 @@ def test_every_suggestion_can_be_run(
     scripts = {f"{name} {action}".strip() for name in SCRIPTS for action in SCRIPTS[name]}
     verbs = {f"{verb} topic" for verb in set().union(*VERBS) - {"ls", "list"}}  # commands
     hints = {
-        unknown_command([*line.split(), *argument.split()]).hint
+        unknown_command_error([*line.split(), *argument.split()]).hint
         for line in WORDS.keys() | DELETE | scripts | verbs
     }
     assert len(hints) > 20
@@ -206,6 +206,8 @@ def test_no_name_of_another_tool_is_also_a_command_of_kcluster() -> None:
 
 
 def test_the_name_of_a_cluster_is_not_taken_for_a_topic(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kcluster.supervisor_client.find.list_recorded", lambda: [("shop", Path())])
-    assert unknown_command(["rm", "shop"]).hint == "kcluster --help"
-    assert unknown_command(["rm", "orders"]).hint == "kcluster topic delete orders"
+    monkeypatch.setattr(
+        "kcluster.supervisor_client.find.list_recorded_clusters", lambda: [("shop", Path())]
+    )
+    assert unknown_command_error(["rm", "shop"]).hint == "kcluster --help"
+    assert unknown_command_error(["rm", "orders"]).hint == "kcluster topic delete orders"

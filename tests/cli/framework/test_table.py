@@ -23,7 +23,7 @@ def drawn(what: object, width: int) -> str:
 def test_a_table_looks_as_that_of_rich(name: str, width: int) -> None:
     rows = [[name, None, [1, 2], "running"], [f"{name}-long", 1234, [], "killed"]]
     table = make_table(["TOPIC", "SIZE", "ISR", "STATE"], rows, numbers=["SIZE"])
-    assert drawn(table, width) == drawn(table.of_rich(), width)
+    assert drawn(table, width) == drawn(table.to_rich_table(), width)
 
 
 def test_the_text_of_a_table_is_what_rich_prints() -> None:
@@ -34,8 +34,8 @@ def test_the_text_of_a_table_is_what_rich_prints() -> None:
     )
     console.print(table)
     assert isinstance(console.file, io.StringIO)
-    assert table.text(80, has_styles=True) == console.file.getvalue()
-    assert table.text(10, has_styles=True) is None
+    assert table.render(80, has_styles=True) == console.file.getvalue()
+    assert table.render(10, has_styles=True) is None
 
 
 def test_a_table_without_rows_has_its_headings() -> None:

@@ -11,7 +11,7 @@ import pytest
 from kcluster.basics.command_hints import COMMANDS
 from kcluster.cli import main
 from kcluster.cli.framework import output, prestart
-from kcluster.cli.framework.options import broker_ids, milliseconds, settings
+from kcluster.cli.framework.options import broker_ids, parse_duration_ms, parse_settings
 from kcluster.errors import UsageError
 
 
@@ -19,7 +19,7 @@ from kcluster.errors import UsageError
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
     # No command line in these tests gets to the point at which it needs a supervisor.
-    monkeypatch.setattr(prestart, "launch", lambda: None)
+    monkeypatch.setattr(prestart, "launch_supervisor", lambda: None)
     return tmp_path / "home"
 
 
@@ -187,12 +187,12 @@ def test_every_command_has_help(command: str, capsys: pytest.CaptureFixture[str]
 
 
 def test_times_are_read_with_their_units() -> None:
-    assert [milliseconds(text) for text in ("500ms", "5s", "2m", "1h", "1.5", "0")] == [
+    assert [parse_duration_ms(text) for text in ("500ms", "5s", "2m", "1h", "1.5", "0")] == [
         500, 5000, 120_000, 3_600_000, 1500, 0,
     ]  # fmt: skip
     for text in ("", "s", "-1s", "nan", "inf", "5 months"):
         with pytest.raises(UsageError):
-            milliseconds(text)
+            parse_duration_ms(text)
 
 
 def test_broker_ids_are_read_in_many_ways() -> None:
@@ -202,7 +202,7 @@ def test_broker_ids_are_read_in_many_ways() -> None:
 
 
 def test_a_setting_may_hold_an_equals_sign() -> None:
-    assert settings(["a=b=c", "d="]) == {"a": "b=c", "d": ""}
+    assert parse_settings(["a=b=c", "d="]) == {"a": "b=c", "d": ""}
 
 
 def test_without_a_terminal_a_table_has_no_colours_and_is_not_cut_off(

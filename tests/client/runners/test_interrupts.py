@@ -35,7 +35,7 @@ class Signalling(NoBroker):
     def wake(self) -> None:
         self._woken.set()
 
-    def abandon(self) -> None: ...
+    def close_after_fork(self) -> None: ...
 
 
 def ctrl_c() -> None:

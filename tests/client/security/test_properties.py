@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 
 from kcluster.client import ClientSecurity
 from kcluster.client.security import jaas, properties
-from kcluster.client.security.properties import parse
+from kcluster.client.security.properties import parse_properties
 from kcluster.errors import UsageError
 from tests.support.client.authorities import Authority
 
@@ -36,7 +36,7 @@ def file(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def read(file: Path, text: str | bytes) -> ClientSecurity:
     file.write_bytes(text.encode() if isinstance(text, str) else text)
-    return properties.read(file)[1]
+    return properties.read_client_config(file)[1]
 
 
 def why_refused(file: Path, text: str) -> str:
@@ -68,15 +68,15 @@ def test_a_file_for_java_is_followed(file: Path) -> None:
 
 def test_letters_are_read_in_the_encodings_of_editors_and_of_java() -> None:
     for saved in ("a=Zürich".encode(), "a=Zürich".encode("latin-1"), rb"a=Z\u00fcrich"):
-        assert parse(saved, "f") == {"a": "Zürich"}
+        assert parse_properties(saved, "f") == {"a": "Zürich"}
     with pytest.raises(UsageError, match="f, line 3: the value of a ") as raised:
-        parse("# 5 €\n\na=5 €".encode("cp1252"), "f")
+        parse_properties("# 5 €\n\na=5 €".encode("cp1252"), "f")
     assert "escape" in raised.value.hint
 
 
 def test_keys_separators_and_escapes_are_those_of_java_util_properties() -> None:
     text = b"! no\n\n  a b\nc\\ d : e\\tf \nempty\n=x\nlong = 1 \\\n  2 \\\n\n# no \\\nlast=3\\"
-    assert parse(text, "f") == {
+    assert parse_properties(text, "f") == {
         "a": "b", "c d": "e\tf ", "empty": "", "": "x", "long": "1 2 ", "last": "3",
     }  # fmt: skip
 
@@ -180,4 +180,4 @@ def test_the_values_of_jaas_may_have_quotes_comments_and_escapes() -> None:
     login = jaas.parse(
         'a.B /* no */ REQUIRED one=\'x;"=/\' two="\\101\\n\\q" three=4; // no', print
     )
-    assert login == jaas.Login("a.B", {"one": 'x;"=/', "two": "A\nq", "three": "4"})
+    assert login == jaas.LoginModuleConfig("a.B", {"one": 'x;"=/', "two": "A\nq", "three": "4"})

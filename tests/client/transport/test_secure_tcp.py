@@ -76,7 +76,7 @@ def test_without_a_mechanism_the_client_takes_one_that_the_broker_offers(
     assert topics(broker, security) == ["orders"]
     # Two connections at once find out that the broker lacks the first mechanism.
     transport = SecureTcpTransport(parse_bootstrap(f"{broker.address},{broker.address}"), security)
-    assert transport.reach()
+    assert transport.wait_until_connected()
     assert transport.failure is None
     transport.close()
 

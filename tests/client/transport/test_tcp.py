@@ -162,7 +162,7 @@ def test_a_slow_name_lookup_does_not_delay_other_brokers(
     names["slow"] = threading.Event()
     with advertising("here", 1) as address:
         transport = TcpTransport(parse_bootstrap(f"slow:{free_port()},{address}"))
-        assert transport.reach()
+        assert transport.wait_until_connected()
         assert transport.why_lost(-1) == "the name server has not responded for slow"
         assert transport.send(-1, b"for the broker that is looked up")
         names["slow"].set()
@@ -189,7 +189,7 @@ def test_waiting_for_the_second_address_costs_little_after_the_first_has_refused
         return events
 
     monkeypatch.setattr(transport, "wait", counted)
-    assert not transport.reach()
+    assert not transport.wait_until_connected()
     assert sum(sizes) == 2, "each lost connection is reported once"
     transport.close()
 
@@ -216,7 +216,7 @@ def test_a_client_logs_why_it_waits(
 def test_a_connection_counts_that_was_accepted_while_the_thread_could_not_run() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         transport = TcpTransport([server.getsockname()])
-        assert transport.reach(timeout_s=0)
+        assert transport.wait_until_connected(timeout_s=0)
         transport.close()
 
 

@@ -43,7 +43,7 @@ def run(
 ) -> list[Timeline]:
     victims = iter(ids)
     done: list[Timeline] = []
-    for timeline in kills.run(
+    for timeline in kills._repeat_kills(
         plan, 1000, cast(Failover, fake), lambda: [next(victims)], lambda: len(done) >= stops_after
     ):
         done.append(timeline)
@@ -56,7 +56,7 @@ def test_each_kill_reaches_its_stage_before_the_next() -> None:
     assert [command.ids for command in fake.commands] == [[1], [2], [1]]
     assert {command.restart_after_ms for command in fake.commands} == {100}
     assert fake.idled == 2
-    spread = kills.spreads(done)
+    spread = kills.summarize_stages(done)
     assert set(spread) == {"detected", "elected"}
     assert (spread["detected"].kills, spread["detected"].p50_ms, spread["detected"].worst_ms) == (
         3, 6, 9,
@@ -66,7 +66,7 @@ def test_each_kill_reaches_its_stage_before_the_next() -> None:
 def test_a_kill_that_does_not_reach_its_stage_is_the_last() -> None:
     done = run(FakeFailover([5], stuck=2), KillPlan(times=3, until="detected"), [1, 2, 1])
     assert [kills.is_finished(timeline, "detected") for timeline in done] == [True, False]
-    assert kills.spreads(done)["detected"].kills == 1
+    assert kills.summarize_stages(done)["detected"].kills == 1
 
 
 def test_no_more_kills_follow_when_the_caller_ends_them() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.cluster.operations.leader_ahead import KilledAhead, _is_step
+from kcluster.cluster.operations.leader_ahead import LeaderAheadResult, _apply_event
 from kcluster.core import traces as t
 from tests.support.observe.fake_journal import FakeJournal
 
@@ -41,7 +41,7 @@ LED = "broker 2 leads now; its log ended at 984"
     ],
 )
 def test_each_step_has_a_sentence(seen: tuple[int, ...], texts: list[str]) -> None:
-    assert KilledAhead("orders", 0, 1, [2, 3], *seen).texts == [BEGIN, *texts]
+    assert LeaderAheadResult("orders", 0, 1, [2, 3], *seen).sentences == [BEGIN, *texts]
 
 
 @pytest.mark.parametrize(("end_offset", "lost"), [(984, 0), (990, 6)])
@@ -52,7 +52,7 @@ def test_the_loss_is_known_when_the_isr_is_reported_before_the_truncation(
     journal.by(1, 2, t.BecameLeader("orders", 0, 1, 984))
     journal.by(2, 1, t.LogRecovered("orders", 0, end_offset, 0))
     journal.coordinator(3, t.IsrExpanded("orders", 0, [2, 3], [1, 2, 3]))
-    happened = KilledAhead("orders", 0, 1, [2, 3])
+    happened = LeaderAheadResult("orders", 0, 1, [2, 3])
     for event in journal.events:
-        _is_step(happened, event, 0)
+        _apply_event(happened, event, 0)
     assert happened.lost == lost

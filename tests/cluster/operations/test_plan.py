@@ -11,9 +11,9 @@ from kcluster.cluster.operations.reassignment_plan import (
     Move,
     TooFewBrokers,
     balance,
+    diff_assignments,
     from_json,
-    moves,
-    throttled,
+    throttled_replicas,
     to_brokers,
 )
 from kcluster.errors import UsageError
@@ -27,7 +27,7 @@ def orders(*replicas: list[int]) -> dict[TopicPartition, list[int]]:
 
 def test_replicas_on_the_right_brokers_are_not_moved() -> None:
     there = orders([1, 2, 3], [2, 3, 1])
-    assert moves(there, to_brokers(there, there, [1, 2, 3])) == []
+    assert diff_assignments(there, to_brokers(there, there, [1, 2, 3])) == []
 
 
 def test_a_new_replica_takes_the_position_of_the_one_that_is_removed() -> None:
@@ -63,7 +63,7 @@ def test_balance_moves_as_few_replicas_as_possible() -> None:
     assert sum(load.values()) == 18
     leads = Counter(ids[0] for ids in wanted.values())
     assert max(leads.values()) - min(leads[id] for id in (1, 2, 3, 4)) <= 1
-    copied = sum(len(move.adding) for move in moves(there, wanted))
+    copied = sum(len(move.adding) for move in diff_assignments(there, wanted))
     assert copied == 4, "only the replicas that the empty broker 4 gets are copied"
     assert all(len({*ids}) == 3 for ids in wanted.values())
 
@@ -132,4 +132,4 @@ def test_an_invalid_file_is_refused(text: bytes) -> None:
 
 def test_previous_replicas_are_throttled_as_leaders_and_new_ones_as_followers() -> None:
     plan = [Move("orders", 0, [1, 2], [1, 3]), Move("orders", 1, [2, 1], [2, 3])]
-    assert throttled(plan) == {"orders": ("0:1,0:2,1:2,1:1", "0:3,1:3")}
+    assert throttled_replicas(plan) == {"orders": ("0:1,0:2,1:2,1:1", "0:3,1:3")}

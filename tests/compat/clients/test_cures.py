@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from kcluster.tools.trials import causes
-from kcluster.tools.trials.causes import SPRING, Cause
-from kcluster.tools.trials.report import Finding, Report
-from kcluster.tools.trials.results import Kind
+from kcluster.tools.trials.causes import SPRING, FindingCause
+from kcluster.tools.trials.report import Report, TrialFinding
+from kcluster.tools.trials.results import FindingKind
 from tests.compat.clients import install
 from tests.compat.clients.services import AMOUNTS, tried, write_records
 
@@ -25,11 +25,11 @@ pytestmark = [
 ]
 
 BUGS = {
-    "hold-one": (Kind.LOST, causes.EARLY_COMMIT, "commit"),
-    "lost-answer": (Kind.DUPLICATES, causes.NO_IDEMPOTENCE, "idempotence"),
-    "leader": (Kind.LOST, causes.WEAK_ACKS, "acks"),
-    "first-commit": (Kind.LOST, causes.LATEST, "earliest"),
-    "aborted": (Kind.ABORTED, causes.UNCOMMITTED, "isolation"),
+    "hold-one": (FindingKind.LOST, causes.EARLY_COMMIT, "commit"),
+    "lost-answer": (FindingKind.DUPLICATES, causes.NO_IDEMPOTENCE, "idempotence"),
+    "leader": (FindingKind.LOST, causes.WEAK_ACKS, "acks"),
+    "first-commit": (FindingKind.LOST, causes.LATEST, "earliest"),
+    "aborted": (FindingKind.ABORTED, causes.UNCOMMITTED, "isolation"),
 }
 """For each trial: its finding, the cause, and the argument that applies the cure."""
 
@@ -61,12 +61,12 @@ def run(library: str, cures: str, trials: Iterable[str], folder: Path, *options:
     return report
 
 
-def findings(report: Report, trial: str) -> dict[Kind, Finding]:
+def findings(report: Report, trial: str) -> dict[FindingKind, TrialFinding]:
     (found,) = [each.findings for each in report.trials if each.name == trial]
     return {each.kind: each for each in found}
 
 
-def check_cure(finding: Finding, cause: Cause, library: str) -> None:
+def check_cure(finding: TrialFinding, cause: FindingCause, library: str) -> None:
     assert finding.cause.startswith(cause.text)
     assert cause.cures.get(library, cause.cure) in finding.cure
     assert (f"with {SPRING}" in finding.cure) == (library == "Java" and library in cause.cures)
@@ -101,9 +101,9 @@ def test_the_cures_remove_their_findings_and_lead_into_no_loss(
     assert report.verdict == "ok"
     for trial in trials:
         may_repeat = trial not in ("lost-answer", "aborted")
-        assert findings(report, trial).keys() <= ({Kind.DUPLICATES} if may_repeat else set())
+        assert findings(report, trial).keys() <= ({FindingKind.DUPLICATES} if may_repeat else set())
     if library in TRANSACTIONAL:
-        check_cure(findings(report, "no-commit")[Kind.DUPLICATES], causes.REPLAY, library)
+        check_cure(findings(report, "no-commit")[FindingKind.DUPLICATES], causes.REPLAY, library)
 
 
 @pytest.mark.parametrize("library", TRANSACTIONAL)
@@ -118,14 +118,14 @@ def test_a_transaction_removes_the_duplicates_and_leads_into_no_loss(
 @pytest.mark.parametrize(
     ("library", "bug", "trial", "kind", "cause"),
     [
-        (SPRING, "get", "refuse", Kind.LOST, causes.IGNORED_ERROR),
-        (SPRING, "get retry", "garbage", Kind.STUCK, causes.MALFORMED),
-        ("KafkaJS", "await", "refuse", Kind.STUCK, causes.HANGS),
+        (SPRING, "get", "refuse", FindingKind.LOST, causes.IGNORED_ERROR),
+        (SPRING, "get retry", "garbage", FindingKind.STUCK, causes.MALFORMED),
+        ("KafkaJS", "await", "refuse", FindingKind.STUCK, causes.HANGS),
     ],
     ids=["Spring skips", "Spring never skips", "KafkaJS runs on"],
 )
 def test_half_of_a_cure_is_told_the_rest(
-    library: str, bug: str, trial: str, kind: Kind, cause: Cause, tmp_path: Path
+    library: str, bug: str, trial: str, kind: FindingKind, cause: FindingCause, tmp_path: Path
 ) -> None:
     """The test of all cures of the library shows that the rest removes the finding."""
     report = run(library, f"acks earliest {bug}", [trial], tmp_path, *STUCK_AFTER)
@@ -136,7 +136,7 @@ def test_spring_begins_at_the_start_of_the_log_with_its_cure(tmp_path: Path) -> 
     """Only automatic commits have this bug, because the listener container commits its position
     before it reads."""
     report = run(SPRING, "acks auto", ["first-commit"], tmp_path)
-    check_cure(findings(report, "first-commit")[Kind.LOST], causes.LATEST, SPRING)
+    check_cure(findings(report, "first-commit")[FindingKind.LOST], causes.LATEST, SPRING)
     report = run(SPRING, "acks auto earliest", ["first-commit"], tmp_path)
     assert not findings(report, "first-commit")
 
@@ -144,15 +144,15 @@ def test_spring_begins_at_the_start_of_the_log_with_its_cure(tmp_path: Path) -> 
 def test_spring_gets_past_a_record_that_its_deserializer_refuses(tmp_path: Path) -> None:
     cures = f"{all_cures(SPRING)} json"
     report = run(SPRING, cures, ["garbage"], tmp_path, *STUCK_AFTER)
-    check_cure(findings(report, "garbage")[Kind.STUCK], causes.MALFORMED, SPRING)
+    check_cure(findings(report, "garbage")[FindingKind.STUCK], causes.MALFORMED, SPRING)
     assert not findings(run(SPRING, f"{cures} malformed", ["garbage"], tmp_path), "garbage")
 
 
 def test_the_cures_of_kafka_streams_work(tmp_path: Path) -> None:
     library, trials = "Kafka Streams", ["no-commit", "garbage"]
     report = run(library, "", trials, tmp_path)
-    check_cure(findings(report, "no-commit")[Kind.DUPLICATES], causes.REPLAY, library)
-    check_cure(findings(report, "garbage")[Kind.CRASH_LOOP], causes.MALFORMED, library)
+    check_cure(findings(report, "no-commit")[FindingKind.DUPLICATES], causes.REPLAY, library)
+    check_cure(findings(report, "garbage")[FindingKind.CRASH_LOOP], causes.MALFORMED, library)
     report = run(library, "transaction malformed", trials, tmp_path)
     assert [each.outcome for each in report.trials] == ["same", "same"]
 
@@ -175,7 +175,7 @@ def test_transactions_of_sarama_that_stop_for_good_are_compared_after_a_restart(
     options = ["--trial", "leader", "--expect", "exactly-once", *STUCK_AFTER]
     code, report = tried("Sarama", cures, tmp_path, *options)
     assert (code, report.verdict) == (0, "ok")
-    assert findings(report, "leader").keys() == {Kind.STUCK}
-    check_cure(findings(report, "leader")[Kind.STUCK], causes.HANGS, "Sarama")
+    assert findings(report, "leader").keys() == {FindingKind.STUCK}
+    check_cure(findings(report, "leader")[FindingKind.STUCK], causes.HANGS, "Sarama")
     code, report = tried("Sarama", f"{cures} errors", tmp_path, *options)
     assert (code, [each.outcome for each in report.trials]) == (0, ["same"])

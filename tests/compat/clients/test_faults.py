@@ -83,7 +83,7 @@ def test_a_client_does_what_the_page_says_while_requests_fail(
         waiting = {name for name, row in rows.items() if row.cell.startswith("waits")}
         running.wait(rows.keys() - waiting)
         assert not waiting & running.results.keys()
-        cluster.control.command(c.Heal())
+        cluster.control.run_command(c.Heal())
         running.wait(rows)
     for name, row in rows.items():
         error = re.search("`(.+?)`", row.cell)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.tools.trials.results import Kind
+from kcluster.tools.trials.results import FindingKind
 from tests.compat.clients import install
 from tests.compat.clients.services import tried
 
@@ -21,9 +21,9 @@ def test_a_right_service_only_repeats_results(library: str, tmp_path: Path) -> N
     code, report = tried(library, cures, tmp_path)
     assert (code, report.verdict) == (0, "ok")
     found = {trial.name: {each.kind for each in trial.findings} for trial in report.trials}
-    assert found["no-commit"] == {Kind.DUPLICATES}
-    assert found["lost-answer"] == (set() if is_idempotent else {Kind.DUPLICATES})
-    assert found.pop("zombie") <= {Kind.DUPLICATES, Kind.STALE}
+    assert found["no-commit"] == {FindingKind.DUPLICATES}
+    assert found["lost-answer"] == (set() if is_idempotent else {FindingKind.DUPLICATES})
+    assert found.pop("zombie") <= {FindingKind.DUPLICATES, FindingKind.STALE}
     # kafka-go has no way to leave out the records of aborted transactions.
-    assert found.pop("aborted") == ({Kind.ABORTED} if library == "kafka-go" else set())
-    assert set().union(*found.values()) == {Kind.DUPLICATES}
+    assert found.pop("aborted") == ({FindingKind.ABORTED} if library == "kafka-go" else set())
+    assert set().union(*found.values()) == {FindingKind.DUPLICATES}

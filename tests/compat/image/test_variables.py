@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from examples.docker.entrypoint import UP, Refused, translate
-from kcluster.config.start import read_start
+from kcluster.config.start import parse_settings
 from kcluster.supervisor_client.listeners import parse_listen
 
 DEFAULT = ["--listen=0.0.0.0:19092", "--listen=0.0.0.0:9092=localhost:9092"]
@@ -17,7 +17,9 @@ def variables(text: str) -> dict[str, str]:
 
 def settings(options: list[str]) -> dict[str, str]:
     """Return what the brokers get from the -X among these options."""
-    start = read_start(variables(" ".join(each for each in options if not each.startswith("-"))))
+    start = parse_settings(
+        variables(" ".join(each for each in options if not each.startswith("-")))
+    )
     assert start.refused == []
     return start.options
 
@@ -93,7 +95,7 @@ def test_a_misspelled_setting_is_ignored_with_the_right_name() -> None:
 )
 def test_a_wrong_value_reaches_up_which_refuses_it(given: str) -> None:
     assert translate(variables(given)) == ([*DEFAULT, "-X", given], {})
-    assert read_start(variables(given)).refused
+    assert parse_settings(variables(given)).refused
 
 
 def test_a_value_that_is_valid_only_beside_another_one_is_applied() -> None:

@@ -61,7 +61,7 @@ def test_random_files_have_the_same_names_and_values(
     for file, answer in zip(files, answers, strict=True):
         caplog.clear()
         try:
-            found = properties.parse(file.encode(), "file")
+            found = properties.parse_properties(file.encode(), "file")
         except UsageError:  # An escaped backslash has left half of the emoji.
             assert r"\ude00" in file
             continue

@@ -70,8 +70,8 @@ def imitate() -> None:
 
     platform.IS_LINUX = False
     platform.SYSCTL = str(Path(__file__).with_name("sysctl"))
-    command = interpreter.command
-    interpreter.command = lambda module, *words: command(
+    command = interpreter.python_command
+    interpreter.python_command = lambda module, *words: command(
         "tests.compat.portable.run", module, *words
     )
 

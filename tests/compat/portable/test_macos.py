@@ -68,7 +68,7 @@ def test_clusters_in_another_case_are_the_same(
 ) -> None:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
     workdir = Workdir.claim("dev")
-    workdir.settle()
+    workdir.commit_start()
     workdir.release()
     with pytest.raises(UsageError, match="belongs to cluster dev"):
         Workdir.claim("Dev")

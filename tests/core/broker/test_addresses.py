@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.core.broker.addresses import address_for
 from kcluster.core.metadata.image import BrokerImage
-from kcluster.core.turn import ON_THE_BUS, Listener, Origin
+from kcluster.core.turn import ON_THE_BUS, Listener, RequestOrigin
 
 BROKER = BrokerImage(2, 7, 1, "registered", 19093, "ipc://2", None)
 
@@ -15,17 +15,17 @@ BROKER = BrokerImage(2, 7, 1, "registered", 19093, "ipc://2", None)
     ("origin", "told"),
     [
         (ON_THE_BUS, ("registered", 19093)),
-        (Origin("127.0.0.1", "127.0.0.1"), ("127.0.0.1", 19093)),
-        (Origin("::1", "::1"), ("127.0.0.1", 19093)),
-        (Origin("::1", "::1", Listener(has_ipv4_loopback=False)), ("::1", 19093)),
-        (Origin("172.17.0.5", "172.17.0.1"), ("172.17.0.1", 19093)),
-        (Origin("fd00::5", "fd00::1"), ("fd00::1", 19093)),
-        (Origin("127.0.0.1", "127.0.0.1", Listener("myhost")), ("myhost", 19093)),
-        (Origin("10.0.0.5", "10.0.0.1", Listener("", 10_000)), ("10.0.0.1", 29093)),
-        (Origin("::1", "::1", Listener("outside", -10_001)), ("outside", 9092)),
+        (RequestOrigin("127.0.0.1", "127.0.0.1"), ("127.0.0.1", 19093)),
+        (RequestOrigin("::1", "::1"), ("127.0.0.1", 19093)),
+        (RequestOrigin("::1", "::1", Listener(has_ipv4_loopback=False)), ("::1", 19093)),
+        (RequestOrigin("172.17.0.5", "172.17.0.1"), ("172.17.0.1", 19093)),
+        (RequestOrigin("fd00::5", "fd00::1"), ("fd00::1", 19093)),
+        (RequestOrigin("127.0.0.1", "127.0.0.1", Listener("myhost")), ("myhost", 19093)),
+        (RequestOrigin("10.0.0.5", "10.0.0.1", Listener("", 10_000)), ("10.0.0.1", 29093)),
+        (RequestOrigin("::1", "::1", Listener("outside", -10_001)), ("outside", 9092)),
     ],
 )
 def test_a_response_has_the_address_that_works_for_the_client(
-    origin: Origin, told: tuple[str, int]
+    origin: RequestOrigin, told: tuple[str, int]
 ) -> None:
     assert address_for(origin, BROKER) == told

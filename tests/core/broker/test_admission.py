@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.basics.limits import LIMITS
 from kcluster.core.broker import admission
-from kcluster.core.turn import Request, StoodStill
+from kcluster.core.turn import ProcessStalled, Request
 from kcluster.wire.codec.frame import request_frame
 from kcluster.wire.messages.fetch import FetchRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic
@@ -115,7 +115,7 @@ def test_waiting_requests_have_a_limit_in_bytes(
     monkeypatch.setattr(admission, "LIMITS", limits)
     member = stage[1]
     if too_early:
-        member.run(StoodStill(10_000))
+        member.run(ProcessStalled(10_000))
     for connection in (1, 2, 3):
         data = batch(bytes(900))
         frame = bytearray(b"".join(request_frame(produce(data=data), 9, 7, "test"))[4:])

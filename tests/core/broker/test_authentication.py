@@ -13,7 +13,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.credentials import ScramMechanism
 from kcluster.core.sasl.keys import read_keys
-from kcluster.core.sasl.scram import credential_of, salted_password
+from kcluster.core.sasl.scram import derive_credential, salted_password
 from kcluster.core.traces import SignInFailed
 from kcluster.core.turn import Request
 from kcluster.errors import ErrorCode
@@ -31,7 +31,9 @@ USERS = [
     r.ScramCredentialChanged(
         user,
         mechanism,
-        credential_of(salted_password(user, b"salt", 4096, mechanism), b"salt", 4096, mechanism),
+        derive_credential(
+            salted_password(user, b"salt", 4096, mechanism), b"salt", 4096, mechanism
+        ),
     )
     for user in ("alice", "bob")
     for mechanism in ScramMechanism

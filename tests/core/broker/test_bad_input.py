@@ -82,7 +82,7 @@ def test_a_request_that_waits_does_not_keep_its_frame(stage: Stage) -> None:
     frame = Frame(b"".join(request_frame(request, 12, 7, "test"))[4:] + bytes(100_000))
     gone = weakref.ref(frame)
     stage[1].run(Request(1, memoryview(frame)))
-    assert len(stage[1].core.connections.of(1).calls) == 1
+    assert len(stage[1].core.connections.get_or_create(1).calls) == 1
     del frame
     assert gone() is None
     [waiter] = stage[1].core.replicas[next(iter(stage[1].core.replicas))].leader.fetches

@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.broker.bus_requests import RESPONSE_MS
-from kcluster.core.turn import StoodStill
+from kcluster.core.turn import ProcessStalled
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
@@ -120,7 +120,7 @@ def test_a_broker_that_stood_still_does_not_serve_what_arrived_meanwhile() -> No
     """TXN-2. By now, other brokers may have served repeated requests."""
     stage, told = Stage(2), []
     send(stage, DescribeClusterRequest(), told)
-    stage[2].run(StoodStill(10_000))
+    stage[2].run(ProcessStalled(10_000))
     stage.deliver()
     [heartbeat] = stage[2].heard(bus.Heartbeat)[-1:]
     reply = bus.HeartbeatReply(heartbeat.broker_epoch, heartbeat.nonce, is_fenced=False)

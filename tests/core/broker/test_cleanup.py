@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.wire.bus.cleanup import CleanedLog, CleanedUp, CleanUp, Kept
+from kcluster.wire.bus.cleanup import CleanedLog, CleanedUp, CleanUp, KeepReason
 from kcluster.wire.records.batches import Record, build_batch
 from tests.support.core.broker.compacting import asked, end, work, write
 from tests.support.core.broker.compacting import stage as compacting
@@ -33,7 +33,7 @@ def test_the_leader_deletes_and_then_its_followers_without_a_periodic_check() ->
     leads = clean(stage)
     assert leads is not None
     assert (leads.segments, leads.size_bytes, leads.log_start_offset) == (5, size, 10)
-    assert (leads.isr, leads.kept) == ([1, 2, 3], Kept.NO_RECORDS)
+    assert (leads.isr, leads.kept) == ([1, 2, 3], KeepReason.NO_RECORDS)
     for id in (2, 3):
         follows = clean(stage, id)
         assert follows is not None
@@ -44,18 +44,18 @@ def test_the_leader_deletes_and_then_its_followers_without_a_periodic_check() ->
 @pytest.mark.parametrize(
     ("configs", "why"),
     [
-        ({"retention_ms": str(2000 * DAY_MS)}, Kept.ACTIVE),
-        ({"retention_ms": str(2000 * DAY_MS), "segment_bytes": "200"}, Kept.YOUNG),
-        ({"retention_ms": "-1"}, Kept.NO_LIMIT),
-        ({"retention_ms": "-1", "retention_bytes": "100000"}, Kept.SMALL),
-        ({"cleanup_policy": "compact"}, Kept.NOT_FULL),
+        ({"retention_ms": str(2000 * DAY_MS)}, KeepReason.ACTIVE),
+        ({"retention_ms": str(2000 * DAY_MS), "segment_bytes": "200"}, KeepReason.YOUNG),
+        ({"retention_ms": "-1"}, KeepReason.NO_LIMIT),
+        ({"retention_ms": "-1", "retention_bytes": "100000"}, KeepReason.SMALL),
+        ({"cleanup_policy": "compact"}, KeepReason.NOT_FULL),
         (
             {
                 "cleanup_policy": "compact",
                 "segment_bytes": "200",
                 "min_compaction_lag_ms": str(2000 * DAY_MS),
             },
-            Kept.CLEAN,
+            KeepReason.CLEAN,
         ),
     ],
 )
@@ -73,7 +73,7 @@ def test_one_new_record_keeps_the_segment_that_it_is_in() -> None:
     stage[1].asks(produce(data=bytes(build_batch([record]))), 9)
     log = clean(stage)
     assert log is not None
-    assert (log.segments, log.kept, log.limit) == (0, Kept.ACTIVE, 1000)
+    assert (log.segments, log.kept, log.limit) == (0, KeepReason.ACTIVE, 1000)
     assert log.value < 100
 
 

@@ -24,7 +24,7 @@ def leader() -> Member:
 
 
 def described(leader: Member) -> ClientConnection:
-    return client_usage.described(leader.core.connections.by_number[1])
+    return client_usage.describe_connection(leader.core.connections.by_number[1])
 
 
 def test_settings_and_topics_are_noted_also_of_requests_that_fail(leader: Member) -> None:

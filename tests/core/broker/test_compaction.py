@@ -8,14 +8,14 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces
-from kcluster.core.log.compaction.cleaning import carry_out
+from kcluster.core.log.compaction.cleaning import run_compactor
 from kcluster.core.log.compaction.job import JOB_FILE
 from kcluster.core.metadata import records as r
 from kcluster.core.turn import Received, Request, Synced
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
-from kcluster.wire.records.batches import Record, batches, build_batch
+from kcluster.wire.records.batches import Record, build_batch, iter_batches
 from tests.support.core.broker.compacting import (
     BACKOFF_MS,
     SETTINGS,
@@ -40,7 +40,7 @@ def compact(made: Stage, id: int = 1) -> traces.LogCompacted:
 
 def offsets(part: Any) -> list[tuple[int, int, int]]:
     data = memoryview(bytes(part.records))
-    return [(h.base_offset, h.last_offset, h.record_count) for _, h in batches(data)]
+    return [(h.base_offset, h.last_offset, h.record_count) for _, h in iter_batches(data)]
 
 
 def test_a_dirty_log_is_compacted_and_read_from_its_first_record_on() -> None:
@@ -180,7 +180,7 @@ def test_a_compactor_that_fails_leaves_the_log_as_it_was_and_is_tried_again_late
     write(made, 20)
     before = made[1].records()
     job = asked(made)
-    for number, operation in enumerate(carry_out(made[1].disk)):
+    for number, operation in enumerate(run_compactor(made[1].disk)):
         if number == 3:
             break
         made[1].disk.perform(operation)
@@ -282,7 +282,7 @@ def test_a_follower_that_stands_inside_an_empty_batch_catches_up() -> None:
     compact(made)
     write(made, 4)
     compact(made)
-    first = next(h for _, h in batches(memoryview(made[1].log.read_bytes(0, 999, 30)[0])))
+    first = next(h for _, h in iter_batches(memoryview(made[1].log.read_bytes(0, 999, 30)[0])))
     assert first.record_count == 0
     assert first.base_offset < dark.log.log_end_offset <= first.last_offset
     made.members[3] = dark
@@ -313,7 +313,7 @@ def test_segments_deleted_during_a_compaction_are_no_damage(is_begun: bool) -> N
     write(made, 20)
     member = made[1]
     job = asked(made)
-    operations = carry_out(member.disk)
+    operations = run_compactor(member.disk)
     if is_begun:
         member.disk.perform(next(operations))
     member.asks(trim(9), 2)

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.core.broker import status
 from kcluster.core.broker.connection import NAME_CHARACTERS
-from kcluster.core.turn import Origin, Request
+from kcluster.core.turn import Request, RequestOrigin
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame
@@ -25,7 +25,7 @@ def broker() -> Member:
 def asks(broker: Member, connection: int, client_id: str | None, software: str = "") -> None:
     request = ApiVersionsRequest(client_software_name=software, client_software_version="2.1")
     frame = bytearray(b"".join(request_frame(request, 3 if software else 0, 7, client_id))[4:])
-    broker.run(Request(connection, memoryview(frame), Origin(client="127.0.0.1")))
+    broker.run(Request(connection, memoryview(frame), RequestOrigin(client="127.0.0.1")))
 
 
 def described(broker: Member) -> list[monitoring.ClientConnection]:

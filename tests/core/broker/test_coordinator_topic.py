@@ -6,7 +6,7 @@ from typing import Any
 
 from kcluster.basics.model import OFFSETS_TOPIC
 from kcluster.core.coordinators.placement import partition_of
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire.records.batches import Record
@@ -50,10 +50,12 @@ def test_all_replicas_know_the_producer_of_a_coordinators_transaction() -> None:
         leader.turn,
         [Record(b"value", b"\0\x63", timestamp=5)],
         lambda turn, error: told.append(error),
-        Producer(7, 3),
+        ProducerIdAndEpoch(7, 3),
     )
     leader.run()
     groups.settle()
     assert told == [ErrorCode.NONE]
-    known = [groups.stage[id].core.replicas[OFFSETS].log.producers.view() for id in (1, 2, 3)]
+    known = [
+        groups.stage[id].core.replicas[OFFSETS].log.producers.last_batches() for id in (1, 2, 3)
+    ]
     assert known == [{7: (3, [(0, 0, 0, 0, 5)])}] * 3

@@ -11,13 +11,13 @@ import pytest
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import READ_COMMITTED
 from kcluster.core.broker import fetch_sessions
-from kcluster.core.broker.apis.fetch import Reading
+from kcluster.core.broker.apis.fetch import FetchAttempt
 from kcluster.core.broker.fast_path import repeated_fetch
 from kcluster.core.broker.fetch_sessions import EVICTION_MS, INT32_MAX, PARTITION_BYTES
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.quotas import CONSUMER_BYTE_RATE, entity_of
 from kcluster.core.traces import ReadingBegun
-from kcluster.core.turn import Origin
+from kcluster.core.turn import RequestOrigin
 from kcluster.errors import ErrorCode
 from kcluster.wire.acl import Acl, Operation, Pattern, Permission, Resource
 from kcluster.wire.apis import FETCH
@@ -56,7 +56,9 @@ class Reader:
             forgotten_topics_data=[ForgottenTopic("orders", TOPIC_ID, [i]) for i in forget],
         )
         request = msgspec.structs.replace(request, **fields)
-        self.broker.asks(request, self.version, self.connection, origin=Origin(user=self.user))
+        self.broker.asks(
+            request, self.version, self.connection, origin=RequestOrigin(user=self.user)
+        )
 
     def receive(self) -> dict[int, Any]:
         """For each partition of the response its error, or else the values of its records."""
@@ -119,8 +121,10 @@ def test_an_incremental_response_has_only_the_partitions_with_news(version: int)
 def test_a_fetch_reads_only_the_partitions_that_have_changed(monkeypatch: Any) -> None:
     broker = single(40)[1]
     reader = Reader(broker).idle(dict.fromkeys(range(40), 0))
-    read, was = [], Reading._read
-    monkeypatch.setattr(Reading, "_read", lambda *a: (read.append(a[2].partition), was(*a)))
+    read, was = [], FetchAttempt._read_replica
+    monkeypatch.setattr(
+        FetchAttempt, "_read_replica", lambda *a: (read.append(a[2].partition), was(*a))
+    )
     reader.send({}, max_wait_ms=500)
     assert not broker.answers()
     write(broker, 7, b"a")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.basics.model import COORDINATOR, OFFSETS_TOPIC, TopicId
-from kcluster.core.coordinators.shard import LOAD_WAIT_MS, Phase
+from kcluster.core.coordinators.shard import LOAD_WAIT_MS, ShardPhase
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import GroupsLoaded, Warned
 from kcluster.errors import ErrorCode
@@ -55,7 +55,7 @@ def loading() -> Groups:
     groups.ask(commit(), 9)
     groups.state(2, 1, to=[2])
     groups.stage.wait(1, deliver=False)
-    assert groups.shard(2).phase is Phase.LOADING
+    assert groups.shard(2).phase is ShardPhase.LOADING
     return groups
 
 
@@ -149,7 +149,7 @@ def test_a_leader_of_a_new_epoch_reads_its_own_groups_again() -> None:
     before = groups.shard()
     groups.lead(1)
     assert groups.shard() is not before
-    assert (before.phase, groups.offset()) == (Phase.CLOSED, 5)
+    assert (before.phase, groups.offset()) == (ShardPhase.CLOSED, 5)
 
 
 def test_a_change_of_the_isr_leaves_the_groups_as_they_are() -> None:
@@ -252,7 +252,7 @@ def test_a_record_that_cannot_be_decoded_stops_neither_broker_nor_log() -> None:
     poison(groups, build_batch([Record(b"\x00\x03\x00", key)]))
     groups.lead(2)
     two = groups.stage[2]
-    assert groups.shard(2).phase is Phase.FAILED
+    assert groups.shard(2).phase is ShardPhase.FAILED
     assert not two.core.replicas[OFFSETS].offline
     assert any("cannot be loaded" in trace.text for trace in two.traced(Warned))
     for request, version in everything():
@@ -286,7 +286,7 @@ def test_a_batch_that_cannot_be_decoded_stops_neither_broker_nor_log() -> None:
     batch[17:21] = crc_of(batch, 0, len(batch)).to_bytes(4, "big")
     poison(groups, batch)
     groups.lead(2)
-    assert groups.shard(2).phase is Phase.FAILED
+    assert groups.shard(2).phase is ShardPhase.FAILED
     assert not groups.stage[2].core.replicas[OFFSETS].offline
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.core.coordinators.groups.sessions import GRACE_MS, NOT_SERVING_MS
-from kcluster.core.turn import StoodStill
+from kcluster.core.turn import ProcessStalled
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
@@ -25,7 +25,7 @@ def freeze(groups: Groups, *, hears: bool = True) -> None:
     groups.stage.now_ms += FREEZE_MS
     for broker in groups.stage.members.values():
         broker.heard(bus.Heartbeat)
-        broker.run(StoodStill(FREEZE_MS))
+        broker.run(ProcessStalled(FREEZE_MS))
     if hears:
         may_serve(groups)
 

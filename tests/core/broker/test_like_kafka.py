@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import COORDINATOR, OFFSETS_TOPIC, TRANSACTIONS_TOPIC
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.features import SHARE_VERSION
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE
@@ -55,13 +55,13 @@ def create(stage: Stage, error: ErrorCode = ErrorCode.NONE) -> str:
     return topic.name
 
 
-def started(brokers: int, like: dict[str, str]) -> tuple[Transactions, Producer]:
+def started(brokers: int, like: dict[str, str]) -> tuple[Transactions, ProducerIdAndEpoch]:
     """A producer without a transaction, whose coordinator is broker 1."""
     transactions = Transactions(brokers, **like)
     transactions.ask(initialize(), 5)  # The broker gets its first block of producer ids.
     given = transactions.ask(initialize(), 5)
     assert not given.error_code
-    return transactions, Producer(given.producer_id, given.producer_epoch)
+    return transactions, ProducerIdAndEpoch(given.producer_id, given.producer_epoch)
 
 
 def test_a_topic_that_metadata_creates_is_unknown_in_the_first_response(like: Any) -> None:
@@ -157,7 +157,7 @@ def test_a_producer_of_version_2_is_not_fenced_while_its_transaction_ends(like: 
     broker = transactions.stage[1]
     transactions.ask(add(producer, 0, 1), 5)
     broker.asks(end(producer), 5, 100)
-    broker.asks(end(Producer(producer.id, producer.epoch + 1), commits=False), 5, 101)
+    broker.asks(end(ProducerIdAndEpoch(producer.id, producer.epoch + 1), commits=False), 5, 101)
     while not broker.replies:
         transactions.stage.deliver_one(0)
     transactions.stage.wait(0, deliver=False)

@@ -6,7 +6,7 @@ from typing import Any
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.metadata import records as r
-from kcluster.core.turn import StoodStill
+from kcluster.core.turn import ProcessStalled
 from kcluster.errors import ErrorCode
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.bus import monitoring
@@ -61,7 +61,7 @@ def test_a_broker_that_stood_still_asks_before_it_serves() -> None:
     stage.create([1])
     member = stage[1]
     member.heard(bus.Heartbeat)
-    member.run(StoodStill(5000))
+    member.run(ProcessStalled(5000))
     [heartbeat] = member.heard(bus.Heartbeat)
     member.asks(produce(b"a"), 9)
     epoch = member.core.epoch
@@ -86,7 +86,7 @@ def test_a_broker_that_stood_still_while_it_registered_again_asks_too() -> None:
     member = stage[1]
     epoch = member.core.epoch
     member.hears(COORDINATOR, bus.HeartbeatReply(epoch, 1, True, unknown_epoch=True))
-    member.run(StoodStill(5000))
+    member.run(ProcessStalled(5000))
     member.asks(produce(b"a"), 9)
     assert member.answers() == []
     member.heard(bus.Heartbeat)
@@ -195,7 +195,7 @@ def test_a_delayed_answer_waits_for_new_metadata_or_its_time_limit() -> None:
     stage.create([2, 1])
     stage.kill(2)
     core = stage[1].core
-    assert core.peers.has_dead()
+    assert core.peers.has_dead_brokers()
     assert core.peers.is_dead(2)
     told: list[str] = []
     is_over = lambda: core.image.partition(TP).leader == 1  # noqa: E731

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.model import TRANSACTIONS_TOPIC
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kcluster.errors import ErrorCode
@@ -79,7 +79,7 @@ def test_markers_need_as_many_replicas_as_records(release, markers):
     )
     transactions.ask(initialize(), 4)  # The broker gets its first block of producer ids.
     given = transactions.ask(initialize(), 4)
-    producer = Producer(given.producer_id, given.producer_epoch)
+    producer = ProducerIdAndEpoch(given.producer_id, given.producer_epoch)
     assert errors(transactions.ask(add(producer, 0), 3)) == [0]
     assert transactions.ask(end(producer), 3).error_code == 0
     assert stage[1].log.log_end_offset == markers

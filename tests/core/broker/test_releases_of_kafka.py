@@ -10,7 +10,7 @@ import pytest
 from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Settings
 from kcluster.config.groups import GROUP_SETTINGS
 from kcluster.config.like_kafka import KAFKA_DEFAULTS, definitions_of
-from kcluster.config.releases import RELEASES, release_of
+from kcluster.config.releases import RELEASES, parse_release
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kcluster.errors import ErrorCode
@@ -46,12 +46,12 @@ def described(stage, kind, name):
 
 @pytest.mark.parametrize("text", ["3.9", "3.9.1", "v3.9.0", " V3.9\r\n", "3.9.x"])
 def test_a_version_names_its_release(text):
-    assert release_of(text) == (3, 9)
+    assert parse_release(text) == (3, 9)
 
 
 @pytest.mark.parametrize("text", ["", "3", "3.5", "3.90", "3.9.", "3,9", "7.6.0", "latest"])
 def test_other_versions_name_none(text):
-    assert release_of(text) is None
+    assert parse_release(text) is None
 
 
 def test_the_newest_release_offers_all_that_kcluster_has():

@@ -6,9 +6,9 @@ from typing import Any
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core import traces
-from kcluster.core.broker.upkeep import MarksDue, RetentionDue
+from kcluster.core.broker.upkeep import RetentionDue, WatermarkCheckpointDue
 from kcluster.core.metadata import records as r
-from kcluster.core.replication.follower_state import Phase
+from kcluster.core.replication.follower_state import FollowerPhase
 from kcluster.core.turn import Received, Request, Sync, Synced
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
@@ -275,7 +275,7 @@ def test_a_follower_that_knows_a_newer_epoch_than_its_leader_waits() -> None:
     assert not stage.waiting(bus.Refuse)
     stage.tell(2)
     stage.deliver(lambda source, target, m: 1 in (source, target))
-    assert stage[3].replica.follower.phase is Phase.STREAMING
+    assert stage[3].replica.follower.phase is FollowerPhase.STREAMING
 
 
 def test_an_old_leader_cannot_commit() -> None:
@@ -349,7 +349,7 @@ def test_a_log_that_begins_afresh_has_its_high_watermark_there() -> None:
     stage = Stage(2)
     stage.create([1, 2], isr=[1])
     follower = stage[2]
-    follower.replica.truncate_towards(follower.turn, -1, 7)
+    follower.replica.truncate_to_leader(follower.turn, -1, 7)
     log = follower.log
     assert (log.log_start_offset, log.high_watermark, log.log_end_offset) == (7, 7, 7)
 
@@ -495,7 +495,7 @@ def test_after_a_power_cut_only_what_was_synced_counts_as_committed() -> None:
     stage.wait(1000)
     follower = stage[2]
     assert follower.log.high_watermark == 2
-    follower.run(MarksDue())
+    follower.run(WatermarkCheckpointDue())
     stage.restart(2, "lossy")
     assert (stage[2].log.high_watermark, stage[2].log.log_end_offset) == (0, 2)
     stage.wait(1000)

@@ -179,7 +179,7 @@ def test_a_kill_during_a_deletion_does_not_look_like_damage(by: str) -> None:
             assert not again.core.replica_set.notices, survived
             assert again.log.log_end_offset == 10
             assert again.log.log_start_offset in (0, 10)
-            assert again.log.chain.locate(again.log.log_start_offset) == 0
+            assert again.log.chain.index_of(again.log.log_start_offset) == 0
             continue
         assert survived > 10
         assert member.traced(traces.SegmentDeleted)

@@ -9,7 +9,7 @@ import pytest
 from kcluster.core.broker.bus_requests import RESPONSE_MS
 from kcluster.core.broker.transactional_requests import BUSY_MS
 from kcluster.core.coordinators.transactions.markers import RETRY_MS
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.event_rate_limit import PERIOD_MS, SHOWN
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import (
@@ -71,7 +71,7 @@ def test_each_new_producer_fences_the_one_before(version: int) -> None:
     new = transactions.ask(initialize(), version)
     assert (new.producer_id, new.producer_epoch) == (old.producer_id, old.producer_epoch + 1)
     if version >= 3:
-        zombie = Producer(old.producer_id, old.producer_epoch)
+        zombie = ProducerIdAndEpoch(old.producer_id, old.producer_epoch)
         refused = transactions.ask(initialize(zombie), version)
         assert refused.error_code == (FENCED if version >= 4 else OLD_FENCED)
         assert refused.producer_id == -1
@@ -98,7 +98,7 @@ def test_a_fenced_producer_ends_no_transaction(version: int) -> None:
 def test_one_unknown_partition_means_that_none_is_added() -> None:
     transactions = Transactions()
     given = transactions.ask(initialize(), 5)
-    producer = Producer(given.producer_id, given.producer_epoch)
+    producer = ProducerIdAndEpoch(given.producer_id, given.producer_epoch)
     unknown, untouched = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.OPERATION_NOT_ATTEMPTED
     assert errors(transactions.ask(add(producer, 0, 9), 3)) == [untouched, unknown]
     internal = transactions.ask(add(producer, 0, topic="__consumer_offsets"), 3)
@@ -108,7 +108,7 @@ def test_one_unknown_partition_means_that_none_is_added() -> None:
 
 def test_an_empty_transactional_id_is_refused() -> None:
     transactions = Transactions()
-    producer = Producer(7, 0)
+    producer = ProducerIdAndEpoch(7, 0)
     requests = initialize(), add(producer, 0), end(producer)
     requests[0].transactional_id = requests[2].transactional_id = ""
     requests[1].v3_and_below_transactional_id = ""
@@ -200,7 +200,7 @@ def test_many_overdue_transactions_are_aborted_in_portions(monkeypatch: pytest.M
         asked = initialize()
         asked.transactional_id = id
         given = transactions.ask(asked, 5)
-        begun = add(Producer(given.producer_id, given.producer_epoch), 0)
+        begun = add(ProducerIdAndEpoch(given.producer_id, given.producer_epoch), 0)
         begun.v3_and_below_transactional_id = id
         assert errors(transactions.ask(begun, 3)) == [0]
     transactions.stage.wait(interval_ms + 100)
@@ -322,7 +322,7 @@ def test_an_empty_transaction_is_complete_at_once() -> None:
     transactions = Transactions()
     stage = transactions.stage
     given = transactions.ask(initialize(), 5)
-    producer = Producer(given.producer_id, given.producer_epoch)
+    producer = ProducerIdAndEpoch(given.producer_id, given.producer_epoch)
     assert errors(transactions.ask(add(producer), 3)) == []
     stage[1].asks(end(producer), 4, 50, 50)
     assert stage[1].answer().error_code == 0

@@ -6,11 +6,11 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR, OFFSETS_TOPIC
 from kcluster.core.broker.apis.txn_offset_commit import ADDING_VERSION
-from kcluster.core.coordinators.shard import LOAD_WAIT_MS, Phase
+from kcluster.core.coordinators.shard import LOAD_WAIT_MS, ShardPhase
 from kcluster.core.coordinators.transactions.markers import RETRY_MS
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.metadata import records as r
-from kcluster.core.turn import StoodStill
+from kcluster.core.turn import ProcessStalled
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.request_fault import RequestFault
@@ -52,11 +52,11 @@ class Processing(Transactions):
         self.groups = leader
         self.settle()
 
-    def producer(self) -> Producer:
+    def producer(self) -> ProducerIdAndEpoch:
         given = self.ask(initialize(), 5)
-        return Producer(given.producer_id, given.producer_epoch)
+        return ProducerIdAndEpoch(given.producer_id, given.producer_epoch)
 
-    def commits(self, producer: Producer, offset: int, version: int = 4) -> int:
+    def commits(self, producer: ProducerIdAndEpoch, offset: int, version: int = 4) -> int:
         """Commit an offset in the transaction of a producer. Returns the error."""
         if version < ADDING_VERSION:
             assert self.ask(adding(producer), version).error_code == 0
@@ -73,14 +73,14 @@ class Processing(Transactions):
         return ErrorCode(part.error_code) or int(part.committed_offset)
 
 
-def adding(producer: Producer) -> AddOffsetsToTxnRequest:
+def adding(producer: ProducerIdAndEpoch) -> AddOffsetsToTxnRequest:
     return AddOffsetsToTxnRequest(
         transactional_id=ID, producer_id=producer.id, producer_epoch=producer.epoch, group_id="g"
     )
 
 
 def committing(
-    producer: Producer, offset: int, topic: str = "orders", metadata: str = "note"
+    producer: ProducerIdAndEpoch, offset: int, topic: str = "orders", metadata: str = "note"
 ) -> TxnOffsetCommitRequest:
     part = TxnOffsetCommitRequestPartition(
         partition_index=0, committed_offset=offset, committed_metadata=metadata
@@ -220,7 +220,7 @@ def test_groups_that_cannot_be_loaded_hold_up_no_transaction() -> None:
     stage[1].run()
     processing.lead(1)
     [shard] = stage[1].core.groups.shards.values()
-    assert shard.phase is Phase.FAILED
+    assert shard.phase is ShardPhase.FAILED
     assert processing.ask(end(producer), 4).error_code == 0
     assert processing.state() == "COMPLETE_COMMIT"
 
@@ -309,7 +309,7 @@ def test_a_group_coordinator_that_stood_still_commits_nothing() -> None:
     producer = processing.producer()
     assert processing.ask(adding(producer), 4).error_code == 0
     stage[2].asks(committing(producer, 5), 4, 50, 50)
-    stage[2].run(StoodStill(60_000))
+    stage[2].run(ProcessStalled(60_000))
     stage.deliver()
     assert (stage[2].answers(), stage[2].closed) == ([], [50])
     assert stage[2].core.replicas[OFFSETS].log.log_end_offset == 0
@@ -335,7 +335,7 @@ def test_the_first_group_in_a_transaction_creates_the_offsets_topic() -> None:
     transactions = Transactions()
     stage = transactions.stage
     given = transactions.ask(initialize(), 5)
-    stage[1].asks(adding(Producer(given.producer_id, given.producer_epoch)), 4, 50, 50)
+    stage[1].asks(adding(ProducerIdAndEpoch(given.producer_id, given.producer_epoch)), 4, 50, 50)
     assert stage[1].answers() == []
     forward = stage[1].heard(bus.Forward)[-1]
     response = CreateTopicsResponse(topics=[CreatableTopicResult(name=OFFSETS_TOPIC)])

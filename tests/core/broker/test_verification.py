@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from kcluster.basics.limits import Limits
 from kcluster.core.broker import transactional_produce
 from kcluster.core.broker.bus_requests import RESPONSE_MS
-from kcluster.core.coordinators.transactions.transaction import Producer, State
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch, State
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
@@ -42,7 +42,9 @@ V2 = 12
 """A version whose clients leave that to the broker."""
 
 
-def write(producer: Producer, sequence: int = 0, *, id: str = ID, index: int = 0) -> ProduceRequest:
+def write(
+    producer: ProducerIdAndEpoch, sequence: int = 0, *, id: str = ID, index: int = 0
+) -> ProduceRequest:
     data = batch(
         b"v", producer_id=producer.id, producer_epoch=producer.epoch, base_sequence=sequence,
         attributes=TRANSACTIONAL,
@@ -53,10 +55,10 @@ def write(producer: Producer, sequence: int = 0, *, id: str = ID, index: int = 0
     return request
 
 
-def begin(transactions: Transactions, *indexes: int) -> Producer:
+def begin(transactions: Transactions, *indexes: int) -> ProducerIdAndEpoch:
     """A new producer, with a transaction in these partitions if there are any."""
     given = transactions.ask(initialize(), 5, to=2)
-    producer = Producer(given.producer_id, given.producer_epoch)
+    producer = ProducerIdAndEpoch(given.producer_id, given.producer_epoch)
     if indexes:
         assert not any(errors(transactions.ask(add(producer, *indexes), 3, to=2)))
     return producer
@@ -138,7 +140,7 @@ def test_one_question_is_about_all_partitions_that_wait() -> None:
     stage = transactions.stage
     stage.dictate(r.PartitionChanged(TOPIC_ID, 2, [1], [1], 1, 0, 0))
     given = transactions.ask(initialize(), 5)
-    producer = Producer(given.producer_id, given.producer_epoch)
+    producer = ProducerIdAndEpoch(given.producer_id, given.producer_epoch)
     assert not any(errors(transactions.ask(add(producer, 0, 1, 2), 3)))
     for index in range(3):
         stage[1].asks(write(producer, index=index), V1, correlation=index)
@@ -215,7 +217,7 @@ def test_a_request_has_one_producer() -> None:
     transactions = pair()
     producer = begin(transactions, 0)
     request = write(producer)
-    request.topic_data += write(Producer(5, 0), index=1).topic_data
+    request.topic_data += write(ProducerIdAndEpoch(5, 0), index=1).topic_data
     transactions.stage[1].asks(request, V1)
     assert outcomes(transactions) == [(ErrorCode.INVALID_PRODUCER_ID_MAPPING, -1)]
 
@@ -253,7 +255,7 @@ def test_produce_adds_the_partition_and_each_transaction_has_an_epoch() -> None:
         [ended] = stage[2].answers()
         assert (ended.error_code, ended.producer_id) == (0, producer.id)
         assert ended.producer_epoch == producer.epoch + 1
-        producer = Producer(ended.producer_id, ended.producer_epoch)
+        producer = ProducerIdAndEpoch(ended.producer_id, ended.producer_epoch)
         stage.wait(RESPONSE_MS + 200, deliver=transaction > 0)
 
 
@@ -369,7 +371,7 @@ class Chaos:
         for id in (2, 3):
             for response in self.stage[id].answers():
                 if isinstance(response, InitProducerIdResponse | EndTxnResponse):
-                    given = Producer(response.producer_id, response.producer_epoch)
+                    given = ProducerIdAndEpoch(response.producer_id, response.producer_epoch)
                     self.producer = max(self.producer, given)
 
 

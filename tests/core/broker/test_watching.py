@@ -66,12 +66,12 @@ def test_traffic_is_counted_by_topic_and_kept_in_the_total_after_its_deletion() 
     stage.wait(260)
     counters = told(broker)[-1].counters
     assert counters is not None
-    assert counters.topics == {"orders": monitoring.Traffic(size, size, 2)}
+    assert counters.topics == {"orders": monitoring.TrafficCounters(size, size, 2)}
     stage.dictate(r.TopicDeleted(TOPIC_ID))
     stage.wait(260)
     after = told(broker)[-1]
     assert after.gone == [TP]
-    assert after.counters == monitoring.Counters(monitoring.Traffic(size, size, 2))
+    assert after.counters == monitoring.BrokerCounters(monitoring.TrafficCounters(size, size, 2))
 
 
 def test_clients_on_zeromq_are_counted_while_they_send_requests() -> None:

@@ -226,22 +226,22 @@ def test_a_dry_run_and_what_is_out_of_range_change_nothing(p: Playbook) -> None:
 def test_the_protocol_of_transactions_can_be_chosen(p: Playbook) -> None:
     """Also in a cluster of an earlier release, whose metadata does not mention it."""
     name = "transaction.version"
-    assert features.levels(p.image.features, None)[name] == 2
+    assert features.feature_levels(p.image.features, None)[name] == 2
     assert update(p, name, 1).error_code == ErrorCode.INVALID_UPDATE_VERSION
     assert update(p, name, 0, upgrade_type=3).error_code == ErrorCode.INVALID_UPDATE_VERSION
     for level, kind in ((1, 2), (2, 1)):
         assert update(p, name, level, upgrade_type=kind).error_code == 0
-        assert features.levels(p.image.features, None)[name] == level
+        assert features.feature_levels(p.image.features, None)[name] == level
 
 
 def test_share_groups_can_be_turned_off_and_on(p: Playbook) -> None:
     name = features.SHARE_VERSION
-    assert features.levels(p.image.features, None)[name] == 2
+    assert features.feature_levels(p.image.features, None)[name] == 2
     assert update(p, name, 0).error_code == ErrorCode.INVALID_UPDATE_VERSION
     assert update(p, name, 3).error_code == ErrorCode.INVALID_UPDATE_VERSION
     for level, kind in ((0, 2), (1, 1), (2, 1)):
         assert update(p, name, level, upgrade_type=kind).error_code == 0
-        assert features.levels(p.image.features, None)[name] == level
+        assert features.feature_levels(p.image.features, None)[name] == level
 
 
 # --- UnregisterBroker -------------------------------------------------------------------------

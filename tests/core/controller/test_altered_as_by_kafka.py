@@ -60,7 +60,7 @@ def test_a_change_gets_the_same_response_as_from_kafka(p: Playbook, answer: dict
     resource, name = RESOURCES[answer["resource"]]
     key, value = answer["name"], answer["value"]
     response = change(p, (key, SET, value), resource=resource, name=name)
-    kept = p.image.overrides(resource, name).get(key)
+    kept = p.image.config_overrides(resource, name).get(key)
     change(p, (key, 1, None), resource=resource, name=name)
     if (key, value) in OTHERWISE:
         part = OTHERWISE[key, value]

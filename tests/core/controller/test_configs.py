@@ -25,14 +25,14 @@ def p() -> Playbook:
 
 def test_topic_config_is_set_and_deleted(p: Playbook) -> None:
     assert change(p, ("retention.ms", SET, "77")).error_code == 0
-    assert p.image.overrides(TOPIC_RESOURCE, "t") == {"retention.ms": "77"}
+    assert p.image.config_overrides(TOPIC_RESOURCE, "t") == {"retention.ms": "77"}
     assert change(p, ("retention.ms", DELETE, None)).error_code == 0
-    assert p.image.overrides(TOPIC_RESOURCE, "t") == {}
+    assert p.image.config_overrides(TOPIC_RESOURCE, "t") == {}
 
 
 def test_validate_only_changes_nothing(p: Playbook) -> None:
     assert change(p, ("retention.ms", SET, "77"), validate_only=True).error_code == 0
-    assert p.image.overrides(TOPIC_RESOURCE, "t") == {}
+    assert p.image.config_overrides(TOPIC_RESOURCE, "t") == {}
 
 
 def test_list_grows_and_shrinks_within_what_is_allowed(p: Playbook) -> None:
@@ -45,12 +45,12 @@ def test_with_an_empty_cleanup_policy_nothing_is_deleted_or_compacted(
     p: Playbook,
 ) -> None:
     assert change(p, ("cleanup.policy", SUBTRACT, "delete")).error_code == 0
-    overrides = p.image.overrides(TOPIC_RESOURCE, "t")
+    overrides = p.image.config_overrides(TOPIC_RESOURCE, "t")
     assert overrides == {"cleanup.policy": ""}
     config = Settings().log_config(overrides)
     assert not config.is_compacted and not config.applies_retention
     assert change(p, ("cleanup.policy", APPEND, "compact")).error_code == 0
-    assert p.image.overrides(TOPIC_RESOURCE, "t") == {"cleanup.policy": "compact"}
+    assert p.image.config_overrides(TOPIC_RESOURCE, "t") == {"cleanup.policy": "compact"}
 
 
 def test_appending_to_a_setting_that_is_no_list_is_refused(p: Playbook) -> None:
@@ -71,7 +71,7 @@ def test_bad_change_is_refused_with_a_reason(
 ) -> None:
     response = change(p, ("segment.ms", SET, "9"), (key, operation, value))
     assert response.error_code == code and response.error_message
-    assert p.image.overrides(TOPIC_RESOURCE, "t") == {}, "a resource changes whole or not"
+    assert p.image.config_overrides(TOPIC_RESOURCE, "t") == {}, "a resource changes whole or not"
 
 
 @pytest.mark.parametrize(
@@ -140,7 +140,7 @@ def test_alter_configs_replaces_all_that_was_there(p: Playbook) -> None:
     entry = ac.AlterConfigsResource(resource_type=2, resource_name="t", configs=configs)
     (response,) = forward(p, ac.AlterConfigsRequest(resources=[entry]), 2).responses
     assert response.error_code == 0
-    assert p.image.overrides(TOPIC_RESOURCE, "t") == {"segment.ms": "6"}
+    assert p.image.config_overrides(TOPIC_RESOURCE, "t") == {"segment.ms": "6"}
 
 
 def test_resource_named_twice_is_refused(p: Playbook) -> None:
@@ -152,7 +152,7 @@ def test_resource_named_twice_is_refused(p: Playbook) -> None:
 
 def test_a_policy_is_a_list_and_compaction_a_part_of_it(p: Playbook) -> None:
     assert change(p, ("cleanup.policy", APPEND, "compact")).error_code == 0
-    overrides = p.image.overrides(TOPIC_RESOURCE, "t")
+    overrides = p.image.config_overrides(TOPIC_RESOURCE, "t")
     assert overrides == {"cleanup.policy": "delete,compact"}
     config = Settings().log_config(overrides)
     assert config.is_compacted and config.applies_retention
@@ -187,12 +187,12 @@ def test_settings_stored_by_older_versions_keep_their_meaning(p: Playbook) -> No
     ):
         image.replay(r.ConfigChanged(resource, name, key, value))
     settings = Settings()
-    settings.dynamic = image.overrides(BROKER_RESOURCE, "")
+    settings.dynamic = image.config_overrides(BROKER_RESOURCE, "")
     assert settings.int("num.partitions") == 6
-    config = settings.log_config(image.overrides(TOPIC_RESOURCE, "t"))
+    config = settings.log_config(image.config_overrides(TOPIC_RESOURCE, "t"))
     assert (config.retention_ms, config.allows_unclean_election) == (1000, True)
     assert config.is_compacted and config.applies_retention
     assert change(p, ("segment.ms", SET, "5")).error_code == 0, "the topic can still be changed"
     removal = ("num.partitions", DELETE, None)
     assert change(p, removal, resource=BROKER_RESOURCE, name="").error_code == 0
-    assert image.overrides(BROKER_RESOURCE, "") == {}
+    assert image.config_overrides(BROKER_RESOURCE, "") == {}

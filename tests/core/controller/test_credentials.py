@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.core.metadata.credentials import ScramMechanism
 from kcluster.core.metadata.snapshot import decode_snapshot, encode_snapshot
-from kcluster.core.sasl.scram import credential_of
+from kcluster.core.sasl.scram import derive_credential
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import alter_user_scram_credentials as m
 from tests.support.core.controller.playbook import Playbook
@@ -44,8 +44,8 @@ def alter(p: Playbook, *changes: Any) -> dict[str, int]:
 def test_credentials_are_given_kept_in_snapshots_and_taken(p: Playbook) -> None:
     assert alter(p, given("alice"), given("bob", mechanism=2)) == {"alice": 0, "bob": 0}
     expected = {
-        "alice": {SHA_256: credential_of(b"salted", b"salt", 4096, SHA_256)},
-        "bob": {SHA_512: credential_of(b"salted", b"salt", 4096, SHA_512)},
+        "alice": {SHA_256: derive_credential(b"salted", b"salt", 4096, SHA_256)},
+        "bob": {SHA_512: derive_credential(b"salted", b"salt", 4096, SHA_512)},
     }
     assert p.image.credentials == expected
     assert decode_snapshot(encode_snapshot(p.image)).credentials == expected

@@ -287,7 +287,7 @@ def test_living_replica_is_asked_for_its_log_before_the_last_resort(p: Playbook)
     lost data."""
     t = p.partition().topic_id
     p.alter(1, [1, 2])
-    p.core.partitions.forget_reports(3)  # what it said when it registered is old
+    p.core.partitions.forget_log_ends(3)  # what it said when it registered is old
     p.die(2)
     p.die(1)
     p.join(1, 2, restart="lossy")

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kcluster.core.controller.placement import Load, place
+from kcluster.core.controller.placement import BrokerLoad, place_replicas
 from kcluster.core.metadata.image import ClusterImage
 from tests.support.core.controller.rack_images import image_of
 
@@ -22,10 +22,12 @@ def cluster(brokers: int, racks: int = 1) -> ClusterImage:
     return image_of({id: str(id % racks) for id in range(1, brokers + 1)})
 
 
-def uneven_load(image: ClusterImage, random: Random) -> Load:
+def uneven_load(image: ClusterImage, random: Random) -> BrokerLoad:
     """Any load, as deletions and reassignments leave it."""
     ids = list(image.brokers)
-    return Load(random.sample(ids, random.randint(1, len(ids))) for _ in range(random.randrange(9)))
+    return BrokerLoad(
+        random.sample(ids, random.randint(1, len(ids))) for _ in range(random.randrange(9))
+    )
 
 
 def difference(image: ClusterImage, counts: Counter[int]) -> int:
@@ -39,13 +41,13 @@ def rack_sizes(image: ClusterImage, replicas: Iterable[int]) -> list[int]:
 
 @pytest.mark.parametrize("seed", range(4))
 def test_eight_partitions_with_two_replicas_give_each_of_four_brokers_four(seed: int) -> None:
-    placed = place(cluster(4), Random(seed), 8, 2)
-    assert Load(placed).replicas == {1: 4, 2: 4, 3: 4, 4: 4}
+    placed = place_replicas(cluster(4), Random(seed), 8, 2)
+    assert BrokerLoad(placed).replicas == {1: 4, 2: 4, 3: 4, 4: 4}
 
 
 def test_a_broker_without_leaders_does_not_get_all_of_the_next_topic() -> None:
-    load = Load([[1, 2, 3], [2, 3, 1]] * 3)
-    leaders = [replicas[0] for replicas in place(cluster(3), Random(1), 3, 3, load=load)]
+    load = BrokerLoad([[1, 2, 3], [2, 3, 1]] * 3)
+    leaders = [replicas[0] for replicas in place_replicas(cluster(3), Random(1), 3, 3, load=load)]
     assert leaders[0] == 3
     assert sorted(leaders) == [1, 2, 3]
 
@@ -56,9 +58,9 @@ def test_a_new_topic_is_even_in_racks_of_one_size(
 ) -> None:
     image, random = cluster(racks * rack_size, racks), Random(seed)
     factor = min(factor, len(image.brokers))
-    placed = place(image, random, partitions, factor, load=uneven_load(image, random))
-    assert difference(image, Load(placed).leaders) <= 1
-    assert difference(image, Load(placed).replicas) <= 1
+    placed = place_replicas(image, random, partitions, factor, load=uneven_load(image, random))
+    assert difference(image, BrokerLoad(placed).leaders) <= 1
+    assert difference(image, BrokerLoad(placed).replicas) <= 1
     for replicas in placed:
         assert len(set(replicas)) == factor
         sizes = rack_sizes(image, replicas)
@@ -75,10 +77,10 @@ def test_a_topic_that_grows_stays_even(
     factor = data.draw(st.integers(1, brokers))
     placed: list[list[int]] = []
     for added in steps:
-        placed += place(image, random, added, factor, placed, uneven_load(image, random))
-        assert difference(image, Load(placed).leaders) <= 1
+        placed += place_replicas(image, random, added, factor, placed, uneven_load(image, random))
+        assert difference(image, BrokerLoad(placed).leaders) <= 1
         # The broker that has to lead next may have the most replicas already.
-        assert difference(image, Load(placed).replicas) <= 2
+        assert difference(image, BrokerLoad(placed).replicas) <= 2
 
 
 @pytest.mark.extended
@@ -89,7 +91,7 @@ def test_no_other_followers_are_more_even_in_any_racks(
     image, random = image_of(dict(enumerate(racks, 1))), Random(seed)
     ids, factor = list(image.brokers), random.randint(2, 3)
     existing = [random.sample(ids, factor) for _ in range(random.randrange(4))]
-    placed = place(image, random, added, factor, existing, uneven_load(image, random))
+    placed = place_replicas(image, random, added, factor, existing, uneven_load(image, random))
 
     def choices(leader: int) -> list[tuple[int, ...]]:
         possible = [each for each in combinations(ids, factor) if leader in each]
@@ -97,7 +99,7 @@ def test_no_other_followers_are_more_even_in_any_racks(
         return [each for each in possible if rack_sizes(image, each) == best]
 
     def counts(new: Iterable[tuple[int, ...]]) -> list[int]:
-        return sorted(Load([*existing, *new]).replicas.values(), reverse=True)
+        return sorted(BrokerLoad([*existing, *new]).replicas.values(), reverse=True)
 
     allowed = [choices(replicas[0]) for replicas in placed]
     chosen = [tuple(sorted(replicas)) for replicas in placed]
@@ -110,13 +112,13 @@ def test_no_other_followers_are_more_even_in_any_racks(
 def test_the_leaders_of_many_topics_are_even_in_the_cluster(
     brokers: int, topics: list[int], seed: int
 ) -> None:
-    image, random, load = cluster(brokers), Random(seed), Load()
+    image, random, load = cluster(brokers), Random(seed), BrokerLoad()
     for partitions in topics:
-        for replicas in place(image, random, partitions, min(2, brokers), load=load):
-            load.count(replicas)
+        for replicas in place_replicas(image, random, partitions, min(2, brokers), load=load):
+            load.add_partition(replicas)
     assert difference(image, load.leaders) <= 1
 
 
 def test_a_fenced_broker_gets_no_replica_to_make_a_topic_even() -> None:
     image = image_of(dict.fromkeys(range(1, 5)), fenced=(4,))
-    assert Load(place(image, Random(1), 6, 2)).replicas == {1: 4, 2: 4, 3: 4}
+    assert BrokerLoad(place_replicas(image, Random(1), 6, 2)).replicas == {1: 4, 2: 4, 3: 4}

@@ -7,7 +7,7 @@ import pytest
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core.controller import reassignment
 from kcluster.core.controller.outbox import FORWARD_WAIT_MS
-from kcluster.core.controller.reassignment import Assignment
+from kcluster.core.controller.reassignment import ReplicaAssignment
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.core.traces import ReassignmentCancelled, ReassignmentCompleted, ReassignmentStarted
 from kcluster.errors import ErrorCode
@@ -273,14 +273,14 @@ def _state(**fields: object) -> PartitionChanged:
 
 
 def test_a_partition_can_move_to_entirely_new_brokers() -> None:
-    assignment = reassignment.towards(_state(), [4, 5, 6])
-    assert assignment == Assignment([4, 5, 6, 1, 2, 3], [4, 5, 6], [1, 2, 3])
-    assert reassignment.completed(assignment, [1, 2, 3, 4, 5], 1) is None
-    done = reassignment.completed(assignment, [1, 4, 5, 6], 1)
-    assert done == (Assignment([4, 5, 6], [], []), [4, 5, 6])
+    assignment = reassignment.begin_move(_state(), [4, 5, 6])
+    assert assignment == ReplicaAssignment([4, 5, 6, 1, 2, 3], [4, 5, 6], [1, 2, 3])
+    assert reassignment.try_complete(assignment, [1, 2, 3, 4, 5], 1) is None
+    done = reassignment.try_complete(assignment, [1, 4, 5, 6], 1)
+    assert done == (ReplicaAssignment([4, 5, 6], [], []), [4, 5, 6])
 
 
 def test_min_isr_above_the_replication_factor_asks_for_all() -> None:
-    assignment = reassignment.towards(_state(replicas=[1], isr=[1]), [2])
-    assert reassignment.completed(assignment, [1], 3) is None
-    assert reassignment.completed(assignment, [1, 2], 3) is not None
+    assignment = reassignment.begin_move(_state(replicas=[1], isr=[1]), [2])
+    assert reassignment.try_complete(assignment, [1], 3) is None
+    assert reassignment.try_complete(assignment, [1, 2], 3) is not None

@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core.metadata import records as r
-from kcluster.core.turn import StoodStill
+from kcluster.core.turn import ProcessStalled
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
@@ -242,7 +242,7 @@ def test_new_incarnation_never_leads_in_the_epoch_of_its_predecessor(p: Playbook
 def test_a_controller_that_stood_still_fences_no_broker_for_it(p: Playbook) -> None:
     """The timer fires first. The heartbeats that waited are received after it."""
     p.now_ms += 60_000
-    p.run(StoodStill(60_000))
+    p.run(ProcessStalled(60_000))
     p.pass_time(2000)
     p.heartbeats()
     assert all(p.image.is_alive(id) for id in (1, 2, 3))

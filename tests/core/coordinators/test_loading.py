@@ -22,7 +22,7 @@ def loaded(log: PartitionLog) -> LatestRecords:
     latest, offset = LatestRecords(), log.log_start_offset
     while offset < log.log_end_offset:
         data, following = log.read_bytes(offset, 300, log.log_end_offset)
-        latest.take(data, offset)
+        latest.add_batches(data, offset)
         offset = following
     return latest
 
@@ -63,6 +63,6 @@ def test_a_compacted_log_is_loaded_like_a_whole_one(seed: int) -> None:
         bench.commit()
         bench.log.set_high_watermark(bench.log.log_end_offset)
         data, _ = bench.log.read_bytes(offset, 1, bench.log.log_end_offset)
-        whole.take(data, offset)
+        whole.add_batches(data, offset)
         written += len(data)
     assert len(bench.content()) < written, "nothing was compacted"

@@ -10,8 +10,8 @@ import pytest
 from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators import loading
 from kcluster.core.coordinators import shard as shards
-from kcluster.core.coordinators.shard import LOAD_WAIT_MS, Done, Phase, Shard, ShardLog
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.shard import LOAD_WAIT_MS, Done, Shard, ShardLog, ShardPhase
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.purgatory import Deadlines
 from kcluster.core.traces import Warned
 from kcluster.core.turn import Turn
@@ -39,14 +39,14 @@ class Notes(Shard):
         self.notes[key] = value
         self.replayed.append(offset)
 
-    def loaded(self, turn: Turn, took_ms: int) -> None:
+    def on_loaded(self, turn: Turn, took_ms: int) -> None:
         self.took_ms = took_ms
 
     def discard(self, turn: Turn) -> None:
         self.notes.clear()
 
     def write(
-        self, turn: Turn, key: bytes, value: bytes, done: Done, producer: Producer | None
+        self, turn: Turn, key: bytes, value: bytes, done: Done, producer: ProducerIdAndEpoch | None
     ) -> None:
         self.append(turn, [Record(value, key)], done, producer)
         self.notes[key] = value
@@ -75,7 +75,7 @@ class Scene:
             self.turn, act, lambda turn, code: self.told.append(f"{name}: {code.name}")
         )
 
-    def write(self, value: bytes = b"1", producer: Producer | None = None) -> None:
+    def write(self, value: bytes = b"1", producer: ProducerIdAndEpoch | None = None) -> None:
         self.shard.write(
             self.turn, b"k", value, lambda turn, error: self.told.append(error.name), producer
         )
@@ -86,7 +86,7 @@ class Scene:
         while timers and (first := min(timers, key=lambda timer: timer[0]))[0] <= end_ms:
             timers.remove(first)
             self.turn.now_ms, event = first
-            self.deadlines.expired(event, self.turn)  # type: ignore[arg-type]
+            self.deadlines.expire_due(event, self.turn)  # type: ignore[arg-type]
         self.turn.now_ms = end_ms
 
 
@@ -107,11 +107,11 @@ def test_a_log_is_read_in_parts_and_only_the_last_record_of_each_key_is_replayed
     replayed = []
     while scene.shard.load(scene.turn):
         replayed.append(list(scene.shard.replayed))
-        assert scene.shard.phase is Phase.LOADING
+        assert scene.shard.phase is ShardPhase.LOADING
         scene.turn.now_ms += 1
     # One part has three records, and two of them are replayed at once.
     assert replayed == [[], [], [], [2, 3], [2, 3, 4, 5], [2, 3, 4, 5, 6]]
-    assert scene.shard.phase is Phase.ACTIVE
+    assert scene.shard.phase is ShardPhase.ACTIVE
     assert scene.shard.took_ms == 6
     assert not scene.shard.load(scene.turn)
 
@@ -128,9 +128,9 @@ def test_a_log_that_lost_its_beginning_meanwhile_is_read_from_where_it_starts() 
 def test_a_shard_serves_when_all_that_it_has_loaded_is_committed() -> None:
     scene = Scene(FakeShardLog(notes(b"x", b"y")))
     scene.log.reach(scene.turn, 1)
-    assert scene.shard.phase is Phase.LOADING
+    assert scene.shard.phase is ShardPhase.LOADING
     scene.log.reach(scene.turn, 2)
-    assert scene.shard.phase is Phase.ACTIVE
+    assert scene.shard.phase is ShardPhase.ACTIVE
 
 
 class Unsound(FakeShardLog):
@@ -220,7 +220,7 @@ def test_requests_that_wait_for_a_closed_shard_get_not_coordinator() -> None:
     assert scene.told == ["a: NOT_COORDINATOR", "b: NOT_COORDINATOR"]
     # The loaded records are committed now, but the shard is closed.
     scene.log.reach(scene.turn, 1)
-    assert scene.shard.phase is Phase.CLOSED
+    assert scene.shard.phase is ShardPhase.CLOSED
     assert scene.shard.took_ms == -1
 
 
@@ -284,7 +284,7 @@ def test_the_next_leader_continues_with_what_was_written() -> None:
 def test_a_batch_of_a_transaction_names_its_producer() -> None:
     scene = Scene()
     scene.write()
-    scene.write(producer=Producer(7, 3))
+    scene.write(producer=ProducerIdAndEpoch(7, 3))
     assert [
         (header.producer_id, header.producer_epoch, header.base_sequence, header.is_transactional)
         for header in scene.log.headers
@@ -296,5 +296,5 @@ def test_a_fenced_producer_appends_nothing() -> None:
     scene = Scene()
     scene.log.refused_producers[7] = ErrorCode.INVALID_PRODUCER_EPOCH
     with pytest.raises(ApiError, match="INVALID_PRODUCER_EPOCH"):
-        scene.write(producer=Producer(7, 3))
+        scene.write(producer=ProducerIdAndEpoch(7, 3))
     assert (scene.log.records, scene.told) == ([], [])

@@ -134,12 +134,12 @@ def test_the_first_record_after_segment_ms_begins_a_segment(is_log_append_time: 
     write(bench)
     jump(bench, 7 * DAY_MS)
     write(bench)
-    assert len(bench.log.segments()) == 1
+    assert len(bench.log.segment_sizes()) == 1
     pass_time(bench, 1)
     write(bench)
-    assert len(bench.log.segments()) == 2
+    assert len(bench.log.segment_sizes()) == 2
     write(bench)
-    assert len(bench.log.segments()) == 2
+    assert len(bench.log.segment_sizes()) == 2
 
 
 def test_records_are_compacted_after_the_lags_of_their_topic() -> None:
@@ -147,16 +147,16 @@ def test_records_are_compacted_after_the_lags_of_their_topic() -> None:
     for value in (b"1", b"2"):
         write_keyed(bench, b"a", value)
         jump(bench, DAY_MS // 2)
-    found = plan.plan(bench.log, bench.turn)
+    found = plan.plan_compaction(bench.log, bench.turn)
     assert found is not None and len(found.segments) == 1
     bench.log.config = compacted_config(
         min_cleanable_dirty_ratio=2,  # never by its ratio
         max_compaction_lag_ms=DAY_MS,
     )
-    found = plan.plan(bench.log, bench.turn)
+    found = plan.plan_compaction(bench.log, bench.turn)
     assert found is not None and not found.is_due
     jump(bench, 1)
-    found = plan.plan(bench.log, bench.turn)
+    found = plan.plan_compaction(bench.log, bench.turn)
     assert found is not None and found.is_due
 
 
@@ -186,5 +186,5 @@ def test_brokers_write_the_time_of_the_cluster_where_no_client_sets_timestamps()
     jump(bench, DAY_MS)
     groups = PartitionLog(TopicPartition(OFFSETS_TOPIC, 0), "x", bench.disk, bench.config)
     for log, now_ms in ((bench.log, bench.turn.real_ms), (groups, bench.turn.wall_ms)):
-        assert ages.present(log, bench.turn) == now_ms
-        assert ages.time_of(log, bench.turn, now_ms) == bench.turn.wall_ms
+        assert ages.current_timestamp(log, bench.turn) == now_ms
+        assert ages.write_time_ms(log, bench.turn, now_ms) == bench.turn.wall_ms

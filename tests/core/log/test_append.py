@@ -12,7 +12,7 @@ from kcluster.core.log.partition_log import PartitionLog, Restart
 from kcluster.core.turn import Append, Synced, Turn
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.sim.disk import SimDisk
-from kcluster.wire.records.batches import Record, build_batch, patch
+from kcluster.wire.records.batches import Record, build_batch, patch_header
 from tests.support.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
 
 SMALL = LogConfig(segment_bytes=250, retention_ms=-1)
@@ -85,7 +85,7 @@ def test_a_repeated_batch_is_recognized_after_a_restart(restart: Restart) -> Non
 def test_a_follower_recognizes_a_repeated_batch_when_it_becomes_leader() -> None:
     bench = Bench()
     data = batch(2, producer_id=5, producer_epoch=0, base_sequence=0)
-    patch(data, 0, 0, 1)
+    patch_header(data, 0, 0, 1)
     bench.replicate(data)
     again = bench.produce(batch(2, producer_id=5, producer_epoch=0, base_sequence=0), epoch=2)
     assert again.is_duplicate
@@ -94,13 +94,13 @@ def test_a_follower_recognizes_a_repeated_batch_when_it_becomes_leader() -> None
 def test_a_follower_refuses_batches_that_do_not_continue_its_log() -> None:
     bench = Bench()
     good = batch(2)
-    patch(good, 0, 0, 3)
+    patch_header(good, 0, 0, 3)
     hole = batch(1)
-    patch(hole, 0, 5, 3)
+    patch_header(hole, 0, 5, 3)
     older = batch(1)
-    patch(older, 0, 2, 2)
+    patch_header(older, 0, 2, 2)
     broken = batch(1)
-    patch(broken, 0, 2, 3)
+    patch_header(broken, 0, 2, 3)
     broken[-1] ^= 1
     for bad in (good + hole, good + older, good + broken, good + good[:70], good[:30]):
         with pytest.raises(CorruptLogError):
@@ -116,11 +116,11 @@ def test_one_push_may_fill_several_segments() -> None:
     pushed = bytearray()
     for offset in range(8):
         data = batch(1, size=60)
-        patch(data, 0, offset, 0)
+        patch_header(data, 0, offset, 0)
         pushed += data
     bench.replicate(pushed)
     bench.commit()
-    assert len(bench.log.segments()) > 2
+    assert len(bench.log.segment_sizes()) > 2
     assert bench.content() == pushed
 
 
@@ -132,14 +132,14 @@ def test_a_failed_write_removes_all_unwritten_batches() -> None:
     for n in range(1, 6):
         data = batch(1, producer_id=5, producer_epoch=0, base_sequence=n)
         bench.produce(data, epoch=n)
-    assert len(bench.log.segments()) > 1
+    assert len(bench.log.segment_sizes()) > 1
     bench.refuse_next_write()
     bench.commit()
     log = bench.log
     assert log.failure.endswith("ENOSPC")
     assert (log.written_end, log.log_end_offset, log.last_epoch) == (1, 1, 0)
-    assert log.segments() == [(0, len(before))]
-    assert [b[0] for b in log.producers.view()[5][1]] == [0]
+    assert log.segment_sizes() == [(0, len(before))]
+    assert [b[0] for b in log.producers.last_batches()[5][1]] == [0]
     assert bench.content() == before
     assert refused_with(bench) == ErrorCode.KAFKA_STORAGE_ERROR
     assert not bench.failed
@@ -157,7 +157,7 @@ def test_a_failed_write_to_a_new_segment_keeps_the_old_one() -> None:
     bench.commit()
     log = bench.log
     assert log.written_end == log.log_end_offset == second
-    assert [base for base, _ in log.segments()] == [0]
+    assert [base for base, _ in log.segment_sizes()] == [0]
     assert refused_with(bench) == ErrorCode.KAFKA_STORAGE_ERROR
     assert bench.reopen().log_end_offset == second
 
@@ -256,11 +256,11 @@ def test_a_failed_sync_of_a_deleted_log_of_the_same_name_is_ignored() -> None:
     tokens = count(1)
     was = PartitionLog(TP, DIRECTORY, SimDisk(), LogConfig(), sync_tokens=tokens)
     was.open(Turn(), Restart.CLEAN)
-    token = was.syncs.start(Turn(), was.chain.active.path)
+    token = was.syncs.sync_file(Turn(), was.chain.active.path)
     bench = Bench()
     bench.log = PartitionLog(TP, DIRECTORY, SimDisk(), LogConfig(), sync_tokens=tokens)
     bench.log.open(bench.turn, Restart.CLEAN)
-    bench.log.syncs.ended(Synced(bench.log.chain.active.path, token, errnos.ENOENT))
+    bench.log.syncs.on_synced(Synced(bench.log.chain.active.path, token, errnos.ENOENT))
     bench.produce()
     assert not bench.log.failure
 

@@ -12,15 +12,15 @@ from kcluster.core.log.compaction import plan
 from kcluster.core.log.compaction.cleaning import ENTRY_BYTES
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producer_replay import rebuild_producers
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode, InvalidRecords
 from kcluster.wire.records.batches import (
     CONTROL,
     DELETE_HORIZON,
     HEADER,
     Record,
-    batches,
     build_batch,
+    iter_batches,
     read_records,
 )
 from kcluster.wire.records.compression import Compression
@@ -128,7 +128,7 @@ def test_the_state_of_producers_can_be_computed_from_the_compacted_log(seed: int
 
 def _sequences(bench: Bench) -> dict[int, tuple[int, list[tuple[int, ...]]]]:
     """The producers' state without timestamps, which differ when a batch has lost records."""
-    view = bench.log.producers.view()
+    view = bench.log.producers.last_batches()
     return {id: (epoch, [b[:4] for b in known]) for id, (epoch, known) in view.items()}
 
 
@@ -141,9 +141,9 @@ def test_expired_producers_leave_no_empty_batches() -> None:
         keyed((b"a", b"2"), **again, base_sequence=1),
         keyed((b"a", b"3")),
     )
-    bench.log.producers = Producers()
+    bench.log.producers = ProducerStates()
     assert compact(bench) is not None
-    [(_, empty), (_, last)] = batches(bench.content())
+    [(_, empty), (_, last)] = iter_batches(bench.content())
     assert (empty.base_offset, empty.last_offset, empty.record_count) == (0, 1, 0)
     assert empty.producer_id == -1
     assert last.base_offset == 2
@@ -162,7 +162,7 @@ def test_a_batch_that_loses_records_keeps_its_offsets_epoch_producer_and_codec()
         written(bench, first, keyed((b"a", b"4"), (b"c", b"5")))
         assert compact(bench) is not None
         data = bench.content()
-        header = next(batches(data))[1]
+        header = next(iter_batches(data))[1]
         assert (header.base_offset, header.last_offset) == (0, 2)
         assert header.compression == compression
         assert (header.producer_id, header.producer_epoch, header.base_sequence) == (9, 2, 40)
@@ -199,7 +199,9 @@ def test_an_empty_batch_does_not_span_two_leader_epochs() -> None:
     bench.commit()
     bench.log.set_high_watermark(5)
     assert compact(bench) is not None
-    found = [(h.base_offset, h.last_offset, h.leader_epoch) for _, h in batches(bench.content())]
+    found = [
+        (h.base_offset, h.last_offset, h.leader_epoch) for _, h in iter_batches(bench.content())
+    ]
     assert found == [(0, 1, 0), (2, 3, 3), (4, 4, 4)]
     assert bench.log.epochs.entries() == [(0, 0), (3, 2), (4, 4)]
 
@@ -212,7 +214,7 @@ def test_a_tombstone_stays_until_its_delete_horizon_and_keeps_its_timestamp() ->
     tombstone = next(records_in(bench))
     assert (tombstone.value, tombstone.offset) == (None, 1)
     assert tombstone.timestamp == WALL_MS - 5_000_000
-    header = next(h for _, h in batches(bench.content()) if h.base_offset == 1)
+    header = next(h for _, h in iter_batches(bench.content()) if h.base_offset == 1)
     assert header.attributes & DELETE_HORIZON
     assert header.base_timestamp == WALL_MS + 1000
     assert header.max_timestamp == WALL_MS - 5_000_000
@@ -272,7 +274,9 @@ def test_control_batches_and_unreadable_ones_stay_and_keyless_records_are_remove
     bench.log.set_high_watermark(5)
     bench.log.config = compacted_config()
     assert compact(bench) is not None
-    found = [(h.base_offset, h.last_offset, h.record_count) for _, h in batches(bench.content())]
+    found = [
+        (h.base_offset, h.last_offset, h.record_count) for _, h in iter_batches(bench.content())
+    ]
     assert found == [(0, 0, 1), (1, 2, 0), (3, 3, 1), (4, 4, 1)]
 
 
@@ -289,14 +293,14 @@ def test_only_sealed_committed_and_old_segments_are_compacted() -> None:
     bench = Bench(compacted_config(min_compaction_lag_ms=1000))
     written(bench, keyed((b"a", b"1")), keyed((b"a", b"2")), keyed((b"a", b"3")))
     bench.turn.wall_ms += 999
-    assert plan.plan(bench.log, bench.turn) is None
+    assert plan.plan_compaction(bench.log, bench.turn) is None
     bench.turn.wall_ms += 1
     bench.log.set_high_watermark(2)
-    found = plan.plan(bench.log, bench.turn)
+    found = plan.plan_compaction(bench.log, bench.turn)
     assert found is not None
     assert [segment.base_offset for segment in found.segments] == [0, 1]
     bench.log.set_high_watermark(3)
-    found = plan.plan(bench.log, bench.turn)
+    found = plan.plan_compaction(bench.log, bench.turn)
     assert found is not None
     assert [segment.base_offset for segment in found.segments] == [0, 1, 2]
 
@@ -307,7 +311,7 @@ def test_a_log_is_due_because_of_its_dirty_ratio_or_its_age() -> None:
     assert compact(bench) is not None
     written(bench, keyed((b"k0", bytes(100))))
     bench.log.config = compacted_config(min_cleanable_dirty_ratio=0.5)  # type: ignore[arg-type]
-    found = plan.plan(bench.log, bench.turn)
+    found = plan.plan_compaction(bench.log, bench.turn)
     assert found is not None
     assert 0.09 < found.dirty_ratio < 0.11
     assert not found.is_due
@@ -316,10 +320,10 @@ def test_a_log_is_due_because_of_its_dirty_ratio_or_its_age() -> None:
         max_compaction_lag_ms=5000,
     )
     bench.turn.wall_ms = WALL_MS + 5000
-    found = plan.plan(bench.log, bench.turn)
+    found = plan.plan_compaction(bench.log, bench.turn)
     assert found is not None and not found.is_due
     bench.turn.wall_ms = WALL_MS + 5001
-    found = plan.plan(bench.log, bench.turn)
+    found = plan.plan_compaction(bench.log, bench.turn)
     assert found is not None and found.is_due
 
 
@@ -328,9 +332,9 @@ def test_an_unsynced_segment_is_synced_before_it_is_compacted() -> None:
     written(bench, keyed((b"a", b"1")), keyed((b"a", b"2")))
     bench.reopen(Restart.CRASH)
     bench.log.set_high_watermark(2)
-    assert plan.plan(bench.log, bench.turn) is None
+    assert plan.plan_compaction(bench.log, bench.turn) is None
     bench.commit()
-    assert plan.plan(bench.log, bench.turn) is not None
+    assert plan.plan_compaction(bench.log, bench.turn) is not None
 
 
 def test_keys_that_do_not_fit_into_memory_take_another_pass() -> None:
@@ -356,7 +360,7 @@ def test_small_segments_are_merged_up_to_segment_bytes() -> None:
     bench = Bench(compacted_config(segment_bytes=1000))
     written(bench, *(keyed((b"k%d" % n, bytes(200))) for n in range(12)))
     assert compact(bench) is not None
-    sizes = [size for _, size in bench.log.segments()]
+    sizes = [size for _, size in bench.log.segment_sizes()]
     assert len(sizes) < 6
     assert max(sizes) <= 1000
     bench.shut_down()
@@ -367,11 +371,11 @@ def test_a_damaged_batch_is_reported_and_gets_no_new_crc() -> None:
     for at, flip in ((3, 0x40), (15, 0x01), (64, 0x10)):
         bench = Bench(compacted_config())
         written(bench, keyed((b"a", b"1")), keyed((b"a", b"2")))
-        found = plan.plan(bench.log, bench.turn)
+        found = plan.plan_compaction(bench.log, bench.turn)
         assert found is not None
         bench.disk.files[bench.log.chain.items[0].path].data[at] ^= flip
         with pytest.raises(CorruptLogError):
-            clean_now(found.job(1, WALL_MS, 1 << 20), bench.disk)
+            clean_now(found.make_job(1, WALL_MS, 1 << 20), bench.disk)
 
 
 # --- reading a compacted log ----------------------------------------------------------------
@@ -396,13 +400,15 @@ def test_a_read_returns_records_or_only_empty_batches_at_the_end() -> None:
             data = b"".join(log.files.read(s.path, s.position, s.size) for s in result.spans)
             first = read_records(data)
             assert first, "it begins with records"
-            got = [r.offset for at, _ in batches(data) for r in read_records(data, at)]
+            got = [r.offset for at, _ in iter_batches(data) for r in read_records(data, at)]
             due = [o for o in offsets if o >= offset]
             assert [o for o in got if o >= offset] == due[: len([o for o in got if o >= offset])]
             assert any(o >= offset for o in got)
     # If there are only empty batches below the high watermark, the reader gets these.
     first_live = offsets[0]
-    upto = max(h.last_offset + 1 for _, h in batches(bench.content()) if h.last_offset < first_live)
+    upto = max(
+        h.last_offset + 1 for _, h in iter_batches(bench.content()) if h.last_offset < first_live
+    )
     position = 0
     while position < upto:
         result = log.read(position, 100, upto, skips_empty=True)
@@ -464,7 +470,9 @@ def test_a_follower_can_catch_up_from_every_offset() -> None:
 
 def test_truncation_within_an_empty_batch_removes_all_of_it() -> None:
     bench, _ = gappy()
-    header = next(h for _, h in batches(bench.content()) if h.record_count == 0 and h.base_offset)
+    header = next(
+        h for _, h in iter_batches(bench.content()) if h.record_count == 0 and h.base_offset
+    )
     assert header.last_offset > header.base_offset
     bench.log.set_high_watermark(0)
     bench.log.truncate_to(bench.turn, header.base_offset + 1)

@@ -9,10 +9,10 @@ from random import Random
 import pytest
 
 from kcluster.core.log.compaction import plan
-from kcluster.core.log.compaction.swap import Stage, Swap
+from kcluster.core.log.compaction.swap import SegmentSwap, SwapStage
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.retention import DeletionDue, delete_files
-from kcluster.core.turn import Span
+from kcluster.core.turn import FileSpan
 from kcluster.errors import CorruptLogError
 from tests.support.core.log.bench import DIRECTORY, Bench
 from tests.support.core.log.compacting import (
@@ -44,12 +44,12 @@ def story(seed: int) -> tuple[Bench, Writer, FragileDisk]:
     return bench, writer, disk
 
 
-def prepared(bench: Bench) -> Swap:
+def prepared(bench: Bench) -> SegmentSwap:
     """Compact the log, and prepare the swap."""
-    found = plan.plan(bench.log, bench.turn)
+    found = plan.plan_compaction(bench.log, bench.turn)
     assert found is not None
-    job = found.job(1, bench.turn.wall_ms, 1 << 20)
-    swap = Swap(bench.log, clean_now(job, bench.disk), found.segments)
+    job = found.make_job(1, bench.turn.wall_ms, 1 << 20)
+    swap = SegmentSwap(bench.log, clean_now(job, bench.disk), found.segments)
     swap.prepare(bench.turn)
     return swap
 
@@ -182,7 +182,7 @@ def test_a_truncation_below_the_compacted_segments_cancels_the_swap() -> None:
     log.set_high_watermark(0)
     log.truncate_to(bench.turn, cut)
     bench.commit()
-    assert swap.stage is Stage.CANCELLED
+    assert swap.stage is SwapStage.CANCELLED
     assert not [name for name in bench.disk.list(DIRECTORY) if name.endswith(".swap")]
     assert log.log_end_offset == log.first_dirty_offset == cut
     bench.recovery_point = log.flushed_end
@@ -196,13 +196,13 @@ def test_a_reply_of_the_same_turn_reads_the_old_segment() -> None:
     bench.commit()
     before, _ = log.read_bytes(0, 1 << 20, log.log_end_offset)
     bench.turn.reply(1, list(log.read(0, 1 << 20, log.log_end_offset).spans))
-    swap.replace(bench.turn)
+    swap.replace_files(bench.turn)
     parts = bench.turn.replies[0].parts
     operations, bench.turn.disk = bench.turn.disk, []
     assert all(bench.disk.perform(operation) == 0 for operation in operations)
-    read = [bench.disk.read(p.path, p.position, p.size) for p in parts if isinstance(p, Span)]
+    read = [bench.disk.read(p.path, p.position, p.size) for p in parts if isinstance(p, FileSpan)]
     assert b"".join(read) == before
-    swap.replaced(bench.turn)
+    swap.replace_segments(bench.turn)
     assert log.read_bytes(0, 1 << 20, log.log_end_offset)[0] != before
 
 
@@ -218,7 +218,9 @@ def test_retention_does_not_break_a_reply_of_the_same_turn() -> None:
     operations, bench.turn.disk = bench.turn.disk, []
     for operation in operations:
         bench.disk.perform(operation)
-    read = [bench.disk.read(p.path, p.position, p.size) for p in reply.parts if isinstance(p, Span)]
+    read = [
+        bench.disk.read(p.path, p.position, p.size) for p in reply.parts if isinstance(p, FileSpan)
+    ]
     assert b"".join(read) == before
 
 
@@ -226,16 +228,16 @@ def test_old_files_are_renamed_and_deleted_after_the_delay() -> None:
     bench, _, _ = story(4)
     swap = prepared(bench)
     bench.commit()
-    swap.replace(bench.turn)
+    swap.replace_files(bench.turn)
     operations, bench.turn.disk = bench.turn.disk, []
     assert all(bench.disk.perform(operation) == 0 for operation in operations)
-    swap.replaced(bench.turn)
+    swap.replace_segments(bench.turn)
     [(_, timer)] = bench.turn.timers
     assert isinstance(timer, DeletionDue)
     bench.commit()
     deleted = [n for n in bench.disk.list(DIRECTORY) if n.endswith(".deleted")]
     assert len(deleted) == len(timer.paths)
-    timer.carry_out(bench.turn)
+    timer.delete_paths(bench.turn)
     bench.commit()
     assert not [n for n in bench.disk.list(DIRECTORY) if n.endswith(".deleted")]
 
@@ -246,7 +248,7 @@ def test_a_failed_sync_leaves_the_old_segments_in_use() -> None:
     swap = prepared(bench)
     bench.commit(synced=False)
     bench.end_syncs(errno.EIO)
-    assert swap.stage is Stage.FAILED
+    assert swap.stage is SwapStage.FAILED
     swap.cancel(bench.turn)
     bench.commit()
     assert not log.failure

@@ -106,13 +106,13 @@ def test_a_log_without_its_first_segment_is_damaged_unless_its_start_was_moved(
 
 def test_a_damage_mark_has_the_reason_and_can_be_removed() -> None:
     bench = wide()
-    assert damage.cause_of(bench.disk, DIRECTORY) is None
-    damage.mark(bench.turn, DIRECTORY, "a flipped bit")
+    assert damage.read_damage_cause(bench.disk, DIRECTORY) is None
+    damage.mark_damaged(bench.turn, DIRECTORY, "a flipped bit")
     bench.commit()
-    assert damage.cause_of(bench.disk, DIRECTORY) == "a flipped bit"
-    damage.unmark(bench.turn, DIRECTORY)
+    assert damage.read_damage_cause(bench.disk, DIRECTORY) == "a flipped bit"
+    damage.clear_damage_mark(bench.turn, DIRECTORY)
     bench.commit()
-    assert damage.cause_of(bench.disk, DIRECTORY) is None
+    assert damage.read_damage_cause(bench.disk, DIRECTORY) is None
 
 
 def test_a_later_valid_batch_is_found_and_other_bytes_are_not_taken_for_one() -> None:

@@ -16,7 +16,7 @@ from kcluster.core.log.segment import LOG, file_name
 from kcluster.core.turn import Turn
 from kcluster.errors import CorruptLogError, RemoteProtocolError
 from kcluster.wire.records.batches import HEADER, LENGTH_OVERHEAD, read_records
-from kcluster.wire.records.walk import Walk
+from kcluster.wire.records.walk import RecordWalker
 from tests.fuzz.seeds import far_in_the_future
 from tests.support.core.log.bench import DIRECTORY, TP, WALL_MS, Bench, batch
 
@@ -93,7 +93,7 @@ def test_recovery_that_fails_at_its_end_leaves_the_files_unchanged() -> None:
     refused(bench)
     log = bench.reopen(Restart.CLEAN, repair=True)
     assert log.log_end_offset == 1, "the valid records before it are kept"
-    assert list(log.producers.view()) == [3]
+    assert list(log.producers.last_batches()) == [3]
 
 
 def test_a_segment_without_its_first_batches_is_not_served() -> None:
@@ -169,9 +169,9 @@ def test_a_snapshot_and_the_log_give_the_same_state_of_producers() -> None:
     odd = batch(2, producer_id=9, producer_epoch=0, base_sequence=-7)
     bench.replicate(odd)
     bench.commit()
-    before = bench.log.producers.view()
+    before = bench.log.producers.last_batches()
     bench.shut_down()
-    assert bench.reopen(Restart.CLEAN).producers.view() == before
+    assert bench.reopen(Restart.CLEAN).producers.last_batches() == before
 
 
 def test_a_lookup_by_timestamp_skips_records_with_impossible_timestamps() -> None:
@@ -186,7 +186,7 @@ def test_a_lookup_by_timestamp_skips_records_with_impossible_timestamps() -> Non
     with pytest.raises(RemoteProtocolError):
         read_records(data)
     with pytest.raises(RemoteProtocolError):
-        list(Walk(HEADER.unpack_from(data), data))
+        list(RecordWalker(HEADER.unpack_from(data), data))
 
 
 def test_batches_truncated_before_they_were_written_do_not_count_for_producers() -> None:
@@ -199,4 +199,4 @@ def test_batches_truncated_before_they_were_written_do_not_count_for_producers()
     bench.produce(batch(1, producer_id=2, producer_epoch=0, base_sequence=0))
     bench.produce(batch(1, producer_id=3, producer_epoch=0, base_sequence=0))
     bench.log.truncate_to(bench.turn, 2)
-    assert list(bench.log.producers.view()) == [2]
+    assert list(bench.log.producers.last_batches()) == [2]

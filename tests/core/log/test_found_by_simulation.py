@@ -4,7 +4,7 @@ from random import Random
 
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Restart
-from kcluster.wire.records.batches import batches
+from kcluster.wire.records.batches import iter_batches
 from tests.support.core.log.bench import Bench, batch
 
 
@@ -15,13 +15,13 @@ def test_a_read_that_stops_within_a_segment_does_not_continue_in_the_next() -> N
     for size in (10, 200, 10, 10, 10):
         bench.produce(batch(size=size))
         bench.commit()
-    assert len(bench.log.segments()) > 1
+    assert len(bench.log.segment_sizes()) > 1
     end = bench.log.log_end_offset
     for budget in range(1, 1000, 7):
         offset = 0
         while offset < end:
             data, following = bench.log.read_bytes(offset, budget, end)
-            found = [header.base_offset for _, header in batches(data)]
+            found = [header.base_offset for _, header in iter_batches(data)]
             assert found == list(range(offset, following)), f"budget {budget}"
             offset = following
 

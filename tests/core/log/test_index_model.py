@@ -63,7 +63,7 @@ class IndexMachine(RuleBasedStateMachine):
         assert self.offset_index.floor_position(position) == (
             sum(at <= position for _, at in entries) - 1
         )
-        assert self.offset_index.from_position(position) == [
+        assert self.offset_index.entries_from(position) == [
             entry for entry in entries if entry[1] >= position
         ]
 

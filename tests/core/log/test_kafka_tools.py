@@ -11,8 +11,8 @@ import pytest
 
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Restart
-from kcluster.core.log.producers import Producers
-from kcluster.wire.records.batches import Record, batches, build_batch
+from kcluster.core.log.producers import ProducerStates
+from kcluster.wire.records.batches import Record, build_batch, iter_batches
 from kcluster.wire.records.compression import Compression
 from tests.compat.java import tools
 from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
@@ -118,7 +118,9 @@ def test_dump_log_segments_reads_markers_and_aborted_transactions(tmp_path: Path
     bench.produce(transactional(8))
     # No marker is committed, so the snapshot has an addition that only kcluster reads.
     bench.shut_down()
-    assert Producers.decode(bench.disk.files[bench.log.snapshots.path(5)].data).transactions.ended
+    assert ProducerStates.decode(
+        bench.disk.files[bench.log.snapshots.path(5)].data
+    ).transactions.ended
     files = export(bench, tmp_path)
     assert {path.suffix for path in files} >= {".txnindex", ".snapshot"}
     output = dump(files, "--deep-iteration")
@@ -152,7 +154,9 @@ def test_dump_log_segments_reads_a_compacted_log(tmp_path: Path) -> None:
     lines = [line for line in output.splitlines() if line.startswith("| offset:")]
     assert [int(line.split()[2]) for line in lines] == [record.offset for record in kept]
     headers = [line for line in output.splitlines() if line.startswith("baseOffset:")]
-    found = [(h.base_offset, h.last_offset, h.record_count) for _, h in batches(bench.content())]
+    found = [
+        (h.base_offset, h.last_offset, h.record_count) for _, h in iter_batches(bench.content())
+    ]
     told = [tuple(int(line.split()[at]) for at in (1, 3, 5)) for line in headers]
     assert told == found
     assert any(count == 0 for _, _, count in found)

@@ -17,7 +17,7 @@ from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.turn import Append
-from kcluster.wire.records.batches import HEADER, batches, patch, read_records
+from kcluster.wire.records.batches import HEADER, iter_batches, patch_header, read_records
 from tests.support.core.log.bench import WALL_MS, Bench, batch
 from tests.support.core.log.examples import EXAMPLES
 
@@ -73,12 +73,12 @@ class LogMachine(RuleBasedStateMachine):
         )
         if producer >= 0:
             # A truncation may have changed the next sequence, so it is taken from the log's state.
-            known = self.bench.log.producers.view().get(producer)
+            known = self.bench.log.producers.last_batches().get(producer)
             sequence = known[1][-1][1] + 1 if known else 0
             data = batch(count, size=size, timestamp=timestamp, producer_id=producer,
                          producer_epoch=0, base_sequence=sequence)  # fmt: skip
         if as_follower:
-            patch(data, 0, self.end, self.epoch)
+            patch_header(data, 0, self.end, self.epoch)
             self.bench.replicate(data)
         else:
             appended = self.bench.produce(data, self.epoch)
@@ -220,7 +220,7 @@ class LogMachine(RuleBasedStateMachine):
     def fail_a_write(self, count: int, size: int, which: int) -> None:
         self.commit(True)
         bench = self.bench
-        before = bench.log.producers.view()
+        before = bench.log.producers.last_batches()
         for n in range(count):
             bench.produce(batch(1, size=size, timestamp=WALL_MS + self.end + n), self.epoch)
         paths = [op.path for op in bench.turn.disk if isinstance(op, Append)]
@@ -230,7 +230,7 @@ class LogMachine(RuleBasedStateMachine):
         assert log.failure
         assert log.log_end_offset == log.written_end
         assert not bench.failed
-        assert log.producers.view() == before
+        assert log.producers.last_batches() == before
         bench.log_start_offset = self.start
         bench.recovery_point = min(bench.recovery_point, log.flushed_end)
         bench.disk.fail_next.clear()
@@ -247,7 +247,7 @@ class LogMachine(RuleBasedStateMachine):
                 content[at : at + header.size],
                 tuple(record.timestamp for record in read_records(content, at)),
             )
-            for at, header in batches(content)
+            for at, header in iter_batches(content)
         ]  # fmt: skip
         live = [entry for entry in kept if entry.end > self.start]
         assert self.entries[: len(live)] == live
@@ -284,7 +284,7 @@ class LogMachine(RuleBasedStateMachine):
         if not expected or offset >= upto:
             assert content == b""
             return
-        found = [bytes(content[at : at + header.size]) for at, header in batches(content)]
+        found = [bytes(content[at : at + header.size]) for at, header in iter_batches(content)]
         assert found == [entry.data for entry in expected[: len(found)]]
         assert len(content) <= limit or len(found) == 1
         assert following == expected[len(found) - 1].end
@@ -308,9 +308,9 @@ class LogMachine(RuleBasedStateMachine):
     def producers_are_a_function_of_the_prefix(self) -> None:
         self.commit(True)
         log = self.bench.log
-        before = log.producers.view()
+        before = log.producers.last_batches()
         rebuild_producers(log)
-        assert log.producers.view() == before
+        assert log.producers.last_batches() == before
 
     @invariant()
     def what_is_on_disk_is_the_list(self) -> None:
@@ -333,5 +333,5 @@ def test_read_records_returns_the_offsets_that_the_leader_assigned() -> None:
     bench.commit()
     data = bench.content()
     assert [HEADER.unpack_from(data)[0]] == [0]
-    offsets = [r.offset for at, _ in batches(data) for r in read_records(data, at)]
+    offsets = [r.offset for at, _ in iter_batches(data) for r in read_records(data, at)]
     assert offsets == [0, 1, 2, 3, 4]

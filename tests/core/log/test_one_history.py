@@ -13,8 +13,8 @@ import pytest
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.turn import Append, Sync, Synced
-from kcluster.sim.disk import Syncing
-from kcluster.wire.records.batches import batches
+from kcluster.sim.disk import PendingSync
+from kcluster.wire.records.batches import iter_batches
 from tests.support.core.log.bench import Bench, batch
 from tests.support.seeds import quick_first
 
@@ -30,7 +30,7 @@ Epochs = list[int]
 class Life(Bench):
     def __init__(self, random: Random) -> None:
         self.random = random
-        self.on_their_way: list[tuple[Sync, Syncing | None]] = []
+        self.on_their_way: list[tuple[Sync, PendingSync | None]] = []
         """Unfinished syncs. None stands for one that waits for another sync of the same file."""
         super().__init__(LogConfig(segment_bytes=random.choice([300, 400, 700, 1500])))
         self.epoch = 0
@@ -50,11 +50,11 @@ class Life(Bench):
         assert not self.turn.disk
         self.turn.clear()
 
-    def _begun(self, path: str) -> Syncing | None:
+    def _begun(self, path: str) -> PendingSync | None:
         if any(sync.path == path for sync, _ in self.on_their_way):
             return None
         syncing = self.disk.begin_sync(path)
-        assert isinstance(syncing, Syncing)
+        assert isinstance(syncing, PendingSync)
         return syncing
 
     def end_some_syncs(self) -> None:
@@ -66,7 +66,7 @@ class Life(Bench):
             if syncing is None or self.random.random() < chance:
                 if syncing is not None:
                     self.disk.end_sync(syncing)
-                    self.log.syncs.ended(Synced(sync.path, sync.token))
+                    self.log.syncs.on_synced(Synced(sync.path, sync.token))
             else:
                 self.on_their_way.append((sync, syncing))
         self.commit()
@@ -114,7 +114,7 @@ class Life(Bench):
             self.disk.lose_power(self.random)
         log = self.reopen(restart)
         content, start = self.content(), log.log_start_offset
-        found = [header.leader_epoch for _, header in batches(content)]
+        found = [header.leader_epoch for _, header in iter_batches(content)]
         assert content == b"".join(record(start + n, epoch) for n, epoch in enumerate(found))
         if restart is Restart.CRASH:
             assert found == self.mine

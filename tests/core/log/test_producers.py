@@ -9,7 +9,7 @@ from fastcrc import crc32
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.records.batch_header import Header
 from kcluster.wire.records.markers import Marker
@@ -22,28 +22,30 @@ def header(producer: int, epoch: int, sequence: int, count: int) -> Header:
 
 
 def put(
-    state: Producers, sequence: int, count: int = 1, *, producer: int = 1, epoch: int = 0,
+    state: ProducerStates, sequence: int, count: int = 1, *, producer: int = 1, epoch: int = 0,
     offset: int = 0, timestamp: int = 0,
 ) -> None:  # fmt: skip
     state.update(header(producer, epoch, sequence, count), offset, timestamp)
 
 
-def check(state: Producers, sequence: int, count: int = 1, *, producer: int = 1, epoch: int = 0):
-    return state.check(producer, epoch, sequence, (sequence + count - 1) & LAST)
+def check(
+    state: ProducerStates, sequence: int, count: int = 1, *, producer: int = 1, epoch: int = 0
+):
+    return state.check_sequence(producer, epoch, sequence, (sequence + count - 1) & LAST)
 
 
-def refusal(state: Producers, sequence: int, **more: int) -> ErrorCode:
+def refusal(state: ProducerStates, sequence: int, **more: int) -> ErrorCode:
     with pytest.raises(ApiError) as caught:
         check(state, sequence, **more)
     return caught.value.code
 
 
 def test_an_unknown_producer_may_begin_with_any_sequence() -> None:
-    assert check(Producers(), 4711) is None
+    assert check(ProducerStates(), 4711) is None
 
 
 def test_the_last_five_batches_are_recognized_with_their_offsets() -> None:
-    state = Producers()
+    state = ProducerStates()
     for n in range(7):
         put(state, n * 3, 3, offset=100 + n * 10)
     for n in range(2, 7):
@@ -55,23 +57,23 @@ def test_the_last_five_batches_are_recognized_with_their_offsets() -> None:
 
 
 def test_a_part_of_a_batch_is_not_taken_for_a_repeated_batch() -> None:
-    state = Producers()
+    state = ProducerStates()
     put(state, 0, 3)
     assert refusal(state, 0, count=2) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
     assert refusal(state, 1, count=2) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
 
 
 def test_a_gap_between_sequences_is_refused() -> None:
-    state = Producers()
+    state = ProducerStates()
     put(state, 0)
     assert refusal(state, 2) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
 
 
 def test_sequences_wrap_to_zero() -> None:
-    state = Producers()
+    state = ProducerStates()
     put(state, LAST - 1, 2)
     assert check(state, 0) is None
-    state = Producers()
+    state = ProducerStates()
     put(state, LAST - 1, 4, offset=50)
     assert check(state, 2) is None
     found = check(state, LAST - 1, 4)
@@ -80,7 +82,7 @@ def test_sequences_wrap_to_zero() -> None:
 
 
 def test_a_new_producer_epoch_begins_with_sequence_zero() -> None:
-    state = Producers()
+    state = ProducerStates()
     put(state, 0, 5)
     assert refusal(state, 5, epoch=1) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
     assert check(state, 0, epoch=1) is None
@@ -89,25 +91,25 @@ def test_a_new_producer_epoch_begins_with_sequence_zero() -> None:
 
 
 def test_the_producer_with_the_oldest_append_is_removed_at_the_limit() -> None:
-    state = Producers(limit=2)
+    state = ProducerStates(limit=2)
     put(state, 0, producer=1)
     put(state, 0, producer=2)
     put(state, 1, producer=1)
     put(state, 0, producer=3)
-    assert sorted(state.view()) == [1, 3]
+    assert sorted(state.last_batches()) == [1, 3]
 
 
 def test_a_producer_expires_after_its_last_batch() -> None:
-    state = Producers()
+    state = ProducerStates()
     put(state, 0, producer=1, timestamp=1000)
     put(state, 0, producer=2, timestamp=1500)
     assert state.expire(1000) == 0
     assert state.expire(1001) == 1
-    assert list(state.view()) == [2]
+    assert list(state.last_batches()) == [2]
 
 
 def test_a_snapshot_has_kafkas_format() -> None:
-    state = Producers()
+    state = ProducerStates()
     put(state, 7, 3, producer=9, epoch=2, offset=100, timestamp=555)
     entry = struct.pack(">qhiqiqiq", 9, 2, 9, 102, 2, 555, -1, -1)
     body = struct.pack(">i", 1) + entry
@@ -121,48 +123,48 @@ def test_a_snapshot_has_kafkas_format() -> None:
     )
 )
 def test_a_snapshot_holds_the_whole_state(steps: list[tuple[int, int, int, int]]) -> None:
-    state, offset = Producers(limit=3), 0
+    state, offset = ProducerStates(limit=3), 0
     for producer, epoch, sequence, count in steps:
         put(state, sequence, count, producer=producer, epoch=epoch, offset=offset)
         offset += count
-    copy = Producers.decode(state.encode(), limit=3)
-    assert copy.view() == state.view()
-    assert list(copy.view()) == list(state.view()), "the order is the same, too"
+    copy = ProducerStates.decode(state.encode(), limit=3)
+    assert copy.last_batches() == state.last_batches()
+    assert list(copy.last_batches()) == list(state.last_batches()), "the order is the same, too"
 
 
 def test_a_damaged_snapshot_is_refused() -> None:
-    state = Producers()
+    state = ProducerStates()
     put(state, 0)
     good = state.encode()
     for bad in (b"", good[:-1], good + b"x", good[:20] + b"\xff" + good[21:], b"\0\2" + good[2:]):
         with pytest.raises(CorruptLogError):
-            Producers.decode(bad)
+            ProducerStates.decode(bad)
 
 
 def test_the_state_below_an_offset_and_the_later_batches_give_the_whole_state() -> None:
     appended = [(1, 0), (2, 0), (1, 1), (3, 0), (1, 2), (2, 1), (1, 3), (1, 4), (1, 5), (2, 2)]
-    whole = Producers()
+    whole = ProducerStates()
     for offset, (producer, sequence) in enumerate(appended):
         put(whole, sequence, producer=producer, offset=offset)
     for start in range(len(appended) + 1):
-        state = Producers.decode(whole.below(start).encode())
-        assert not state.reaches(start)
-        assert not start or state.reaches(start - 1) == (start > 1)
+        state = ProducerStates.decode(whole.state_below(start).encode())
+        assert not state.reaches_offset(start)
+        assert not start or state.reaches_offset(start - 1) == (start > 1)
         for offset, (producer, sequence) in enumerate(appended[start:], start):
             put(state, sequence, producer=producer, offset=offset)
-        assert state.view() == whole.view()
+        assert state.last_batches() == whole.last_batches()
         assert state.ids() == whole.ids()
 
 
 def test_after_a_restore_each_idempotent_producer_may_skip_sequences_once() -> None:
-    state = Producers()
+    state = ProducerStates()
     put(state, 7, 3, offset=100)
     put(state, 7, producer=2, offset=104)
     marker = Marker(is_commit=True, coordinator_epoch=1)
     state.end_transaction(header(2, 0, 0, 1), marker, high_watermark=104)
     state.accept_gaps()
     assert refusal(state, 20, producer=2) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
-    assert not state.knows(1)  # as for an unknown one, its batches must stay in order
+    assert not state.knows_sequence(1)  # as for an unknown one, its batches must stay in order
     assert check(state, 20) is None
     assert check(state, 5, epoch=1) is None
     found = check(state, 7, 3)
@@ -170,6 +172,6 @@ def test_after_a_restore_each_idempotent_producer_may_skip_sequences_once() -> N
     assert found[2] == 100
     assert refusal(state, 3) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
     put(state, 20)
-    assert state.knows(1)
+    assert state.knows_sequence(1)
     assert refusal(state, 30) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
     assert refusal(state, 5, epoch=1) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER

@@ -177,7 +177,7 @@ class ProducerMachine(RuleBasedStateMachine):
         }
         found = {
             producer_id: (epoch, [each[:4] for each in batches])
-            for producer_id, (epoch, batches) in self.bench.log.producers.view().items()
+            for producer_id, (epoch, batches) in self.bench.log.producers.last_batches().items()
         }
         assert found == expected
         assert list(found) == list(expected), "the order is that of the last appends"

@@ -23,7 +23,7 @@ def path(name: str) -> str:
 def state(log: PartitionLog) -> tuple[object, ...]:
     return (
         log.log_start_offset, log.log_end_offset, log.last_epoch, log.epochs.entries(),
-        log.producers.view(), log.segments(),
+        log.producers.last_batches(), log.segment_sizes(),
         [(list(s.indexes.offsets.offsets), list(s.indexes.offsets.positions)) for s in log.chain],
         [s.indexes.largest_timestamp() for s in log.chain],
     )  # fmt: skip
@@ -55,7 +55,7 @@ def test_an_unfinished_write_is_cut_off_after_a_crash(junk: bytes | str) -> None
     assert whole.startswith(content)
     assert bench.log.log_end_offset == (19 if isinstance(junk, str) else 20)
     assert bytes(active(bench)) == whole[-len(active(bench)) :] or isinstance(junk, str)
-    sequence = bench.log.producers.view()[3][1][-1][1]
+    sequence = bench.log.producers.last_batches()[3][1][-1][1]
     assert sequence == bench.log.log_end_offset - 1
 
 
@@ -150,8 +150,8 @@ def test_a_batch_with_a_damaged_epoch_is_cut_off_with_all_later_ones(victim: int
     there was one, was then found to be damaged (seed 1101444)."""
     bench = filled(flushed=False)
     before = bench.content()
-    segment = bench.log.chain.items[bench.log.chain.locate(victim)]
-    position, base_offset = segment.find(victim)
+    segment = bench.log.chain.items[bench.log.chain.index_of(victim)]
+    position, base_offset = segment.find_batch(victim)
     at = position + 12  # the leader epoch, behind offset and length
     data = bench.disk.files[segment.path].data
     data[at : at + 4] = (int.from_bytes(data[at : at + 4], "big") ^ 1 << bit).to_bytes(4, "big")
@@ -257,11 +257,11 @@ def test_snapshots_above_the_log_end_are_deleted() -> None:
 
 def test_a_damaged_snapshot_is_ignored() -> None:
     bench = filled()
-    before = bench.log.producers.view()
+    before = bench.log.producers.last_batches()
     for name, file in bench.disk.files.items():
         if name.endswith(".snapshot"):
             file.data[12] ^= 1
-    assert bench.reopen().producers.view() == before
+    assert bench.reopen().producers.last_batches() == before
 
 
 def test_a_snapshot_of_another_offset_is_ignored() -> None:
@@ -270,11 +270,11 @@ def test_a_snapshot_of_another_offset_is_ignored() -> None:
     bench.log.truncate_to(bench.turn, 3)
     bench.commit()
     bench.shut_down()
-    before = bench.log.producers.view()
+    before = bench.log.producers.last_batches()
     for offset in bench.log.snapshots.offsets:
         bench.disk.remove(bench.log.snapshots.path(offset))
     bench.disk.perform(Replace(path("00000000000000000001.snapshot"), later))
-    assert bench.reopen(Restart.CLEAN).producers.view() == before
+    assert bench.reopen(Restart.CLEAN).producers.last_batches() == before
 
 
 def test_files_of_unfinished_deletions_are_deleted() -> None:
@@ -305,13 +305,13 @@ def test_an_emptied_log_still_knows_the_producers_of_its_snapshot() -> None:
     bench.produce(batch(4, producer_id=7, producer_epoch=0, base_sequence=0))
     bench.commit()
     bench.shut_down()
-    known = bench.log.producers.view()
+    known = bench.log.producers.last_batches()
     bench.disk.files[path("00000000000000000000.log")].data.clear()
     bench.log_start_offset = 4
     for restart in (Restart.LOSSY, Restart.CRASH):
         log = bench.reopen(restart)
         assert (log.log_start_offset, log.log_end_offset) == (4, 4)
-        assert log.producers.view() == known
+        assert log.producers.last_batches() == known
 
 
 def test_a_log_that_ends_below_its_log_start_is_emptied_and_begins_there() -> None:
@@ -332,7 +332,7 @@ def test_a_log_that_starts_at_its_end_loses_its_active_segment_to_retention(
     log = bench.reopen(restart)
     log.apply_retention(bench.turn, decides=False)
     bench.commit()
-    assert log.segments() == [(end_offset, 0)]
+    assert log.segment_sizes() == [(end_offset, 0)]
     assert [name for name in bench.disk.list(DIRECTORY) if name.endswith(LOG)] == [
         file_name(end_offset, LOG)
     ]

@@ -11,7 +11,7 @@ from kcluster.config import LogConfig
 from kcluster.core import traces
 from kcluster.core.log.damage import MAGIC_POSITION
 from kcluster.core.log.partition_log import Restart
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.retention import DeletionDue, delete_files
 from kcluster.core.log.segment import Segment
 from kcluster.errors import ApiError, ErrorCode
@@ -63,7 +63,7 @@ def test_the_active_segment_is_sealed_before_it_is_deleted() -> None:
     bench.turn.wall_ms = WALL_MS + 10**9
     assert bench.log.apply_retention(bench.turn) == [0, 4, 8]
     bench.commit()
-    assert bench.log.segments() == [(10, 0)]
+    assert bench.log.segment_sizes() == [(10, 0)]
     assert bench.log.log_start_offset == bench.log.log_end_offset == 10
     log = bench.reopen()
     assert (log.log_start_offset, log.log_end_offset) == (10, 10)
@@ -96,7 +96,7 @@ def test_files_are_renamed_and_deleted_after_the_delay() -> None:
     deleted = [name for name in bench.disk.list(DIRECTORY) if name.endswith(".deleted")]
     assert len(deleted) == 3
     assert not bench.failed
-    timer.carry_out(bench.turn)
+    timer.delete_paths(bench.turn)
     bench.commit()
     assert not [name for name in bench.disk.list(DIRECTORY) if name.endswith(".deleted")]
 
@@ -118,11 +118,11 @@ def test_a_new_segment_begins_when_the_first_record_is_older_than_segment_ms() -
     bench = Bench(LogConfig(segment_ms=5000))
     for at in (0, 5000, 5001, 6000):
         bench.produce(batch(timestamp=WALL_MS + at))
-    assert [base for base, _ in bench.log.segments()] == [0, 2]
+    assert [base for base, _ in bench.log.segment_sizes()] == [0, 2]
     bench.produce(batch(timestamp=-1))
     bench.turn.wall_ms = WALL_MS + 5001
     bench.produce(batch(timestamp=-1))
-    assert [base for base, _ in bench.log.segments()] == [0, 2, 5]
+    assert [base for base, _ in bench.log.segment_sizes()] == [0, 2, 5]
 
 
 def test_segment_jitter_lets_a_new_segment_begin_earlier_by_less_than_its_limit() -> None:
@@ -132,16 +132,16 @@ def test_segment_jitter_lets_a_new_segment_begin_earlier_by_less_than_its_limit(
     assert 0 < jitter_ms < 1000
     bench.produce(batch(timestamp=WALL_MS))
     bench.produce(batch(timestamp=WALL_MS + 5000 - jitter_ms))
-    assert len(bench.log.segments()) == 1
+    assert len(bench.log.segment_sizes()) == 1
     bench.produce(batch(timestamp=WALL_MS + 5001 - jitter_ms))
-    assert len(bench.log.segments()) == 2
+    assert len(bench.log.segment_sizes()) == 2
 
 
 def test_a_new_segment_begins_when_the_index_is_full() -> None:
     bench = Bench(LogConfig(segment_index_bytes=48, index_interval_bytes=0))
     for n in range(9):
         bench.produce(batch(timestamp=WALL_MS + n))
-    assert [base for base, _ in bench.log.segments()] == [0, 4, 8]
+    assert [base for base, _ in bench.log.segment_sizes()] == [0, 4, 8]
 
 
 def test_a_new_segment_begins_when_an_offset_does_not_fit_into_the_index() -> None:
@@ -150,9 +150,9 @@ def test_a_new_segment_begins_when_an_offset_does_not_fit_into_the_index() -> No
     bench.produce()
     bench.log.chain.active.base_offset -= 2**31 - 2
     bench.produce()
-    assert len(bench.log.segments()) == 1
+    assert len(bench.log.segment_sizes()) == 1
     bench.produce()
-    assert len(bench.log.segments()) == 2
+    assert len(bench.log.segment_sizes()) == 2
 
 
 def test_a_lookup_by_timestamp_finds_the_exact_record() -> None:
@@ -227,7 +227,7 @@ def test_a_truncation_brings_back_the_producers_earlier_batches() -> None:
     bench.log.advance_log_start(bench.turn, 8)
     bench.commit()
     bench.log.truncate_to(bench.turn, 9)
-    epoch, batches = bench.log.producers.view()[7]
+    epoch, batches = bench.log.producers.last_batches()[7]
     assert (epoch, [first for first, *_ in batches]) == (0, [4, 5, 6, 7, 8])
 
 
@@ -285,9 +285,9 @@ def test_a_later_committed_snapshot_replaces_the_reading_of_deleted_segments() -
     bench.commit()
     with mock.patch.object(Segment, "headers", side_effect=AssertionError):
         bench.log.advance_log_start(bench.turn, 1)
-    kept = bench.log.snapshots.find(bench.turn, 1)
+    kept = bench.log.snapshots.read_even_if_pending(bench.turn, 1)
     assert kept is not None
-    assert kept.view() == {7: (0, [(0, 0, 0, 0, WALL_MS)])}
+    assert kept.last_batches() == {7: (0, [(0, 0, 0, 0, WALL_MS)])}
 
 
 def test_a_snapshot_written_in_the_same_turn_is_kept() -> None:
@@ -301,20 +301,20 @@ def test_a_snapshot_written_in_the_same_turn_is_kept() -> None:
     bench.log.advance_log_start(bench.turn, 2)
     bench.commit()
     bench.log.truncate_to(bench.turn, 3)
-    _, batches = bench.log.producers.view()[7]
+    _, batches = bench.log.producers.last_batches()[7]
     assert [first for first, *_ in batches] == [0, 1, 2]
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_an_emptied_log_knows_its_producers_after_a_power_failure(seed: int) -> None:
     bench = Bench()
-    producers = Producers()
+    producers = ProducerStates()
     producers.update((0, 0, 0, 2, 0, 0, 0, 0, 0, 7, 0, 1, 1), 41, WALL_MS)
     bench.log.truncate_fully(bench.turn, 42, producers)
     bench.log_start_offset = 42
     bench.commit()
     bench.disk.lose_power(Random(seed))
-    assert list(bench.reopen(Restart.LOSSY).producers.view()) == [7]
+    assert list(bench.reopen(Restart.LOSSY).producers.last_batches()) == [7]
 
 
 @pytest.mark.parametrize("seed", range(30))
@@ -332,5 +332,5 @@ def test_all_batches_of_a_producer_are_known_when_a_deleted_segment_is_back(seed
     assert bench.log.apply_retention(bench.turn) == [3]
     bench.commit()
     bench.disk.lose_power(Random(seed))
-    _, batches = bench.reopen(Restart.LOSSY).producers.view()[7]
+    _, batches = bench.reopen(Restart.LOSSY).producers.last_batches()[7]
     assert [first for first, *_ in batches] == [0, 1, 2, 3, 4]

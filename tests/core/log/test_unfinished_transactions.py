@@ -9,10 +9,10 @@ import pytest
 
 from kcluster.config import LogConfig
 from kcluster.core.log.partition_log import Restart
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.transaction_index import AbortedTransaction, TransactionIndex
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
-from kcluster.wire.records.batches import Record, batches, build_batch
+from kcluster.wire.records.batches import Record, build_batch, iter_batches
 from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench, batch
 from tests.support.core.log.compacting import compact, compacted_config
 from tests.support.core.log.transacting import end, read_committed, transactional
@@ -199,7 +199,7 @@ def test_a_producer_expires_by_its_last_marker_and_never_in_a_transaction() -> N
 
 def test_no_producer_is_forgotten_in_a_transaction_but_a_new_one_is_refused() -> None:
     bench = Bench()
-    bench.log.producers = Producers(limit=2)
+    bench.log.producers = ProducerStates(limit=2)
     bench.produce(transactional(1))
     bench.produce(batch(producer_id=2, producer_epoch=0, base_sequence=0))
     bench.produce(transactional(3))
@@ -217,7 +217,7 @@ def test_a_follower_that_begins_in_a_transaction_knows_it_as_the_leader_does() -
     end(leader, 2, coordinator_epoch=5)
     commit(leader)
     follower = Bench()
-    state = Producers.decode(leader.log.producers.below(2).encode())
+    state = ProducerStates.decode(leader.log.producers.state_below(2).encode())
     follower.log.truncate_fully(follower.turn, 2, state)
     follower.commit()
     assert follower.log.last_stable_offset == 2
@@ -227,7 +227,7 @@ def test_a_follower_that_begins_in_a_transaction_knows_it_as_the_leader_does() -
     commit(leader)
     follower.replicate(leader.log.read_bytes(9, 1 << 20, 10)[0])
     commit(follower)
-    assert follower.log.producers.view() == leader.log.producers.view()
+    assert follower.log.producers.last_batches() == leader.log.producers.last_batches()
     assert follower.log.aborted_transactions(2, 9) == leader.log.aborted_transactions(2, 9)
     assert values(follower) == []
 
@@ -263,7 +263,9 @@ def test_a_marker_stays_until_its_records_are_gone_and_then_for_the_retention_of
     bench = Bench(compacted_config(delete_retention_ms=1000))
 
     def markers() -> list[int]:
-        return [header.base_offset for _, header in batches(bench.content()) if header.is_control]
+        return [
+            header.base_offset for _, header in iter_batches(bench.content()) if header.is_control
+        ]
 
     def compact_again() -> None:
         bench.produce(keyed(b"new"))
@@ -295,7 +297,7 @@ def test_a_marker_stays_as_long_as_a_committed_record() -> None:
         bench.log.roll(bench.turn)
         commit(bench)
         compact(bench)
-    assert [header.is_control for _, header in batches(bench.content())][:2] == [False, True]
+    assert [header.is_control for _, header in iter_batches(bench.content())][:2] == [False, True]
 
 
 def test_no_old_snapshot_brings_a_transaction_back_whose_marker_is_removed() -> None:
@@ -315,7 +317,7 @@ def test_no_old_snapshot_brings_a_transaction_back_whose_marker_is_removed() -> 
     for number in range(1, 4):
         fill(number)
         assert compact(bench) is not None
-    assert not any(header.is_control for _, header in batches(bench.content()))
+    assert not any(header.is_control for _, header in iter_batches(bench.content()))
     for offset in bench.log.snapshots.offsets:
         if offset != 2:  # The transaction was open there.
             del bench.disk.files[bench.log.snapshots.path(offset)]

@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.config import LogConfig
 from kcluster.errors import ApiError, ErrorCode, InvalidRecords, RemoteProtocolError
-from kcluster.wire.codec.varint import signed
+from kcluster.wire.codec.varint import encode_signed
 from kcluster.wire.records import piecewise, skim
 from kcluster.wire.records.batches import (
     HEADER_BYTES,
@@ -29,8 +29,10 @@ INVALID = ErrorCode.INVALID_RECORD
 def record(*fields: int | bytes, delta: int = 0, later_ms: int = 0) -> bytes:
     """A record without a key. `fields` follow the key, and numbers among them become varints."""
     parts = (later_ms, delta, -1, *(fields or (1, b"v", 0)))
-    body = b"\0" + b"".join(signed(each) if isinstance(each, int) else each for each in parts)
-    return signed(len(body)) + body
+    body = b"\0" + b"".join(
+        encode_signed(each) if isinstance(each, int) else each for each in parts
+    )
+    return encode_signed(len(body)) + body
 
 
 def holding(packed: bytes, count: int, codec: Compression) -> bytearray:

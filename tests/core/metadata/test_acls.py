@@ -9,11 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kcluster.core.metadata import acls as module
-from kcluster.core.metadata.acls import Acls, Authorizer, Client, Verdict
+from kcluster.core.metadata.acls import Acls, AclSubject, AuthorizationResult, Authorizer
 from kcluster.wire.acl import Acl, AclFilter, Operation, Pattern, Permission, Resource
 from tests.support.core.metadata.acl_hosts import HOSTS
 
-ALICE = Client("alice", "10.0.0.1")
+ALICE = AclSubject("alice", "10.0.0.1")
 READ, WRITE, DESCRIBE = Operation.READ, Operation.WRITE, Operation.DESCRIBE
 
 
@@ -43,12 +43,12 @@ def decide(
     *rules: Acl,
     operation: Operation = READ,
     name: str = "orders",
-    client: Client = ALICE,
+    client: AclSubject = ALICE,
     super_users: str = "",
     allows_without_acls: bool = False,
-) -> Verdict:
+) -> AuthorizationResult:
     authorizer = Authorizer(super_users, allows_without_acls)
-    return authorizer.decide(kept(rules), client, operation, Resource.TOPIC, name)
+    return authorizer.authorize(kept(rules), client, operation, Resource.TOPIC, name)
 
 
 def test_nothing_is_allowed_without_an_acl_unless_a_setting_says_so() -> None:
@@ -60,8 +60,8 @@ def test_nothing_is_allowed_without_an_acl_unless_a_setting_says_so() -> None:
 
 def test_a_deny_counts_more_than_an_allow() -> None:
     allow, deny = acl(), acl("*", Operation.ALL, denies=True, user="*")
-    assert decide(allow) == Verdict(True, allow)
-    assert decide(allow, deny) == Verdict(False, deny)
+    assert decide(allow) == AuthorizationResult(True, allow)
+    assert decide(allow, deny) == AuthorizationResult(False, deny)
 
 
 @pytest.mark.parametrize("super_users", ["User:alice", " User:bob ; User:alice ", "alice"])
@@ -70,7 +70,7 @@ def test_a_super_user_may_do_what_is_denied(super_users: str) -> None:
 
 
 def test_admin_is_always_a_super_user() -> None:
-    assert decide(client=Client("admin", "::1")).is_allowed
+    assert decide(client=AclSubject("admin", "::1")).is_allowed
 
 
 def test_who_may_change_something_may_describe_it_but_a_deny_implies_nothing() -> None:
@@ -163,7 +163,7 @@ def test_the_index_finds_the_same_acls_as_a_search(
     left = set(added) - set(removed)
     assert set(acls) == left
     about = {rule for rule in left if rule.resource == Resource.TOPIC and rule.applies_to(name)}
-    found = acls.about(Resource.TOPIC, name)
+    found = acls.for_resource(Resource.TOPIC, name)
     assert (set(found), len(found)) == (about, len(about))
     for pattern in Pattern:
         for resource in (Resource.ANY, Resource.TOPIC):
@@ -195,7 +195,7 @@ def test_only_principals_of_the_type_user_are_super_users() -> None:
 def test_a_deny_applies_in_every_notation_of_an_address(
     address: str, host: str, is_allowed: bool
 ) -> None:
-    client = Client("alice", address)
-    assert client.is_named_by(acl(host=host)) == is_allowed
-    assert client.is_named_by(acl(host=host, denies=True))
-    assert not Client("alice", "::2").is_named_by(acl(host=host, denies=True))
+    client = AclSubject("alice", address)
+    assert client.matches_acl(acl(host=host)) == is_allowed
+    assert client.matches_acl(acl(host=host, denies=True))
+    assert not AclSubject("alice", "::2").matches_acl(acl(host=host, denies=True))

@@ -2,7 +2,7 @@
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.metadata import records as r
-from kcluster.core.metadata.image import Changes, ClusterImage, leader_of
+from kcluster.core.metadata.image import ClusterImage, ImageDelta, leader_of
 from kcluster.core.metadata.snapshot import decode_snapshot, encode_snapshot
 
 ID = bytes(range(16))
@@ -60,7 +60,7 @@ def test_a_record_about_a_deleted_topic_changes_nothing() -> None:
 
 def test_changes_lists_what_a_batch_has_changed() -> None:
     image = replayed(r.TopicCreated("old", bytes(16)))
-    changes = Changes()
+    changes = ImageDelta()
     changes.replay(
         image,
         [

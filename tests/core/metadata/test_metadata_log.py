@@ -81,7 +81,7 @@ def test_committed_records_survive_a_power_failure_and_others_may_not() -> None:
     rig.append(config(2))
     rig.disk.lose_power()
     again = Rig(rig.disk)
-    assert again.image.overrides(4, "") == {"num.partitions": "1"}
+    assert again.image.config_overrides(4, "") == {"num.partitions": "1"}
 
 
 def test_an_unfinished_write_is_cut_off_and_the_log_continues_there() -> None:
@@ -95,7 +95,7 @@ def test_an_unfinished_write_is_cut_off_and_the_log_continues_there() -> None:
     assert again.log.end_offset == 1
     again.append(config(7))
     again.sync_all()
-    assert Rig(rig.disk).image.overrides(4, "") == {"num.partitions": "7"}
+    assert Rig(rig.disk).image.config_overrides(4, "") == {"num.partitions": "7"}
 
 
 def test_a_gap_in_uncommitted_records_is_cut_off_with_all_that_follows() -> None:
@@ -156,7 +156,7 @@ def test_a_damaged_committed_offset_is_ignored(byte: int) -> None:
     rig.sync_all()
     rig.disk.files[f"{DIRECTORY}/{COMMITTED_FILE}"].data[byte] ^= 4
     again = Rig(rig.disk)
-    assert again.image.overrides(4, "") == {"num.partitions": "1"}
+    assert again.image.config_overrides(4, "") == {"num.partitions": "1"}
     again.sync_all()
     assert again.log.committed_offset == 1
 
@@ -225,18 +225,18 @@ def test_a_log_that_ends_before_its_snapshot_continues_at_the_snapshot() -> None
     assert again.image.records() == rig.image.records()
     again.append(config(99))
     again.sync_all()
-    assert Rig(rig.disk).image.overrides(4, "") == {"num.partitions": "99"}
+    assert Rig(rig.disk).image.config_overrides(4, "") == {"num.partitions": "99"}
     assert Rig(rig.disk).log.end_offset == 5
 
 
 def test_tail_returns_committed_records_and_none_once_they_have_left_the_memory() -> None:
     rig = filled(5, tail_records=6)
-    assert rig.log.tail(10) == []
-    assert rig.log.tail(8) == [config(4), r.FeatureChanged("f4", 4)]
-    assert rig.log.tail(4) is not None
-    assert rig.log.tail(3) is None
+    assert rig.log.records_since(10) == []
+    assert rig.log.records_since(8) == [config(4), r.FeatureChanged("f4", 4)]
+    assert rig.log.records_since(4) is not None
+    assert rig.log.records_since(3) is None
     rig.append(config(50))
-    assert rig.log.tail(10) == [], "not committed yet"
+    assert rig.log.records_since(10) == [], "not committed yet"
 
 
 # --- against full replay (Hypothesis) -----------------------------------------------------

@@ -19,7 +19,7 @@ class Everyone:
     def __init__(self, *fenced: int) -> None:
         self.fenced = fenced
 
-    def epoch_of(self, broker_id: int, incarnation: int) -> int:
+    def eligible_epoch(self, broker_id: int, incarnation: int) -> int:
         return -1 if broker_id in self.fenced or incarnation != 1 else 10 * broker_id
 
     def registered_epoch(self, broker_id: int) -> int:
@@ -39,12 +39,12 @@ def leader(
 def wrote(state: LeaderState, end: int, now_ms: int) -> None:
     """The leader's log now ends at `end`."""
     state.log.log_end_offset = state.log.written_end = end
-    state.moved(end, now_ms)
+    state.update_position(end, now_ms)
 
 
 def opened(state: LeaderState, broker: int, log_end: int, now_ms: int = 0) -> FollowerProgress:
     follower = state.followers[broker]
-    follower.opened(1, log_end, state.position, now_ms)
+    follower.on_stream_open(1, log_end, state.position, now_ms)
     follower.stream = object()  # type: ignore[assignment]
     return follower
 
@@ -53,9 +53,9 @@ def test_the_high_watermark_is_the_lowest_position_in_the_isr() -> None:
     state = leader([1, 2, 3])
     wrote(state, 10, 0)
     opened(state, 2, 7)
-    assert not state.advance(0, LAG_MS, Everyone())
+    assert not state.advance_high_watermark(0, LAG_MS, Everyone())
     opened(state, 3, 4)
-    assert state.advance(0, LAG_MS, Everyone())
+    assert state.advance_high_watermark(0, LAG_MS, Everyone())
     assert state.log.high_watermark == 4
 
 
@@ -63,15 +63,17 @@ def test_only_the_last_acknowledgement_of_a_record_has_to_be_settled() -> None:
     state = leader([1, 2, 3])
     first, last = opened(state, 2, 0), opened(state, 3, 0)
     wrote(state, 10, 0)
-    first.moved(10, 10, 0)
-    assert state.is_held_back(first)
-    last.moved(10, 10, 0)
-    assert not state.is_held_back(last)
+    first.on_ack(10, 10, 0)
+    assert state.is_held_back_by_others(first)
+    last.on_ack(10, 10, 0)
+    assert not state.is_held_back_by_others(last)
 
     smaller = leader([1, 2])
     opened(smaller, 2, 0)
     wrote(smaller, 10, 0)
-    assert not smaller.is_held_back(opened(smaller, 3, 10)), "the follower may join the ISR"
+    assert not smaller.is_held_back_by_others(opened(smaller, 3, 10)), (
+        "the follower may join the ISR"
+    )
 
 
 def test_the_high_watermark_waits_for_a_caught_up_follower_outside_the_isr() -> None:
@@ -79,30 +81,30 @@ def test_the_high_watermark_waits_for_a_caught_up_follower_outside_the_isr() -> 
     opened(state, 2, 0)
     opened(state, 3, 0)
     wrote(state, 10, 1)
-    state.followers[2].moved(10, 10, 2)
-    assert not state.advance(2, LAG_MS, Everyone())
+    state.followers[2].on_ack(10, 10, 2)
+    assert not state.advance_high_watermark(2, LAG_MS, Everyone())
     # It does not wait for a fenced broker, nor for a follower that is not caught up any more.
-    assert state.advance(2, LAG_MS, Everyone(3))
+    assert state.advance_high_watermark(2, LAG_MS, Everyone(3))
     wrote(state, 20, 3)
-    state.followers[2].moved(20, 20, 4)
-    assert state.advance(LAG_MS + 2, LAG_MS, Everyone())
+    state.followers[2].on_ack(20, 20, 4)
+    assert state.advance_high_watermark(LAG_MS + 2, LAG_MS, Everyone())
     assert state.log.high_watermark == 20
 
 
 def test_the_high_watermark_never_falls_within_an_epoch() -> None:
     state = leader([1, 2], end=10, high_watermark=8)
     opened(state, 2, 5)
-    assert not state.advance(0, LAG_MS, Everyone())
+    assert not state.advance_high_watermark(0, LAG_MS, Everyone())
     assert state.log.high_watermark == 8
 
 
 def test_the_high_watermark_does_not_rise_while_the_committed_isr_is_too_small() -> None:
     state = leader([1], min_isr=2)
     wrote(state, 10, 0)
-    assert not state.advance(0, LAG_MS, Everyone())
-    assert state.committed((1, 2), 8)
+    assert not state.advance_high_watermark(0, LAG_MS, Everyone())
+    assert state.commit_isr((1, 2), 8)
     opened(state, 2, 10)
-    assert state.advance(0, LAG_MS, Everyone())
+    assert state.advance_high_watermark(0, LAG_MS, Everyone())
 
 
 def test_a_proposed_member_counts_at_once_and_a_removed_one_until_the_controller_agrees() -> None:
@@ -111,16 +113,16 @@ def test_a_proposed_member_counts_at_once_and_a_removed_one_until_the_controller
     follower = opened(state, 3, 0)
     assert state.propose_expansion(follower, 0, Everyone())
     assert state.maximal_isr == {1, 2, 3}
-    change = state.change_to_send(0)
+    change = state.isr_change_to_send(0)
     assert change is not None
     assert change.isr_broker_epochs == [10, 20, 30]
-    assert state.change_to_send(1) is None
+    assert state.isr_change_to_send(1) is None
     proposal = state.proposal
     assert proposal is not None
-    assert state.decided(proposal, IsrOutcome(bytes(16), 0, 0, 5, 8, [1, 2, 3]), 2)
+    assert state.on_isr_outcome(proposal, IsrOutcome(bytes(16), 0, 0, 5, 8, [1, 2, 3]), 2)
     wrote(state, 5, 3)
-    assert state.lagging(3 + LAG_MS, LAG_MS) == []
-    assert state.lagging(4 + LAG_MS, LAG_MS) == [2, 3]
+    assert state.lagging_followers(3 + LAG_MS, LAG_MS) == []
+    assert state.lagging_followers(4 + LAG_MS, LAG_MS) == [2, 3]
     assert state.propose_shrink([2, 3], 4 + LAG_MS, Everyone())
     assert state.maximal_isr == {1, 2, 3}
     assert state.isr == (1, 2, 3)
@@ -130,9 +132,9 @@ def test_no_follower_joins_the_isr_below_the_high_watermark_or_the_start_of_the_
     state = leader([1, 2], end=10, high_watermark=6)
     follower = opened(state, 3, 5)
     assert not state.may_join(follower)
-    follower.moved(8, 10, 0)
+    follower.on_ack(8, 10, 0)
     assert not state.may_join(follower)
-    follower.moved(10, 10, 0)
+    follower.on_ack(10, 10, 0)
     assert state.may_join(follower)
     follower.stream = None
     assert not state.may_join(follower)
@@ -150,9 +152,9 @@ def test_metadata_and_the_controllers_answer_may_arrive_in_either_order() -> Non
     assert state.propose_expansion(opened(state, 3, 0), 0, Everyone())
     proposal = state.proposal
     assert proposal is not None
-    assert state.committed((1, 2, 3), 8)
-    assert not state.decided(proposal, IsrOutcome(bytes(16), 0, 0, 5, 8, [1, 2, 3]), 0)
-    assert not state.committed((1, 2), 7)
+    assert state.commit_isr((1, 2, 3), 8)
+    assert not state.on_isr_outcome(proposal, IsrOutcome(bytes(16), 0, 0, 5, 8, [1, 2, 3]), 0)
+    assert not state.commit_isr((1, 2), 7)
     assert state.isr == (1, 2, 3)
 
 
@@ -161,7 +163,7 @@ def test_the_first_write_after_an_idle_hour_does_not_make_followers_lag() -> Non
     opened(state, 2, 0)
     opened(state, 3, 0)
     wrote(state, 1, 3_600_000)
-    assert state.lagging(3_600_001, LAG_MS) == []
+    assert state.lagging_followers(3_600_001, LAG_MS) == []
 
 
 def test_a_follower_under_constant_load_is_caught_up_although_it_never_reaches_the_end() -> None:
@@ -170,8 +172,8 @@ def test_a_follower_under_constant_load_is_caught_up_although_it_never_reaches_t
     for now_ms in range(0, 60_000, 100):
         wrote(state, state.position + 10, now_ms)
         # The follower is always three writes behind.
-        follower.moved(max(state.position - 30, 0), state.position, now_ms)
-    assert 2 not in state.lagging(60_000, 1000)
+        follower.on_ack(max(state.position - 30, 0), state.position, now_ms)
+    assert 2 not in state.lagging_followers(60_000, 1000)
 
 
 def test_a_follower_that_falls_further_and_further_behind_is_lagging() -> None:
@@ -179,15 +181,15 @@ def test_a_follower_that_falls_further_and_further_behind_is_lagging() -> None:
     follower = opened(state, 2, 0)
     for now_ms in range(0, 60_000, 100):
         wrote(state, state.position + 10, now_ms)
-        follower.moved(now_ms // 100, state.position, now_ms)
-    assert 2 in state.lagging(60_000, 10_000)
+        follower.on_ack(now_ms // 100, state.position, now_ms)
+    assert 2 in state.lagging_followers(60_000, 10_000)
 
 
 def test_small_batches_of_a_turn_are_joined() -> None:
     state = leader([1])
-    state.staged(0, 1, b"a" * 1000)
-    state.staged(1, 2, b"b" * 1000)
-    state.staged(2, 3, b"c" * 600_000)
+    state.add_to_tail(0, 1, b"a" * 1000)
+    state.add_to_tail(1, 2, b"b" * 1000)
+    state.add_to_tail(2, 3, b"c" * 600_000)
     assert state.written_tail() == []
     wrote(state, 3, 0)
     assert [(end, len(buffer)) for end, buffer in state.written_tail()] == [(2, 2000), (3, 600_000)]

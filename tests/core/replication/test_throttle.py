@@ -8,7 +8,7 @@ from kcluster.config import LONG_MAX, Settings, check_topic_config
 from kcluster.core.broker import throttling
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.replication.throttle import BURST_MS, Bucket, Throttles
+from kcluster.core.replication.throttle import BURST_MS, Throttles, TokenBucket
 from kcluster.errors import ApiError
 from kcluster.wire.bus import servers as bus
 from tests.support.core.broker.stage import Stage, batch, produce
@@ -17,19 +17,19 @@ LEADER, FOLLOWER = "leader.replication.throttled", "follower.replication.throttl
 
 
 def test_a_bucket_keeps_its_rate_although_batches_may_overdraw_it() -> None:
-    bucket = Bucket(1000)
-    bucket.room(0)
+    bucket = TokenBucket(1000)
+    bucket.available_bytes(0)
     sent = 0
     for now_ms in range(0, 10_000, 10):
-        if bucket.room(now_ms) > 0:
+        if bucket.available_bytes(now_ms) > 0:
             bucket.take(300)
             sent += 300
     assert 9_500 <= sent <= 10_500
 
 
 def test_a_bucket_holds_no_more_than_one_burst() -> None:
-    bucket = Bucket(1000)
-    assert bucket.room(1_000_000) == BURST_MS
+    bucket = TokenBucket(1000)
+    assert bucket.available_bytes(1_000_000) == BURST_MS
 
 
 def test_without_limits_nothing_is_throttled() -> None:
@@ -103,7 +103,7 @@ def test_leaders_share_the_rate_of_a_follower() -> None:
     for index, (leader, isr) in enumerate([(1, [1]), (2, [2]), (1, [1]), (3, [3, 4])]):
         image.replay(r.PartitionChanged(b"t", index, [leader, 4], isr, leader, 0, 0))
     throttles = Throttles()
-    throttling.configure(throttles, image, Settings())
+    throttling.configure_throttles(throttles, image, Settings())
     rates = {id: bucket.rate for id, bucket in throttles._followers.items()}
     assert rates == {1: 900, 2: 900, 3: 900, 4: 300}, "brokers 1 and 2 lead what broker 4 lacks"
 

@@ -8,7 +8,7 @@ import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
-from kcluster.core.sasl.keys import RSA, InvalidToken, Key, check_signature, read_keys
+from kcluster.core.sasl.keys import RSA, InvalidToken, JsonWebKey, check_signature, read_keys
 from tests.support.core.sasl import token_maker as maker
 
 CONTENT = "header.claims"
@@ -75,7 +75,7 @@ def test_keys_of_rsa_check_signatures_unless_they_are_short(algorithm: str) -> N
     def check_with(private: rsa.RSAPrivateKey) -> None:
         numbers = private.public_key().public_numbers()
         signature = private.sign(CONTENT.encode(), padding.PKCS1v15(), hash)
-        keys = [Key(RSA, (numbers.n, numbers.e))]
+        keys = [JsonWebKey(RSA, (numbers.n, numbers.e))]
         check_signature(CONTENT.encode(), signature, algorithm, None, keys)
 
     check_with(rsa.generate_private_key(65537, 2048))

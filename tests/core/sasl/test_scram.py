@@ -11,7 +11,7 @@ import pytest
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.sasl.exchange import Accepted, Challenge, Rejected, StepResult
 from kcluster.core.sasl.plain import PasswordCheck, PlainExchange
-from kcluster.core.sasl.scram import ScramExchange, credential_of, salted_password
+from kcluster.core.sasl.scram import ScramExchange, derive_credential, salted_password
 from tests.support.core.sasl import first_messages
 from tests.support.core.sasl.scram_client import ScramClient
 
@@ -22,7 +22,7 @@ SALT = base64.b64decode("W22ZaJ0SNY7soEsUEjb6gQ==")
 
 def credential(password: str, mechanism: ScramMechanism = SHA_256) -> ScramCredential:
     salted = salted_password(password, SALT, 4096, mechanism)
-    return credential_of(salted, SALT, 4096, mechanism)
+    return derive_credential(salted, SALT, 4096, mechanism)
 
 
 USERS = {"user": {SHA_256: credential("pencil"), SHA_512: credential("pencil", SHA_512)}}

@@ -15,7 +15,7 @@ from kafka import KafkaAdminClient
 from kafka.structs import TopicPartition
 
 from kcluster.errors import UsageError
-from kcluster.tools.chaos.load.load import Load
+from kcluster.tools.chaos.load.load import CheckedLoad
 from tests.support import commands
 from tests.support.live import killing
 from tests.support.live.clusters import LiveCluster
@@ -62,9 +62,9 @@ def replicas(cluster: LiveCluster, topic: str) -> dict[int, list[int]]:
     }
 
 
-def judged(made: Load) -> None:
+def judged(made: CheckedLoad) -> None:
     made.finish()
-    report = made.judge()
+    report = made.check_replicas()
     assert (report.verdict, report.lost, report.anomalies) == ("ok", 0, {}), report
 
 

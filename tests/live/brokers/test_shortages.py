@@ -11,7 +11,7 @@ import pytest
 
 from kcluster.errors import KclusterError
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
-from kcluster.world.descriptors import shares
+from kcluster.world.descriptors import divide_descriptors
 from tests.support.live.clusters import LiveCluster
 from tests.support.raw_connection import Connection
 
@@ -46,7 +46,7 @@ def test_status_names_a_broker_without_descriptors_and_how_to_help_it(
                 connection.ask(MetadataRequest(topics=[]), MetadataResponse)
             except (KclusterError, OSError):
                 refused += 1
-        assert refused >= MORE_THAN_FIT - shares(LIMIT).clients
+        assert refused >= MORE_THAN_FIT - divide_descriptors(LIMIT).clients
         assert served[0].ask(MetadataRequest(topics=[]), MetadataResponse).brokers
         told = status(cluster)
         assert told.returncode == 10

@@ -15,7 +15,7 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
-from kcluster.client.transport.connect import over_tcp, parse_bootstrap
+from kcluster.client.transport.connect import connect_over_tcp, parse_bootstrap
 from kcluster.client_core.consumer import From, Place
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic
@@ -166,10 +166,10 @@ def test_a_stock_consumer_goes_anywhere_and_back_again(bootstrap: str, topic: st
 
 def test_our_own_client_writes_and_reads_from_any_place(bootstrap: str, topic: str) -> None:
     ConfluentKafka().create(bootstrap, topic, 1)
-    with Producer(over_tcp(bootstrap)) as producer:
+    with Producer(connect_over_tcp(bootstrap)) as producer:
         for i in range(200):
             producer.send(topic, b"%d" % i, b"k", timestamp_ms=1_700_000_000_000 + i)
-    with Consumer(over_tcp(bootstrap)) as consumer:
+    with Consumer(connect_over_tcp(bootstrap)) as consumer:
         consumer.assign(topic)
         assert [c.record.offset for c in consumer.read_to_end()] == list(range(200))
         for place, first in (

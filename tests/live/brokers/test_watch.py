@@ -15,7 +15,7 @@ from confluent_kafka import Producer
 from kcluster.errors import UsageError
 from kcluster.observe.clients import connected_clients
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
-from kcluster.observe.watch import Update, Watch, watch
+from kcluster.observe.watch import ClusterWatch, Update, watch
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
 
@@ -25,7 +25,7 @@ LOOKS = 240
 """At 50 ms each."""
 
 
-def next_update(watching: Watch, is_true: Callable[[Update], bool], what: str) -> Update:
+def next_update(watching: ClusterWatch, is_true: Callable[[Update], bool], what: str) -> Update:
     for _ in range(LOOKS):
         update = watching.look()
         if is_true(update):

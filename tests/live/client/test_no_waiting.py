@@ -27,7 +27,7 @@ SOON_S = 10
 @pytest.fixture(autouse=True)
 def _no_background_thread(monkeypatch: pytest.MonkeyPatch) -> None:
     """That thread would do the work which the calls have to do."""
-    monkeypatch.setattr(BlockingRunner, "_attend", lambda _: None)
+    monkeypatch.setattr(BlockingRunner, "_run_background_steps", lambda _: None)
 
 
 def test_calls_that_do_not_wait_write_and_read(way: Way) -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kcluster.client.transport.connect import parse_bootstrap
-from kcluster.tools.bench.compare import Target
-from kcluster.tools.bench.workloads import compare, workloads
+from kcluster.tools.bench.compare import BenchTarget
+from kcluster.tools.bench.workloads import compare_clusters, standard_workloads
 from tests.support.live.clusters import LiveCluster
 
 pytestmark = pytest.mark.live
@@ -16,10 +16,10 @@ pytestmark = pytest.mark.live
 def test_each_workload_is_measured_with_the_processor_time_of_the_brokers(
     cluster: LiveCluster,
 ) -> None:
-    target = Target(cluster.name, parse_bootstrap(cluster.bootstrap))
+    target = BenchTarget(cluster.name, parse_bootstrap(cluster.bootstrap))
     notes: list[str] = []
-    chosen = [each for each in workloads(0.05) if "1 MB" not in each.name]
-    results = list(compare((target, target), chosen, 2, 0.1, notes.append))
+    chosen = [each for each in standard_workloads(0.05) if "1 MB" not in each.name]
+    results = list(compare_clusters((target, target), chosen, 2, 0.1, notes.append))
     assert {result.workload for result in results} == {each.name for each in chosen}
     for result in results:
         assert len(result.values) == 2

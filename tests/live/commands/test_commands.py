@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.supervisor_client.find import holder, locate
+from kcluster.supervisor_client.find import locate, lock_holder_pid
 from tests.support.commands import COMMAND_S, kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
@@ -268,7 +268,7 @@ def test_nothing_is_left_when_a_foreground_up_is_killed(
     pids = pids_of("orphan")
     process.kill()
     wait_until(lambda: not any(map(is_alive, pids)), "supervisor and servers are gone")
-    assert holder(locate("orphan")) is None
+    assert lock_holder_pid(locate("orphan")) is None
 
 
 def test_a_port_in_use_names_its_holder_and_the_way_out(named: Callable[[str], str]) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.tools.learn import progress
-from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_all
+from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_lessons
 from kcluster.tools.trials.recovery import LATE_S
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.learner import Learner
@@ -49,7 +49,7 @@ CLAIMS = {
 
 LESSONS = [
     pytest.param(each.name, marks=[] if each.name.startswith(QUICK) else pytest.mark.long)
-    for each in read_all(SHIPPED / ENGLISH)
+    for each in read_lessons(SHIPPED / ENGLISH)
 ]
 
 
@@ -85,7 +85,7 @@ def test_each_step_of_a_lesson_is_noticed_and_explained_with_figures(
         assert cut >= int(str(lesson.figures["lost"])), "this is the log of another broker"
     why = lesson.lesson.end.why
     assert len(learner.course.fill_in(why).splitlines()) == len(why.strip().splitlines())
-    learner.course.forward(time.monotonic_ns())
+    learner.course.go_forward(time.monotonic_ns())
     assert learner.course.progress.done == [name]
 
 
@@ -119,4 +119,4 @@ def test_a_lesson_can_be_done_as_plain_text(
             process.stdin.flush()
         assert "still running" in process.stdout.read()
     assert process.returncode == 0
-    assert progress.load(progress.path_of()).done == ["01-reading"]
+    assert progress.load_progress(progress.progress_path()).done == ["01-reading"]

@@ -13,7 +13,7 @@ import pytest
 from kcluster.cli import main
 from kcluster.client import Admin, Producer
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.registry.client import Entry
+from kcluster.registry.client import SchemaEntry
 from kcluster.registry.formats.schema import SchemaType
 from tests.support.commands import kcluster, program
 from tests.support.live.clusters import LiveCluster
@@ -89,8 +89,8 @@ def test_grep_searches_decoded_records_and_fails_without_their_schemas(
     proto = 'syntax = "proto3"; enum S { NEW = 0; SENT = 1; } message A { int32 n = 1; S s = 2; }'
     with served.running() as registry, Producer(cluster.bootstrap) as producer:
         registry.add("avro", served.record("Order", order="long", state=state))
-        registry.client.register("proto", Entry(proto, SchemaType.PROTOBUF))
-        registry.client.register("json", Entry("{}", SchemaType.JSON))
+        registry.client.register("proto", SchemaEntry(proto, SchemaType.PROTOBUF))
+        registry.client.register("json", SchemaEntry("{}", SchemaType.JSON))
         for value, key in [
             (b"\0\0\0\0\1\xce\x49\2", None),
             (b"plain", b"\0\0\0\0\2\0\x08\xe7\x24\x10\1"),

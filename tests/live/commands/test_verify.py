@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.client.producer import Producer
-from kcluster.client.transport.connect import over_tcp
+from kcluster.client.transport.connect import connect_over_tcp
 from kcluster.supervisor_client.find import locate
 from kcluster.wire.records.batches import HEADER_BYTES
 from tests.support import commands
@@ -111,7 +111,7 @@ def test_a_moving_tail_is_no_damage(live_home: Path) -> None:
         ended = threading.Event()
 
         def load() -> None:
-            with Producer(over_tcp(cluster.bootstrap)) as producer:
+            with Producer(connect_over_tcp(cluster.bootstrap)) as producer:
                 number = 0
                 while not ended.is_set():
                     producer.send(plain, VALUE, partition=0)

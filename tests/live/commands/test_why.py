@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from kcluster.observe.outage_texts import sentence
-from kcluster.observe.outages import Outages
+from kcluster.observe.outage_texts import describe_outage
+from kcluster.observe.outages import OutageTracker
 from kcluster.processes.datadir.journal import read_events
 from tests.support.commands import COMMAND_S, kcluster
 from tests.support.live.clusters import LiveCluster
@@ -66,16 +66,17 @@ def test_the_timeline_of_a_kill_is_whole_and_in_order_and_why_names_its_cause(
     assert by_name["elected"]["first_ms"] <= by_name["first_write"]["ms"]
     assert by_name["in_sync"]["partitions"] >= 1
     assert not any(step["is_late"] for step in steps)
-    outages = Outages()
+    outages = OutageTracker()
     for event in read_events(cluster.directory / "logs"):
-        outages.apply(event)
+        outages.apply_event(event)
     outage = outages.found[-1]
     assert outage.is_over
-    assert len(outage.moved) == by_name["elected"]["partitions"]
-    elected_ms = (max(outage.moved.values()) - outage.begun_ns) / 1e6
+    assert len(outage.moved_leaders) == by_name["elected"]["partitions"]
+    elected_ms = (max(outage.moved_leaders.values()) - outage.begun_ns) / 1e6
     assert elected_ms == pytest.approx(by_name["elected"]["ms"], abs=0.1)
     assert re.match(
-        rf"broker {victim} killed: \d+ leaders? moved in .+, no writes for up to ", sentence(outage)
+        rf"broker {victim} killed: \d+ leaders? moved in .+, no writes for up to ",
+        describe_outage(outage),
     )
 
     found = history(topic)

@@ -12,7 +12,7 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.registry import values
-from kcluster.registry.client import Entry, local_registry
+from kcluster.registry.client import SchemaEntry, local_registry
 from tests.support.pages import DOCS, blocks
 from tests.support.registry.served import record
 
@@ -54,8 +54,10 @@ def test_production_is_read_once_and_each_test_finds_its_last_records(tmp_path: 
         registry = local_registry(production.name)
         assert registry is not None
         with registry:
-            registry.register("other-value", Entry('"int"'))
-            schema, _ = registry.parsed(registry.register("orders-value", Entry(json.dumps(order))))
+            registry.register("other-value", SchemaEntry('"int"'))
+            schema, _ = registry.parse_with_references(
+                registry.register("orders-value", SchemaEntry(json.dumps(order)))
+            )
         production.topic("orders", partitions=3)
         with production.producer() as producer:
             for number in range(10_500):

@@ -19,13 +19,13 @@ from kcluster import AsyncCluster, Cluster
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
 from kcluster.client.transport.connect import Target
 from kcluster.errors import ArgumentError, CheckFailed, UsageError
-from kcluster.registry.client import Entry, local_registry
-from kcluster.supervisor_client.find import saved_file
+from kcluster.registry.client import SchemaEntry, local_registry
+from kcluster.supervisor_client.find import saved_cluster_file
 from kcluster.tools.copy import acls, partition, run
-from kcluster.tools.copy.report import Problem, Result, Watcher
-from kcluster.tools.copy.request import Request, Side
-from kcluster.tools.copy.run import Copy
-from kcluster.tools.copy.task import Progress
+from kcluster.tools.copy.report import CopyProblem, CopyResult, CopyWatcher
+from kcluster.tools.copy.request import CopyEndpoint, CopyRequest
+from kcluster.tools.copy.run import ClusterCopy
+from kcluster.tools.copy.task import CopyProgress
 from tests.support.commands import kcluster
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
@@ -97,35 +97,39 @@ def state(admin: Admin) -> object:
     topics = admin.topics(internal=True)
     partitions = [TopicPartition(x.name, each.index) for x in topics for each in x.partitions]
     settings = [own_settings(admin, each.name) for each in topics]
-    return topics, settings, admin.offsets(partitions), acls.read(admin)
+    return topics, settings, admin.offsets(partitions), acls.read_acls(admin)
 
 
-class Script(Watcher):
+class Script(CopyWatcher):
     """Calls a function after each step of the copy, which returns whether the copy has to end."""
 
-    def __init__(self, function: Callable[[Progress], object]) -> None:
+    def __init__(self, function: Callable[[CopyProgress], object]) -> None:
         self._function = function
         self._wants_end = False
         self.notes: list[str] = []
 
-    def note(self, problem: Problem) -> None:
+    def on_problem(self, problem: CopyProblem) -> None:
         self.notes.append(f"{problem.subject}: {problem.text}")
 
-    def copied(self, progress: Progress) -> None:
+    def on_copy_progress(self, progress: CopyProgress) -> None:
         self._wants_end = self._wants_end or self._function(progress) is True
 
     def wants_end(self) -> bool:
         return self._wants_end
 
 
-class Interrupted(Watcher):
+class Interrupted(CopyWatcher):
     def wants_end(self) -> bool:
         return True
 
 
-def copied(request: Request, watcher: Watcher | None = None) -> Result:
-    with Copy(Side(PROD, Target(cluster=PROD)), Side(LAPTOP, Target(cluster=LAPTOP)), request) as c:
-        return c.carry_out(watcher)
+def copied(request: CopyRequest, watcher: CopyWatcher | None = None) -> CopyResult:
+    with ClusterCopy(
+        CopyEndpoint(PROD, Target(cluster=PROD)),
+        CopyEndpoint(LAPTOP, Target(cluster=LAPTOP)),
+        request,
+    ) as c:
+        return c.execute_plan(watcher)
 
 
 @pytest.mark.extended
@@ -172,7 +176,7 @@ def test_a_smaller_target_gets_records_groups_rights_and_at_last_the_settings(
     assert "bob" in found["plan"]["users_to_create"]
     assert records(LAPTOP, name) == records(PROD, name)
     assert laptop.committed("billing") == {tp: 1}
-    assert all(each in acls.read(laptop) for each in acls.read(prod))
+    assert all(each in acls.read_acls(laptop) for each in acls.read_acls(prod))
     lowered = {"min.insync.replicas": "1", "max.message.bytes": "1048588"}
     assert own_settings(laptop, name) == own_settings(prod, name) | lowered
 
@@ -181,10 +185,10 @@ def test_an_interrupted_copy_keeps_all_records_and_the_next_one_gives_the_settin
     prod: Admin, laptop: Admin
 ) -> None:
     name = filled(prod, configs={"cleanup.policy": "compact"})
-    assert not copied(Request([name], follow=True), Interrupted()).is_complete
+    assert not copied(CopyRequest([name], follow=True), Interrupted()).is_complete
     assert own_settings(laptop, name).get("cleanup.policy") is None
     assert own_settings(laptop, name)["retention.ms"] == "-1"
-    assert copied(Request([name])).differences == []
+    assert copied(CopyRequest([name])).differences == []
     assert own_settings(laptop, name) == {
         "cleanup.policy": "compact",
         "max.message.bytes": "1048588",
@@ -220,7 +224,7 @@ def test_other_records_and_more_partitions_are_refused_before_anything_is_writte
     assert f"topic delete {taken} -c {LAPTOP}\n" in done.stdout
     assert f"-c {PROD}" not in done.stdout + done.stderr
     assert state(laptop) == before
-    assert copied(Request([fewer])).differences == []
+    assert copied(CopyRequest([fewer])).differences == []
     assert records(LAPTOP, fewer) == records(PROD, fewer)
 
 
@@ -244,13 +248,13 @@ def test_a_record_that_is_too_large_stops_only_its_partition(prod: Admin, laptop
 def test_a_topic_that_is_deleted_meanwhile_stays_in_the_target(prod: Admin, laptop: Admin) -> None:
     name, other = filled(prod), filled(prod)
 
-    def delete(progress: Progress) -> bool:
+    def delete(progress: CopyProgress) -> bool:
         if progress.records == 12:
             prod.delete_topics(name)
             write(PROD, other, range(6, 8))
         return progress.records == 12
 
-    result = copied(Request([name, other], follow=True), Script(delete))
+    result = copied(CopyRequest([name, other], follow=True), Script(delete))
     assert {each.subject for each in result.differences} == {f"{name}-0"}
     assert "the source does not have the topic" in result.differences[0].text
     assert (len(records(LAPTOP, name)), len(records(LAPTOP, other))) == (6, 8)
@@ -263,10 +267,10 @@ def test_retention_that_overtakes_the_copy_is_named_and_the_copied_records_stay(
     """It is not silent (kafka#23091)."""
     name = filled(prod)
     tp = TopicPartition(name, 0)
-    copied(Request([name]))
+    copied(CopyRequest([name]))
     write(PROD, name, range(6, 12))
     prod.delete_records({tp: 5})
-    result = copied(Request([name]))
+    result = copied(CopyRequest([name]))
     assert {each.subject for each in result.differences} == {str(tp)}
     assert [key for p, key, *_ in records(LAPTOP, name) if p == 0] == [b"0", b"2", b"4", b"10"]
     assert own_settings(laptop, name)["retention.ms"] == "-1"
@@ -278,13 +282,13 @@ def test_a_group_is_never_moved_back_nor_changed_while_it_has_members(
     """Groups are not rewound after their programs have moved (redpanda-data/connect#3503)."""
     name = filled(prod)
     tp = TopicPartition(name, 0)
-    copied(Request([name]))
+    copied(CopyRequest([name]))
     prod.commit("moved", {tp: 1})
     laptop.commit("moved", {tp: 3})
     prod.commit("active", {tp: 2})
     with Consumer(cluster=LAPTOP, topics=name, group="active", auto_commit=False) as consumer:
         next(iter(consumer))
-        result = copied(Request([name]))
+        result = copied(CopyRequest([name]))
     assert [(each.name, each.offsets) for each in result.groups] == [("active", 0), ("moved", 0)]
     assert laptop.committed("active").get(tp, 0) == 0
     assert laptop.committed("moved") == {tp: 3}
@@ -303,19 +307,19 @@ def test_an_open_transaction_that_holds_back_records_is_a_difference_and_no_grou
         write(PROD, name, range(1, 3), partitions=1)
         prod.commit("ahead", {tp: 3})
         script = Script(lambda _: bool(script.notes))
-        result = copied(Request([name], follow=True), script)
+        result = copied(CopyRequest([name], follow=True), script)
     [held_back, group] = result.differences
     assert "before offset 1, where the transaction of slow is still open" in held_back.text
     assert script.notes == [f"{tp}: {held_back.text}"]
     assert (group.subject, laptop.committed("ahead")) == ("group ahead", {})
-    assert copied(Request([name])).differences == []
+    assert copied(CopyRequest([name])).differences == []
     assert (len(records(LAPTOP, name)), laptop.committed("ahead")) == (4, {tp: 3})
 
 
 def test_a_key_that_compaction_has_deleted_between_two_runs_is_a_difference(prod: Admin) -> None:
     eager = {"delete.retention.ms": "0", "segment.ms": "1", "min.cleanable.dirty.ratio": "0"}
     name = filled(prod, configs={"cleanup.policy": "compact"} | eager)
-    assert copied(Request([name])).differences == []
+    assert copied(CopyRequest([name])).differences == []
     with Producer(cluster=PROD) as producer:
         producer.send(name, None, key=b"0", partition=0)
         producer.send(name, b"new", key=b"1", partition=1)
@@ -326,7 +330,7 @@ def test_a_key_that_compaction_has_deleted_between_two_runs_is_a_difference(prod
             producer.flush()
             ok("topic", "cleanup", name, "-c", PROD)
     assert b"0" not in [key for _, key, *_ in records(PROD, name)]
-    [difference] = copied(Request([name])).differences
+    [difference] = copied(CopyRequest([name])).differences
     assert (difference.subject, "1 key that the source has deleted" in difference.text) == (
         f"{name}-0",
         True,
@@ -373,11 +377,11 @@ def test_a_new_topic_without_rules_is_called_unmasked_or_is_refused(
     write(source.name, source.topic(first, partitions=2), range(2))
     (file := tmp_path / "mask.toml").write_text(f'[{first}]\nkey = "digits"')
     script = Script(lambda _: any(each.startswith(new) for each in script.notes))
-    sides = (Side(name, Target(cluster=name)) for name in (source.name, LAPTOP))
-    request = Request(mask=file, follow=True, strict=is_strict)
-    with Copy(next(sides), next(sides), request) as copy:
+    sides = (CopyEndpoint(name, Target(cluster=name)) for name in (source.name, LAPTOP))
+    request = CopyRequest(mask=file, follow=True, strict=is_strict)
+    with ClusterCopy(next(sides), next(sides), request) as copy:
         source.topic(new)
-        result = copy.carry_out(script)
+        result = copy.execute_plan(script)
     assert all("unmasked" in each for each in script.notes if each.startswith(new))
     assert (new in [each.name for each in laptop.topics()]) != is_strict
     [told] = result.differences if is_strict else result.notes
@@ -390,16 +394,16 @@ def test_a_registry_that_does_not_answer_holds_up_no_record(
     monkeypatch.setattr(run, "SYNC_S", 0.01)
     name, one, other = filled(prod), Direct(), Direct()
     other.url = "http://other.invalid"
-    asked, answers, ask = threading.Event(), threading.Event(), one.ask
+    asked, answers, ask = threading.Event(), threading.Event(), one.request_as
 
     def slow(*arguments: Any) -> Any:
         asked.set()
         assert answers.wait(60)
         return ask(*arguments)
 
-    def step(progress: Progress) -> bool:
+    def step(progress: CopyProgress) -> bool:
         if not asked.is_set():
-            monkeypatch.setattr(one, "ask", slow)
+            monkeypatch.setattr(one, "request_as", slow)
             assert asked.wait(60)
             write(PROD, name, range(6, 8))
         if progress.records == 8 and not answers.is_set():
@@ -407,12 +411,15 @@ def test_a_registry_that_does_not_answer_holds_up_no_record(
             one.add(f"{name}-value", "long")
         return answers.is_set() and bool(other.subjects())
 
-    sides = Side(PROD, Target(cluster=PROD), one), Side(LAPTOP, Target(cluster=LAPTOP), other)
-    with Copy(*sides, Request([name], follow=True)) as copy:
-        assert copy.carry_out(Script(step)).differences == []
+    sides = (
+        CopyEndpoint(PROD, Target(cluster=PROD), one),
+        CopyEndpoint(LAPTOP, Target(cluster=LAPTOP), other),
+    )
+    with ClusterCopy(*sides, CopyRequest([name], follow=True)) as copy:
+        assert copy.execute_plan(Script(step)).differences == []
     one.add(f"{name}-key", "long")
-    with Copy(*sides, Request([name], schemas=False)) as copy:
-        assert copy.carry_out().differences == []
+    with ClusterCopy(*sides, CopyRequest([name], schemas=False)) as copy:
+        assert copy.execute_plan().differences == []
     assert other.subjects() == [f"{name}-value"]
 
 
@@ -437,7 +444,7 @@ def test_a_copy_follows_new_records_partitions_topics_and_offsets(
     write(source.name, "grows", range(2))
     tp, has_grown = TopicPartition("grows", 2), []
 
-    def grow(progress: Progress) -> bool:
+    def grow(progress: CopyProgress) -> bool:
         if progress.records == 2 and not has_grown:
             has_grown.append(True)
             with Admin(cluster=source.name) as admin:
@@ -447,9 +454,9 @@ def test_a_copy_follows_new_records_partitions_topics_and_offsets(
                 admin.commit("follower", {tp: 1})
         return progress.records == 7 and laptop.committed("follower") == {tp: 1}
 
-    sides = (Side(name, Target(cluster=name)) for name in (source.name, LAPTOP))
-    with Copy(next(sides), next(sides), Request(follow=True)) as copy:
-        result = copy.carry_out(Script(grow))
+    sides = (CopyEndpoint(name, Target(cluster=name)) for name in (source.name, LAPTOP))
+    with ClusterCopy(next(sides), next(sides), CopyRequest(follow=True)) as copy:
+        result = copy.execute_plan(Script(grow))
     assert (result.is_complete, result.differences) == (True, [])
     assert all(records(LAPTOP, x) == records(source.name, x) for x in ("grows", "late"))
 
@@ -463,9 +470,9 @@ def test_registries_are_found_and_an_id_that_is_taken_is_refused_before_anything
     source.topic("orders")
     one, taken, free = [local_registry(name) for name in names]
     assert one and taken and free
-    one.register("orders-value", Entry('"string"'))
-    taken.register("other-value", Entry('"int"'))
-    saved = saved_file("copy-saved")
+    one.register("orders-value", SchemaEntry('"string"'))
+    taken.register("other-value", SchemaEntry('"int"'))
+    saved = saved_cluster_file("copy-saved")
     saved.parent.mkdir(exist_ok=True)
     saved.write_text(json.dumps({"bootstrap": source.bootstrap, "registry": one.url}))
 

@@ -9,8 +9,8 @@ import pytest
 
 from kcluster.client import Admin, Consumer, Producer
 from kcluster.client.transport.connect import Target
-from kcluster.tools.copy.records import RecordCopy
-from kcluster.tools.copy.task import TopicTask
+from kcluster.tools.copy.records import RecordCopier
+from kcluster.tools.copy.task import TopicCopyTask
 from kcluster.wire.bus import control
 from tests.support.live.clusters import LiveCluster
 
@@ -24,12 +24,12 @@ def target(live_home: Path) -> Iterator[LiveCluster]:
     made.close()
 
 
-def copy_of(topic: str, source: LiveCluster, target: LiveCluster, *, follows: bool) -> RecordCopy:
+def copy_of(topic: str, source: LiveCluster, target: LiveCluster, *, follows: bool) -> RecordCopier:
     sides = Target(source.bootstrap), Target(target.bootstrap)
-    return RecordCopy(*sides, [TopicTask(topic)], follows=follows)
+    return RecordCopier(*sides, [TopicCopyTask(topic)], follows=follows)
 
 
-def copy_until(copy: RecordCopy, is_reached: Callable[[], object]) -> None:
+def copy_until(copy: RecordCopier, is_reached: Callable[[], object]) -> None:
     while not is_reached():
         copy.step(20)
 
@@ -63,7 +63,7 @@ def test_a_topic_that_is_created_again_stops_the_copy_before_records_mix(
         copy_until(copy, lambda: copy.stopped)
         assert copy.stopped[0].text == f"the topic was deleted in the {side}, and created again"
     with copy_of(topic, cluster, target, follows=False) as copy:
-        assert len(copy.foreign()) == (side == "source")
+        assert len(copy.find_foreign_records()) == (side == "source")
         copy_until(copy, lambda: copy.is_caught_up)
     assert values(target, topic) == ([b"old"] if side == "source" else [b"old", b"new", b"newer"])
 
@@ -119,9 +119,9 @@ def test_two_copies_at_once_go_on_when_brokers_are_killed(
         for number, (victim, broker) in enumerate(kills, 1):
             while max(one.step(0).offsets_done, other.step(0).offsets_done) < 400 * number:
                 assert not one.stopped and not other.stopped
-            victim.control.command(control.Kill([broker]))
+            victim.control.run_command(control.Kill([broker]))
             one.step(20)
-            victim.control.command(control.Start([broker]))
+            victim.control.run_command(control.Start([broker]))
         for copy in (one, other):
             while not copy.is_caught_up:
                 copy.step(20)
@@ -139,9 +139,9 @@ def test_a_target_that_refuses_records_for_a_while_is_named_and_the_copy_goes_on
     write(target, topic, b"one")
     with Admin(cluster.bootstrap) as admin, copy_of(topic, target, cluster, follows=True) as copy:
         admin.alter_configs(topic, {"min.insync.replicas": "3"})
-        cluster.control.command(control.Kill([3]))
+        cluster.control.run_command(control.Kill([3]))
         copy_until(copy, lambda: "still waiting for the target" in caplog.text)
-        cluster.control.command(control.Start([3]))
+        cluster.control.run_command(control.Start([3]))
         copy_until(copy, lambda: copy.is_caught_up)
         assert not copy.stopped
     assert values(cluster, topic) == [b"one"]

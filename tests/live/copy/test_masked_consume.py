@@ -13,9 +13,9 @@ import pytest
 from kcluster import Cluster
 from kcluster.client import Producer
 from kcluster.registry import values
-from kcluster.registry.client import Entry, RegistryClient
+from kcluster.registry.client import RegistryClient, SchemaEntry
 from kcluster.tools.copy.masks.sampling import RECORDS_MAX
-from kcluster.tools.trials.plan import read_input
+from kcluster.tools.trials.plan import read_input_file
 from tests.support.commands import kcluster, program
 from tests.support.live.command_line import ok
 from tests.support.registry.served import record
@@ -54,8 +54,8 @@ class Source:
         with RegistryClient(self.cluster.schema_registry_url) as registry:
             ok("schema", "config", f"{self.name}-value", "--level", "NONE", "-c", self.cluster.name)
             text = json.dumps(record("Order", **{field: "string"}))
-            entry = registry.register(f"{self.name}-value", Entry(text))
-            schema, _ = registry.parsed(entry)
+            entry = registry.register(f"{self.name}-value", SchemaEntry(text))
+            schema, _ = registry.parse_with_references(entry)
         self.write([values.encode(schema, entry.id, {field: f"ann@{PRIVATE}"})])
 
     def consume(
@@ -108,7 +108,7 @@ def test_the_fixture_has_the_records_of_a_masked_copy_and_can_be_read_back(
     source.produce(done.stdout, back.name)
     assert [(x.key, x.value, list(x.headers)) for x in back.records()] == copied
     (file := tmp_path / "orders.jsonl").write_text(done.stdout)
-    assert [(x.key, x.value, x.headers) for x in read_input("in", file).records] == copied
+    assert [(x.key, x.value, x.headers) for x in read_input_file("in", file).records] == copied
 
 
 @pytest.mark.extended

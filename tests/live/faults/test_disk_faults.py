@@ -16,7 +16,7 @@ from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.supervisor.power_failure import lose_power
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.faults import DiskFault
-from kcluster.world.failpoints import Failpoint, arm
+from kcluster.world.failpoints import Failpoint, set_failpoints
 from tests.support.live.damaged_cluster import Patient, log_of
 
 pytestmark = [pytest.mark.live, pytest.mark.timeout(180)]
@@ -44,7 +44,7 @@ def patient(faulty: Patient) -> Iterator[Patient]:
 def fail(patient: Patient, id: int, *failpoints: Failpoint) -> None:
     """Set the failpoints of a process, or remove them."""
     pid = next(state.pid for state in patient.cluster.states() if state.id == id)
-    arm(data_dir(patient, id), failpoints, pid)
+    set_failpoints(data_dir(patient, id), failpoints, pid)
 
 
 def data_dir(patient: Patient, id: int) -> Path:
@@ -103,7 +103,7 @@ def test_heal_brings_back_the_logs_that_full_disks_have_stopped(
     cluster = patient.cluster
     fault = DiskFault(brokers, is_full=True)
     before = {id: incarnation(patient, id) for id in BROKERS}
-    cluster.control.command(c.SetFault(fault, for_ms=None if brokers else 1_000))
+    cluster.control.run_command(c.SetFault(fault, for_ms=None if brokers else 1_000))
     patient.write(30)
     cluster.heal()
     after = {id: incarnation(patient, id) for id in BROKERS}
@@ -203,7 +203,7 @@ def test_power_loss_of_the_whole_machine_loses_nothing_where_each_record_is_flus
     cluster = flushed.cluster
     flushed.write(Random(seed).randint(5, 25))
     everyone = [COORDINATOR, *BROKERS]
-    cluster.control.command(c.Kill(everyone, loses_power=True))
+    cluster.control.run_command(c.Kill(everyone, loses_power=True))
     cluster.start(*everyone)
     assert_nothing_is_lost(flushed)
     flushed.write(3)

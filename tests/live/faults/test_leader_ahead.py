@@ -70,7 +70,7 @@ def test_a_single_record_does_not_wait_in_the_sockets_of_the_paused_followers(
         with Producer(cluster.bootstrap) as careful:
             careful.wait(careful.send(topic, "kept"))
         producer.wait(producer.send(topic, "first"))  # so that it is connected
-        events = control.follow(-1, 200)
+        events = control.follow_events(-1, 200)
         next(events)
         killed = threads.submit(kill_leader_ahead, cluster.name, f"{topic}-0", 100)
         paused = (event for found in events for event in found if event.event == "Paused")

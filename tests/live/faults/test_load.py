@@ -13,13 +13,13 @@ from kcluster.basics.model import COORDINATOR
 from kcluster.cli.reports.verdict import exit_code
 from kcluster.errors import UsageError
 from kcluster.observe.process_history import UNKNOWN
-from kcluster.supervisor_client.cleanup import clean_up
+from kcluster.supervisor_client.cleanup import clean_up_logs
 from kcluster.tools.chaos.judges.transactions import ABORTED
 from kcluster.tools.chaos.load.ledger import OK
-from kcluster.tools.chaos.load.load import Load
-from kcluster.tools.chaos.load.published import loads_of
-from kcluster.tools.chaos.reports.report import Report
-from kcluster.wire.records.batches import Record, batches, build_batch, read_records
+from kcluster.tools.chaos.load.load import CheckedLoad
+from kcluster.tools.chaos.load.published import list_loads
+from kcluster.tools.chaos.reports.report import LoadReport
+from kcluster.wire.records.batches import Record, build_batch, iter_batches, read_records
 from tests.support import commands
 from tests.support.live import killing, planted
 from tests.support.live.clusters import LiveCluster
@@ -36,7 +36,7 @@ pytestmark = [pytest.mark.live, pytest.mark.timeout(240)]
 Change = Callable[[list[Record]], list[Record]]
 
 
-def written(cluster: LiveCluster, topic: str) -> Load:
+def written(cluster: LiveCluster, topic: str) -> CheckedLoad:
     """A load that is over, and not judged yet."""
     made = load(cluster, topic, partitions=1, readers=0)
     made.finish()
@@ -44,7 +44,9 @@ def written(cluster: LiveCluster, topic: str) -> Load:
 
 
 @contextlib.contextmanager
-def altered(load: Load, cluster: LiveCluster, brokers: list[int], change: Change) -> Iterator[None]:
+def altered(
+    load: CheckedLoad, cluster: LiveCluster, brokers: list[int], change: Change
+) -> Iterator[None]:
     """A batch of partition 0 holds other records on these brokers, under a CRC that holds;
     afterwards it is as it was, since brokers run on these files. It is the first batch with several
     records from the fourth on."""
@@ -55,7 +57,7 @@ def altered(load: Load, cluster: LiveCluster, brokers: list[int], change: Change
             [path] = directory.glob("*.log")
             before[path] = content = path.read_bytes()
             position, header = next(
-                each for each in list(batches(content))[3:] if each[1].record_count > 1
+                each for each in list(iter_batches(content))[3:] if each[1].record_count > 1
             )
             other = build_batch(
                 change(read_records(content, position)),
@@ -73,7 +75,7 @@ def altered(load: Load, cluster: LiveCluster, brokers: list[int], change: Change
             path.write_bytes(content)
 
 
-def found(report: Report) -> dict[str, int]:
+def found(report: LoadReport) -> dict[str, int]:
     return {name: anomaly.count for name, anomaly in report.anomalies.items()}
 
 
@@ -109,7 +111,7 @@ def test_a_load_on_a_sound_cluster_finds_everything_on_every_replica(cluster: Li
     scanned = sum(replica["records"] for replica in report["replicas"])
     assert scanned == 3 * report["sent"]
     assert sum(report["course"]["samples"]["acknowledged"]) == report["sent"]
-    published = loads_of(cluster.name)[-1]
+    published = list_loads(cluster.name)[-1]
     assert published.command.startswith("kcluster load --topic load-sound")
     assert published.verdict is not None
     assert published.verdict.acknowledged == report["acknowledged"]
@@ -141,8 +143,8 @@ def test_records_that_expire_unread_leave_the_verdict_incomplete(cluster: LiveCl
     plan = {"partitions": 1, "size": 10_000, "retention_bytes": 1 << 20, "readers": 0}
     made = load(cluster, "load-expiring-unread", **plan)
     made.finish()
-    clean_up(cluster.control, cluster.servers, [made.plan.topic])
-    report = made.judge()
+    clean_up_logs(cluster.control, cluster.servers, [made.plan.topic])
+    report = made.check_replicas()
     assert (report.verdict, exit_code(report)) == ("incomplete", 10)
     assert f"{report.expired:,} records could not be checked" in report.notes[0]
 
@@ -150,8 +152,8 @@ def test_records_that_expire_unread_leave_the_verdict_incomplete(cluster: LiveCl
 def test_segments_that_expire_just_before_they_are_read_are_not_lost(cluster: LiveCluster) -> None:
     made = load(cluster, "load-expiring-late", partitions=1, size=10_000, retention_bytes=1 << 20)
     made.finish()
-    [cleaned] = clean_up(cluster.control, cluster.servers, [made.plan.topic]).partitions
-    report = made.judge()
+    [cleaned] = clean_up_logs(cluster.control, cluster.servers, [made.plan.topic]).partitions
+    report = made.check_replicas()
     assert (report.verdict, report.lost) == ("ok", 0)
     assert report.expired == cleaned.log_start_offset > 0
 
@@ -209,11 +211,11 @@ def test_a_loss_that_was_planted_in_every_replica_is_found(
         return records
 
     with altered(made, cluster, [1, 2, 3], lose):
-        report = made.judge()
+        report = made.check_replicas()
     assert (report.verdict, exit_code(report), report.lost) == ("violated", 11, 1)
     assert found(report) == {"lost-write": 1}
     assert "on brokers 1, 2, 3" in report.anomalies["lost-write"].examples[0]
-    assert made.judge().verdict == "ok"
+    assert made.check_replicas().verdict == "ok"
 
 
 def test_divergence_that_was_planted_in_one_replica_is_found(
@@ -226,21 +228,21 @@ def test_divergence_that_was_planted_in_one_replica_is_found(
         return [*records[:1], *records[1:]]
 
     with altered(made, cluster, [2], diverge):
-        report = made.judge()
+        report = made.check_replicas()
     assert (report.verdict, found(report)) == ("violated", {"diverged-logs": 1})
     assert "brokers 1 and 2" in report.anomalies["diverged-logs"].examples[0]
-    assert made.judge().verdict == "ok"
+    assert made.check_replicas().verdict == "ok"
 
 
 def test_a_replica_that_was_cut_short_is_found(cluster: LiveCluster, topic: str) -> None:
     made = written(cluster, topic)
     [path] = (cluster.directory / "broker-3" / f"{topic}-0").glob("*.log")
     content = path.read_bytes()
-    *_, (last, header) = batches(content)
+    *_, (last, header) = iter_batches(content)
     try:
         with path.open("r+b") as file:
             file.truncate(last)
-        report = made.judge()
+        report = made.check_replicas()
     finally:
         path.write_bytes(content)
     assert (report.verdict, exit_code(report)) == ("violated", 11)
@@ -258,7 +260,7 @@ def test_a_duplicate_that_was_planted_is_found(cluster: LiveCluster, topic: str)
         return records
 
     with altered(made, cluster, [1, 2, 3], repeat):
-        report = made.judge()
+        report = made.check_replicas()
     assert (report.verdict, report.duplicated) == ("violated", 1)
     assert found(report) == {"duplicate": 1, "lost-write": 1}
 
@@ -274,7 +276,7 @@ def test_a_reordering_that_was_planted_is_found(cluster: LiveCluster, topic: str
         return records
 
     with altered(made, cluster, [1, 2, 3], swap):
-        report = made.judge()
+        report = made.check_replicas()
     assert swapped[0] > 1
     assert (report.verdict, report.lost) == ("violated", 0)
     assert report.reordered == swapped[0] - 1
@@ -293,7 +295,7 @@ def test_transactions_are_committed_in_full_while_brokers_are_killed(
         await_acknowledgements(made, 200)
         cluster.heal()
     made.finish()
-    report = made.judge()
+    report = made.check_replicas()
     assert (report.verdict, report.anomalies, report.notes) == ("ok", {}, [])
     assert report.transactions is not None
     assert report.transactions.committed > 0 and report.transactions.aborted > 0
@@ -301,7 +303,7 @@ def test_transactions_are_committed_in_full_while_brokers_are_killed(
 
     outcomes = made._histories[0].outcomes
     outcomes[outcomes.index(OK)] = ABORTED
-    report = made.judge()
+    report = made.check_replicas()
     assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert set(found(report)) == {"aborted-read"}
 
@@ -314,7 +316,7 @@ def test_bugs_of_the_brokers_are_found(own_cluster: Callable[..., LiveCluster]) 
     while any(len(seen.tokens) < 2 * planted.BEGIN for seen in made._seen):
         await_acknowledgements(made, 100)
     made.finish()
-    report = made.judge()
+    report = made.check_replicas()
     assert (report.verdict, exit_code(report)) == ("violated", 11)
     assert report.lost > 1 and report.duplicated > 1 and report.reordered > 0
     assert {(each.anomaly, each.partition) for each in report.findings} == {
@@ -345,7 +347,7 @@ def test_acks_all_loses_nothing_while_any_process_is_killed(
     cluster.wait_healthy()
     await_acknowledgements(made, 500)
     made.finish()
-    report = made.judge()
+    report = made.check_replicas()
     assert report.verdict == "ok", report
     assert (report.lost, report.duplicated, report.reordered) == (0, 0, 0)
     assert report.acknowledged > 1000
@@ -360,7 +362,7 @@ def test_acks_1_loses_what_only_a_killed_leader_had(cluster: LiveCluster, topic:
     killing.await_in_sync(cluster.bootstrap, topic, 3)
     await_acknowledgements(made, 500)
     made.finish()
-    report = made.judge()
+    report = made.check_replicas()
     assert killed > 0
     assert (report.verdict, exit_code(report)) == ("lost", 11)
     assert report.lost > 100
@@ -389,7 +391,7 @@ def test_an_unclean_election_loses_records_and_is_named(cluster: LiveCluster) ->
     cluster.wait(lambda _: cluster.leader(topic) in others, "an unclean election")
     cluster.heal()
     made.finish()
-    report = made.judge()
+    report = made.check_replicas()
     assert (report.verdict, exit_code(report)) == ("lost", 11)
     assert not any(anomaly.is_promised for anomaly in report.anomalies.values()), report.anomalies
     for finding in report.findings:
@@ -406,7 +408,7 @@ def test_a_load_whose_whole_cluster_dies_is_judged_by_what_it_left(
     sent = made.meter.sent
     wait_until(lambda: made.meter.sent > sent + 100, "records that no broker can acknowledge")
     made.finish()
-    report = made.judge()
+    report = made.check_replicas()
     assert (report.verdict, exit_code(report)) == ("incomplete", 10), report
     assert "no broker could be reached in 0.5 s" in report.notes
     assert report.unknown > 0
@@ -420,7 +422,7 @@ def test_a_replica_that_stays_away_is_said(cluster: LiveCluster, topic: str) -> 
     killing.await_isr(cluster.bootstrap, topic, {1, 2})
     await_acknowledgements(made, 500)
     made.finish()
-    report = made.judge()
+    report = made.check_replicas()
     assert (report.verdict, exit_code(report), report.lost) == ("incomplete", 10, 0)
     assert any("ISR [1, 2] of [1, 2, 3]" in note for note in report.notes), report.notes
     assert [replica.is_in_sync for replica in report.replicas] == [True, True, False]

@@ -16,7 +16,7 @@ import pytest
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
 from kcluster.client.share_consumer import ShareConsumer
-from kcluster.client.transport.connect import over_bus, over_tcp
+from kcluster.client.transport.connect import connect_over_bus, connect_over_tcp
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.membership import MembershipSettings
 from tests.support.commands import kcluster
@@ -55,7 +55,7 @@ def start() -> Iterator[Start]:
 
 
 def fill(cluster: LiveCluster, topic: str, numbers: range) -> None:
-    with Producer(over_bus(cluster.control)) as producer:
+    with Producer(connect_over_bus(cluster.control)) as producer:
         for number in numbers:
             producer.send(topic, b"%d" % number, key=b"%d" % number)
 
@@ -236,7 +236,11 @@ def test_members_share_a_topic_while_their_coordinator_is_killed(
     fill(cluster, topic, range(300))
 
     def member() -> Consumer:
-        reach = over_bus(cluster.control) if over == "zeromq" else over_tcp(cluster.bootstrap)
+        reach = (
+            connect_over_bus(cluster.control)
+            if over == "zeromq"
+            else connect_over_tcp(cluster.bootstrap)
+        )
         return Consumer(
             reach,
             [topic],
@@ -327,7 +331,7 @@ def test_our_members_lead_and_follow_those_of_a_stock_client(
         stock.subscribe([topic])
         work_until(lambda: counts() == (0, 5), "the stock client has all")
         ours = Consumer(
-            over_tcp(cluster.bootstrap),
+            connect_over_tcp(cluster.bootstrap),
             [topic],
             group=group,
             auto_commit=False,
@@ -419,7 +423,7 @@ def test_a_share_group_is_created_inspected_and_deleted(cluster: LiveCluster, to
     def group(*words: str) -> str:
         return ok("group", *words, "-c", cluster.name)
 
-    with Producer(over_bus(cluster.control)) as producer:
+    with Producer(connect_over_bus(cluster.control)) as producer:
         producer.send(topic, b"job", partition=0)
     group("reset", name, "--share", "--topic", topic, "--to", "earliest")
     assert (

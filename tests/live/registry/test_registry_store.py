@@ -17,9 +17,9 @@ from kcluster.client.transport.connect import Target
 from kcluster.client_core import operations
 from kcluster.errors import ErrorCode
 from kcluster.registry import parsed
-from kcluster.registry.records import Version, entry_of
-from kcluster.registry.store import STORE_MS, Store
-from kcluster.registry.topic import PARTITION, TOPIC, Position, SchemasTopic
+from kcluster.registry.records import SchemaVersion, encode_record
+from kcluster.registry.store import STORE_MS, SchemaStore
+from kcluster.registry.topic import PARTITION, TOPIC, SchemasTopic, TopicPosition
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.request_fault import RequestFault
 from kcluster.wire.names import api_key
@@ -29,12 +29,12 @@ from tests.support.registry.in_memory import ask, record
 pytestmark = pytest.mark.live
 
 Ask = Callable[..., Any]
-STRANGE = entry_of(Version(subject="other", version=1, id=41, schema='"long"'))
+STRANGE = encode_record(SchemaVersion(subject="other", version=1, id=41, schema='"long"'))
 
 
 @contextlib.contextmanager
 def registry(bootstrap: str, timeout_ms: int = STORE_MS) -> Iterator[Ask]:
-    with contextlib.closing(Store(lambda: Target(bootstrap), timeout_ms)) as store:
+    with contextlib.closing(SchemaStore(lambda: Target(bootstrap), timeout_ms)) as store:
         yield functools.partial(ask, store)
 
 
@@ -82,7 +82,7 @@ def test_other_requests_do_not_wait_for_a_comparison(
         return []
 
     register(one, "A")
-    monkeypatch.setattr(parsed, "violations", slow)
+    monkeypatch.setattr(parsed, "compatibility_violations", slow)
     with ThreadPoolExecutor(1) as pool:
         second = pool.submit(one, "POST /subjects/A/versions", record("b", name="A"))
         assert has_begun.wait(10)
@@ -115,7 +115,7 @@ def test_a_write_whose_answer_was_lost_is_stored_once(
 ) -> None:
     register(one, "A")
     lost = RequestFault(api=api_key("Produce"), topic=TOPIC, close=True, after=True, times=1)
-    cluster.control.command(c.SetFault(lost))
+    cluster.control.run_command(c.SetFault(lost))
     assert one("DELETE /subjects/A") == [1]
     assert admin.offsets([PARTITION])[PARTITION].offset == 3
 
@@ -124,11 +124,11 @@ def test_a_write_that_arrives_after_a_later_decision_is_not_appended(
     one: Ask, admin: Admin
 ) -> None:
     register(one, "A")
-    late, at = SchemasTopic(), Position()
+    late, at = SchemasTopic(), TopicPosition()
     for _ in range(2):
         at = admin.do(late.read(at)).position
     assert register(one, "B") == {"id": 2}
-    same_id = entry_of(Version(subject="late", version=1, id=2, schema='"long"'))
+    same_id = encode_record(SchemaVersion(subject="late", version=1, id=2, schema='"long"'))
     # The broker takes a batch with as many records for a repetition, and refuses any other.
     assert admin.do(late.append(at, [same_id] * 2, 0)) == at.offset
     assert admin.do(late.append(at, [same_id], 0)) is None
@@ -152,7 +152,7 @@ def test_known_ids_are_served_while_no_broker_answers(cluster: LiveCluster, admi
         refusal = RequestFault(
             api=api_key("Fetch"), topic=TOPIC, error=ErrorCode.KAFKA_STORAGE_ERROR
         )
-        cluster.control.command(c.SetFault(refusal))
+        cluster.control.run_command(c.SetFault(refusal))
         assert impatient("GET /schemas/ids/1") == known
         assert {impatient("GET /schemas/ids/2"), register(impatient, "B")} <= {50001, 50002}
 

@@ -86,7 +86,7 @@ def check(entry: Entry, trials: list[str], request: pytest.FixtureRequest) -> No
         options += ["--brokers", "1"]
     options += [f"--trial={name}" for name in trials]
     program = [sys.executable, "-P", service.__file__, *words]
-    command = interpreter.command("kcluster.cli.main", "test-app", *options, "--", *program)
+    command = interpreter.python_command("kcluster.cli.main", "test-app", *options, "--", *program)
     environment = os.environ | {"STORE_URL": url}
     done = subprocess.run(
         command, cwd=folder, env=environment, capture_output=True, text=True, check=False

@@ -147,7 +147,7 @@ def test_no_process_and_no_directory_outlives_the_command(number: int, tmp_path:
     options = ["-i", "orders=orders", "--brokers", "1", "--jobs", "1"]
     line = ["test-app", *options, "--", sys.executable, "-IS", "-c", SPAWNS, str(pids)]
     processes: list[psutil.Process] = []
-    with subprocess.Popen(interpreter.command("kcluster.cli.main", *line)) as command:
+    with subprocess.Popen(interpreter.python_command("kcluster.cli.main", *line)) as command:
         try:
             wait_until(lambda: len(pids.read_text().split()) == 3, "three processes", WAIT_S)
             processes += [psutil.Process(int(pid)) for pid in pids.read_text().split()]
@@ -168,7 +168,7 @@ def test_options_come_from_kcluster_toml_and_a_kept_cluster_has_the_loss() -> No
     Path("kcluster.toml").write_text(
         '[test-app]\ninput = ["orders=orders"]\ntrial = ["hold-one"]\ntopic = ["invoices:3"]\n'
     )
-    report = verdict(11, "--keep", *interpreter.command(BILLING, "commit-first"))
+    report = verdict(11, "--keep", *interpreter.python_command(BILLING, "commit-first"))
     [trial], [lost] = report["trials"], losses(report)
     name = trial["cluster"]
     try:
@@ -257,7 +257,7 @@ def test_the_repair_runs_when_the_command_is_ended(number: int, tmp_path: Path) 
     options = ["-i", "orders=orders", "--brokers", "1", "--state", "cat rows", "--trial", "refuse"]
     options += ["--break", f"sleep 600 & touch {mark}", "--repair", f"rm {mark}", "--settle", "5s"]
     line = ["test-app", *options, "--", *small_program("sink", "late")]
-    with subprocess.Popen(interpreter.command("kcluster.cli.main", *line)) as command:
+    with subprocess.Popen(interpreter.python_command("kcluster.cli.main", *line)) as command:
         try:
             wait_until(mark.exists, "the mark", WAIT_S)
             command.send_signal(number)

@@ -22,7 +22,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kcluster.supervisor_client.find import holder, locate
+from kcluster.supervisor_client.find import locate, lock_holder_pid
 from kcluster.tools.learn import commands, files
 from kcluster.tui.web import tab
 from tests.support.commands import kcluster
@@ -214,7 +214,7 @@ def test_a_signal_ends_a_tui_that_waits_for_its_terminal_at_the_start(
 def test_the_commands_of_a_lesson_end_with_the_course(
     cluster: LiveCluster, start: Start, tmp_path: Path, is_text: bool
 ) -> None:
-    shutil.copy(next(files.shipped().glob("*-high-watermark.toml")), tmp_path)
+    shutil.copy(next(files.builtin_lessons_dir().glob("*-high-watermark.toml")), tmp_path)
     words = ["learn", "-c", "live", "--lessons", str(tmp_path), *["--text"] * is_text]
     course = start(*words, XDG_STATE_HOME=str(tmp_path))
     course.until_seen(b"guess" if is_text else b"0 of 1 done")
@@ -279,7 +279,7 @@ def test_sigterm_stops_a_cluster_in_the_foreground_without_a_terminal(
     ok("produce", "kept", "hello", "-c", name)
     lose(up)
     assert up.end(signal.SIGTERM) == 0
-    assert holder(locate(name)) is None
+    assert lock_holder_pid(locate(name)) is None
     ok("up", "-d", "-c", name, "--any-port")
     assert "hello" in ok("consume", "kept", "--from", "start", "-e", "-c", name)
 
@@ -300,7 +300,7 @@ def test_ctrl_c_stops_a_cluster_that_starts_in_the_background(name: str, start: 
     up.process.send_signal(signal.SIGINT)
     up.until_seen(b"stopping the cluster")
     assert up.process.wait(SEEN_S) == 130
-    assert holder(locate(name)) is None
+    assert lock_holder_pid(locate(name)) is None
 
 
 # --- commands that print until they are ended ---------------------------------------------

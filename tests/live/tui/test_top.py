@@ -12,11 +12,11 @@ import psutil
 import pytest
 from textual.pilot import Pilot
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.observe.snapshot import ReplicaStatus
 from kcluster.tui.app import Top
 from kcluster.tui.pages.groups import Groups
-from kcluster.tui.start import Opening
+from kcluster.tui.start import TuiLauncher
 from kcluster.tui.watch_feed import WatchFeed
 from tests.support.commands import program
 from tests.support.live.clusters import LiveCluster
@@ -35,7 +35,7 @@ def make_top(cluster: str, *, is_read_only: bool = False) -> Top:
     """Return the application for this cluster, without a terminal."""
     watch = WatchFeed(cluster)
     watch.start()
-    return Opening(watch, is_read_only=is_read_only).application()
+    return TuiLauncher(watch, is_read_only=is_read_only).create_app()
 
 
 class Screen:
@@ -234,8 +234,10 @@ def test_members_join_read_and_leave_a_group_by_keys(cluster: LiveCluster) -> No
         async def until_running(count: int) -> None:
             page = screen.app.pages[0]
             assert isinstance(page, Groups)
-            await screen.until(lambda: len(page.members.of(group)) == count, f"{count} running")
-            pids.extend(each.pid for each in page.members.of(group))
+            await screen.until(
+                lambda: len(page.members.in_group(group)) == count, f"{count} running"
+            )
+            pids.extend(each.pid for each in page.members.in_group(group))
 
         await screen.press("G", "slash", *"none", "enter", "a")
         await screen.press(*group, "enter", *topic, "enter", "enter")
@@ -251,7 +253,7 @@ def test_members_join_read_and_leave_a_group_by_keys(cluster: LiveCluster) -> No
         await screen.press("escape")
         for left in (2, 1, 0):
             await screen.press("home", "x", "x")
-            await screen.until_seen(f"   {counted(left, 'member')}   coordinator")
+            await screen.until_seen(f"   {pluralize(left, 'member')}   coordinator")
         await screen.press("home", "m", "s")
         await screen.until_seen(": 300 → 0", "300 records will be read again")
         await screen.press("y")

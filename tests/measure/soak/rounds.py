@@ -13,7 +13,7 @@ import psutil
 
 from kcluster.cli.reports.verdict import exit_code
 from kcluster.client import Admin, Consumer, Producer, TopicPartition
-from kcluster.tools.chaos.load.load import Load, LoadPlan
+from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.wire.bus import control as c
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.load_faults import await_acknowledgements
@@ -126,17 +126,17 @@ class Rounds:
     # --- faults
 
     @contextlib.contextmanager
-    def writing(self, topic: str, **plan: object) -> Iterator[Load]:
+    def writing(self, topic: str, **plan: object) -> Iterator[CheckedLoad]:
         """A load whose records are all judged at the end. Raises Broken."""
         name = self._cluster.name
-        load = Load(LoadPlan(topic, PARTITIONS, duration_s=None, **plan), name)  # type: ignore[arg-type]
+        load = CheckedLoad(LoadPlan(topic, PARTITIONS, duration_s=None, **plan), name)  # type: ignore[arg-type]
         load.prepare()
         load.start()
         try:
             yield load
         finally:
             load.finish()
-        report = load.judge()
+        report = load.check_replicas()
         if exit_code(report):
             found = {kind: each.examples[0] for kind, each in report.anomalies.items()}
             raise Broken(f"the load of {topic} is {report.verdict}: {found} {report.notes}")
@@ -159,7 +159,7 @@ class Rounds:
         self._cluster.start(self._last_broker)
 
     def pause_broker(self) -> None:
-        self._cluster.control.command(c.Pause([self._last_broker], int(FREEZE_S * 1000)))
+        self._cluster.control.run_command(c.Pause([self._last_broker], int(FREEZE_S * 1000)))
         self._cluster.wait(lambda status: not status.is_healthy, "a paused broker is noticed")
         self._cluster.wait_healthy()
 
@@ -171,7 +171,7 @@ class Rounds:
         """One after the other, in good order."""
         for state in self._cluster.states():
             if state.id > 0:
-                self._cluster.control.command(c.Restart([state.id]))
+                self._cluster.control.run_command(c.Restart([state.id]))
                 self._cluster.wait_healthy()
 
     def freeze(self) -> None:

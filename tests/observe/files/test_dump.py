@@ -1,4 +1,4 @@
-"""`dump` and `read_segments` with valid and damaged files of a log."""
+"""`dump_file` and `read_segments` with valid and damaged files of a log."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from kcluster.core.coordinators.transactions.transaction import State
 from kcluster.core.log import checkpoints
 from kcluster.core.log.index import OffsetIndex, TimeIndex
 from kcluster.core.log.leader_epochs import LeaderEpochs
-from kcluster.core.log.producers import Producers
+from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, file_name
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.segments import encode_batch
 from kcluster.core.metadata.snapshot import encode_snapshot
-from kcluster.observe.files.dump import NAMES, Fact, dump, kind_of
+from kcluster.observe.files.dump import NAMES, NamedValue, dump_file, file_kind
 from kcluster.observe.files.dump_log import Flaw, Remark
-from kcluster.observe.files.segments import partitions_of, read_segments
+from kcluster.observe.files.segments import list_stored_partitions, read_segments
 from kcluster.wire.records import share_state_records, transaction_records
 from kcluster.wire.records.batches import HEADER, Record, build_batch, crc_of
 from kcluster.wire.records.compression import Compression
@@ -63,8 +63,8 @@ def partition(tmp_path: Path) -> Path:
 
 
 def dumped(path: Path, **options: bool) -> tuple[list[Any], list[Flaw], list[Remark]]:
-    """The result of `dump`, as (entries, flaws, remarks)."""
-    entries = list(dump(path, **options))
+    """The result of `dump_file`, as (entries, flaws, remarks)."""
+    entries = list(dump_file(path, **options))
     flaws = [entry for entry in entries if isinstance(entry, Flaw)]
     remarks = [entry for entry in entries if isinstance(entry, Remark)]
     return [e for e in entries if not isinstance(e, Flaw | Remark)], flaws, remarks
@@ -256,7 +256,7 @@ def test_the_states_of_share_groups_are_decoded(tmp_path: Path) -> None:
 
 
 def small_files() -> dict[str, bytes]:
-    index, times, epochs, producers = OffsetIndex(), TimeIndex(), LeaderEpochs(), Producers()
+    index, times, epochs, producers = OffsetIndex(), TimeIndex(), LeaderEpochs(), ProducerStates()
     position = 0
     for number, data in enumerate(batches()):
         header = HEADER.unpack_from(data)
@@ -299,7 +299,7 @@ def test_other_files_are_shown_and_a_change_of_any_byte_is_found(
     whole = small_files()[name]
     path.write_bytes(whole)
     found, flaws, _ = dumped(path)
-    assert not flaws and kind_of(name)
+    assert not flaws and file_kind(name)
     assert SHOWN[name] in str(found)
     unseen = 0
     for position in range(len(whole)):
@@ -308,7 +308,7 @@ def test_other_files_are_shown_and_a_change_of_any_byte_is_found(
         path.write_bytes(data)
         unseen += not dumped(path)[1]
         path.write_bytes(whole[:position])
-        list(dump(path))
+        list(dump_file(path))
     # Time indexes and topic ids have no checksum, and are not compared with the log.
     if name.endswith(TIME_INDEX) or name == "partition.metadata":
         return
@@ -317,15 +317,15 @@ def test_other_files_are_shown_and_a_change_of_any_byte_is_found(
 
 def test_kind_of_knows_exactly_the_names_in_its_list() -> None:
     for name in NAMES:
-        assert kind_of(name.replace("*", "00000000000000000000")), name
-    assert kind_of("00000000000000000000.log.deleted") == kind_of("0.log.swap") == "log"
-    assert kind_of("cluster.json") == kind_of("lock") == ""
+        assert file_kind(name.replace("*", "00000000000000000000")), name
+    assert file_kind("00000000000000000000.log.deleted") == file_kind("0.log.swap") == "log"
+    assert file_kind("cluster.json") == file_kind("lock") == ""
 
 
 def test_a_damage_mark_shows_the_cause(partition: Path) -> None:
     (partition / "partition.damage").write_bytes(b"CRC\x1b[31m\xff")
     [fact], _, [remark] = dumped(partition / "partition.damage")
-    assert isinstance(fact, Fact) and fact.value == "CRC\x1b[31m\\xff"
+    assert isinstance(fact, NamedValue) and fact.value == "CRC\x1b[31m\\xff"
     assert "damaged" in remark.remark
 
 
@@ -337,7 +337,7 @@ def test_a_segment_has_the_sums_of_its_batch_headers(partition: Path, tmp_path: 
     (partition / file_name(BASE, INDEX)).write_bytes(small_files()[file_name(BASE, INDEX)])
     big = build_batch([Record(b"x" * 3_000_000, timestamp=NOW_MS)], base_offset=115, leader_epoch=4)
     (partition / file_name(115, LOG)).write_bytes(big + big[:50])
-    assert partitions_of(tmp_path, 1) == [tp]
+    assert list_stored_partitions(tmp_path, 1) == [tp]
     sealed, active = read_segments(tmp_path, 1, tp, NOW_MS + 60_000)
     assert (sealed.base_offset, sealed.last_offset, sealed.records, sealed.batches) == (
         100, 114, 15, 5,

@@ -60,7 +60,7 @@ def test_encodings_with_a_byte_order_mark_give_the_same_lines(form: str, chunk: 
 @pytest.mark.parametrize("encoding", ["windows-1252", "latin-1", "mac-roman", "utf-16-le"])
 def test_a_named_encoding_is_used(encoding: str) -> None:
     content = TEXT.encode(encoding)
-    assert read(content, encodings.codec_named(encoding), chunk=5) == LINES
+    assert read(content, encodings.normalize_encoding(encoding), chunk=5) == LINES
 
 
 def test_a_byte_order_mark_comes_before_a_named_encoding() -> None:
@@ -118,7 +118,7 @@ def test_a_line_that_is_too_long_for_a_record_is_refused(monkeypatch: pytest.Mon
 def test_an_unknown_encoding_is_refused() -> None:
     for name in ("foo", "base64", ""):
         with pytest.raises(UsageError, match="there is no encoding"):
-            encodings.codec_named(name)
+            encodings.normalize_encoding(name)
 
 
 # --- kcluster.toml --------------------------------------------------------------------------
@@ -140,7 +140,7 @@ TOML = '# Größe\n[up]\nbrokers = 5\nhost = "::1"\n'
 def test_config_files_are_read_in_all_these_encodings(tmp_path: Path, content: bytes) -> None:
     place = tmp_path / "kcluster.toml"
     place.write_bytes(content)
-    assert {key: value for key, (value, _) in defaults.read([place]).items()} == {
+    assert {key: value for key, (value, _) in defaults.read_values([place]).items()} == {
         ("up", "brokers"): 5,
         ("up", "host"): "::1",
     }
@@ -154,7 +154,7 @@ def test_characters_of_word_processors_are_named(tmp_path: Path) -> None:
     ):
         place.write_text(text, "utf-8")
         with pytest.raises(UsageError, match="is not valid TOML") as raised:
-            defaults.read([place])
+            defaults.read_values([place])
         assert raised.value.why.endswith(f"there is {odd}")
 
 
@@ -162,4 +162,4 @@ def test_a_config_file_in_a_legacy_code_page_is_refused_with_its_line(tmp_path: 
     place = tmp_path / "kcluster.toml"
     place.write_bytes(b"[up]\n" + TOML.encode("cp1252"))
     with pytest.raises(UsageError, match=r"kcluster\.toml: line 2 is not UTF-8"):
-        defaults.read([place])
+        defaults.read_values([place])

@@ -10,8 +10,8 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client_core.places import Consumed
 from kcluster.errors import UsageError
 from kcluster.observe.files import record_template
-from kcluster.observe.files.jsonl import Input, parsed
-from kcluster.observe.files.record_json import json_line
+from kcluster.observe.files.jsonl import InputRecord, parse_record
+from kcluster.observe.files.record_json import format_json_line
 from kcluster.wire.records.batches import Header, Record
 
 KINDS: list[tuple[bytes | None, bytes | None, list[Header]]] = [
@@ -30,8 +30,8 @@ def test_produce_reads_the_same_record_that_consume_wrote(
     value: bytes | None, key: bytes | None, headers: list[Header]
 ) -> None:
     record = Record(value, key, headers, 1_700_000_000_000, 7)
-    line = json_line(Consumed(TopicPartition("orders", 2), record))
-    assert parsed(line, 1) == Input(1, value, key, headers, 2, 1_700_000_000_000)
+    line = format_json_line(Consumed(TopicPartition("orders", 2), record))
+    assert parse_record(line, 1) == InputRecord(1, value, key, headers, 2, 1_700_000_000_000)
 
 
 @pytest.mark.parametrize(
@@ -48,8 +48,8 @@ def test_produce_reads_the_same_record_that_consume_wrote(
 def test_json_keys_and_values_keep_their_text_without_spaces(
     value: str, written: bytes | None
 ) -> None:
-    assert parsed(f'{{"value": {value}}}'.encode(), 1).value == written
-    assert parsed(f'{{"key": {value}, "value": 1}}'.encode(), 1).key == written
+    assert parse_record(f'{{"value": {value}}}'.encode(), 1).value == written
+    assert parse_record(f'{{"key": {value}, "value": 1}}'.encode(), 1).key == written
 
 
 WRONG = {
@@ -87,7 +87,7 @@ WRONG = {
 @pytest.mark.parametrize("line", WRONG, ids=lambda line: line[:40])
 def test_a_line_that_is_not_a_record_is_refused_with_its_number(line: str) -> None:
     with pytest.raises(UsageError, match="line 7 is not a record") as raised:
-        parsed(line.encode(), 7)
+        parse_record(line.encode(), 7)
     assert WRONG[line] in raised.value.why
     json.loads(raised.value.hint)
 
@@ -98,7 +98,7 @@ def test_a_line_that_is_not_a_record_is_refused_with_its_number(line: str) -> No
      ("ü\\n", "ü\n".encode()), ("\\", b"\\"), ("\\x1", b"\\x1")],
 )  # fmt: skip
 def test_escapes_are_those_of_a_shell(typed: str, unescaped: bytes) -> None:
-    assert record_template.unescaped(typed) == unescaped
+    assert record_template.expand_escapes(typed) == unescaped
 
 
 def test_a_format_is_checked_before_anything_is_read() -> None:

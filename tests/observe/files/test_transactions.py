@@ -8,8 +8,8 @@ import pytest
 
 from kcluster.core.log.partition_metadata import FILE_NAME, format_metadata
 from kcluster.observe.files.checked_replica import CheckedReplica
-from kcluster.observe.files.dump import AbortedEntry, TransactionalProducer, dump
-from kcluster.observe.files.dump_log import Batch
+from kcluster.observe.files.dump import AbortedEntry, TransactionalProducer, dump_file
+from kcluster.observe.files.dump_log import DumpedBatch
 from kcluster.observe.files.verify import _compare_records
 from kcluster.observe.files.verify_log import check_log
 from tests.support.core.log.bench import DIRECTORY, TP, Bench
@@ -45,15 +45,15 @@ def bench() -> Bench:
 def test_markers_indexes_and_open_transactions_are_shown(bench: Bench, tmp_path: Path) -> None:
     export(bench, tmp_path)
     folder = tmp_path / "broker-1" / DIRECTORY
-    assert list(dump(folder / f"{2:020}.txnindex")) == [AbortedEntry(7, 0, 2, 3)]
-    marker = next(dump(folder / f"{2:020}.log", with_records=True))
-    assert isinstance(marker, Batch)
+    assert list(dump_file(folder / f"{2:020}.txnindex")) == [AbortedEntry(7, 0, 2, 3)]
+    marker = next(dump_file(folder / f"{2:020}.log", with_records=True))
+    assert isinstance(marker, DumpedBatch)
     assert marker.records is not None
     shown = marker.records[0]
     assert (shown["marker"], shown["coordinator_epoch"]) == ("abort", 3)
     producers = [
         entry
-        for entry in dump(folder / f"{4:020}.snapshot")
+        for entry in dump_file(folder / f"{4:020}.snapshot")
         if isinstance(entry, TransactionalProducer)
     ]
     assert producers == [TransactionalProducer(7, 0, 3, -1), TransactionalProducer(8, 0, -1, 3)]

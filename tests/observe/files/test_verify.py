@@ -14,7 +14,13 @@ from kcluster.core.log.partition_metadata import FILE_NAME, format_metadata
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kcluster.core.metadata.records import ConfigChanged, PartitionChanged, TopicCreated
 from kcluster.observe.files.checked_replica import CheckedReplica
-from kcluster.observe.files.verify import RECHECKS, Cluster, ReplicaStates, _compare_records, verify
+from kcluster.observe.files.verify import (
+    RECHECKS,
+    ClusterToVerify,
+    ReplicaStates,
+    _compare_records,
+    verify_cluster,
+)
 from kcluster.wire.records.batches import Record, build_batch, crc_of
 
 TOPIC_ID = bytes(range(16))
@@ -51,7 +57,7 @@ def test_brokers_are_asked_once_and_again_only_when_something_seems_damaged(
             write(tmp_path, 1, [], 0)  # the broker was still creating this one
         return {}
 
-    report = verify(Cluster("test", tmp_path, [1], image, replica_states))
+    report = verify_cluster(ClusterToVerify("test", tmp_path, [1], image, replica_states))
     assert len(asked) == requests
     assert report.partitions == report.replicas == 20
     assert [each.partition for each in report.damage if each.topic] == list(range(1, missing))
@@ -101,7 +107,7 @@ def test_the_records_of_a_compacted_topic_are_not_kept_in_memory(tmp_path: Path)
 
 def stopped(
     folder: Path, logs: list[list[bytes]], starts: list[int], *configs: ConfigChanged
-) -> Cluster:
+) -> ClusterToVerify:
     """A stopped cluster in which each broker has one of these logs, all of which end at 4."""
     image, ids = ClusterImage(), list(range(1, len(logs) + 1))
     image.replay(TopicCreated("orders", TOPIC_ID))
@@ -113,12 +119,12 @@ def stopped(
         path.rename(path.with_name(f"{int.from_bytes(log[0][:8]) if log else start:020}.log"))
         for name, offset in ((checkpoints.LOG_STARTS, start), (checkpoints.HIGH_WATERMARKS, 4)):
             (replica.data_dir / name).write_bytes(checkpoints.format_offsets({replica.tp: offset}))
-    return Cluster("test", folder, ids, image)
+    return ClusterToVerify("test", folder, ids, image)
 
 
-def damaged(cluster: Cluster) -> list[tuple[int, int]]:
+def damaged(cluster: ClusterToVerify) -> list[tuple[int, int]]:
     """The broker and the offset of each damage in the topic."""
-    return [(each.broker, each.offset) for each in verify(cluster).damage if each.topic]
+    return [(each.broker, each.offset) for each in verify_cluster(cluster).damage if each.topic]
 
 
 def emptied(stored: bytes) -> bytes:

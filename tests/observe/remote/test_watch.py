@@ -276,7 +276,7 @@ def test_a_large_cluster_is_asked_in_slices_and_visible_rows_in_each_round(
     for _, logs in kafka.topics.values():
         logs[0].records_per_s, logs[0].behind = 1_000, {2: 5}
     watch = kafka.watch()
-    watch.show([("t3", 0), ("gone", 0)])
+    watch.set_visible_partitions([("t3", 0), ("gone", 0)])
     watch.snapshot()
     kafka.requests.clear()
     found = kafka.run(watch, 41).snapshot

@@ -31,7 +31,7 @@ def test_a_new_cluster_gets_a_ca_and_a_certificate_that_only_its_owner_can_read(
     tmp_path: Path,
 ) -> None:
     directory = tmp_path / "security"
-    certificates.prepare(directory, ["localhost", "::1"])
+    certificates.ensure_certificate(directory, ["localhost", "::1"])
     assert hosts_in(directory) == ["localhost", ipaddress.ip_address("::1")]
     assert {path.name for path in directory.iterdir()} == {"ca.pem", "ca.key", "broker.pem"}
     assert stat.S_IMODE(directory.stat().st_mode) == 0o700
@@ -41,36 +41,36 @@ def test_a_new_cluster_gets_a_ca_and_a_certificate_that_only_its_owner_can_read(
 def test_a_start_replaces_a_certificate_that_is_not_good_and_keeps_the_ca(tmp_path: Path) -> None:
     issue_for_brokers(tmp_path, ["localhost", "other"])
     ca, good = ((tmp_path / name).read_bytes() for name in ("ca.pem", "broker.pem"))
-    certificates.prepare(tmp_path, ["localhost"])
+    certificates.ensure_certificate(tmp_path, ["localhost"])
     assert (tmp_path / "broker.pem").read_bytes() == good
     issue_for_brokers(tmp_path, ["localhost"], "expired")
-    certificates.prepare(tmp_path, ["localhost", "kafka"])
+    certificates.ensure_certificate(tmp_path, ["localhost", "kafka"])
     assert hosts_in(tmp_path) == ["localhost", "kafka"]
     assert (tmp_path / "ca.pem").read_bytes() == ca
 
 
 def test_a_certificate_of_the_user_stays(tmp_path: Path) -> None:
     (tmp_path / "broker.pem").write_text("of a company")
-    certificates.prepare(tmp_path, ["localhost"])
+    certificates.ensure_certificate(tmp_path, ["localhost"])
     assert (tmp_path / "broker.pem").read_text() == "of a company"
 
 
 def test_a_certificate_that_cannot_be_made_is_an_error(tmp_path: Path) -> None:
     (tmp_path / "ca.key").write_text("damaged")
     with pytest.raises(UsageError, match="cannot be made") as error:
-        certificates.prepare(tmp_path, ["localhost"])
+        certificates.ensure_certificate(tmp_path, ["localhost"])
     assert "PEM" in error.value.why
 
 
 def test_the_certificate_has_all_hosts_of_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(listeners, "own_addresses", lambda: ["192.0.2.7"])
+    monkeypatch.setattr(listeners, "local_addresses", lambda: ["192.0.2.7"])
     cluster = ClusterFile(
         "c",
         host="0.0.0.0",
         advertise="kafka",
         listeners=[OtherListener("127.0.0.1", 29092, "broker.test")],
     )
-    found = set(certificates.hosts_of(cluster))
+    found = set(certificates.certificate_hosts(cluster))
     assert {"localhost", "::1", "192.0.2.7", "kafka", "broker.test"} < found
     assert "0.0.0.0" not in found
 
@@ -95,7 +95,9 @@ def test_the_name_of_the_machine_is_added_if_it_leads_to_the_brokers(
     monkeypatch.setattr(certificate_authority, "LOOKUP_S", 30)
     monkeypatch.setattr(socket, "gethostname", lambda: "box")
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_: [(0, 0, 0, "", (address, 0))])
-    issue_for_brokers(tmp_path, ["kafka"], addresses=certificates.addresses_of(ClusterFile("c")))
+    issue_for_brokers(
+        tmp_path, ["kafka"], addresses=certificates.listen_addresses(ClusterFile("c"))
+    )
     assert hosts_in(tmp_path) == hosts
 
 

@@ -18,7 +18,7 @@ from kcluster.supervisor_client import find
 from kcluster.supervisor_client.find import (
     ClusterFile,
     list_clusters,
-    list_recorded,
+    list_recorded_clusters,
     locate,
     read_cluster,
 )
@@ -29,7 +29,7 @@ from kcluster.supervisor_client.listeners import OtherListener
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
     # No broker runs in these tests, so ports that other programs use do not matter.
-    monkeypatch.setattr(ports, "claim_name", lambda port: f"{tmp_path}-{port}")
+    monkeypatch.setattr(ports, "port_lock_name", lambda port: f"{tmp_path}-{port}")
     monkeypatch.setattr(broker_ports, "broker_port_problem", lambda cluster, port: None)
     monkeypatch.setattr(broker_ports, "port_problem", lambda host, port: None)
     return tmp_path / "home"
@@ -39,7 +39,7 @@ def start(name: str = "dev", directory: Path | None = None, **wanted: bool) -> W
     """Sets up the directory of a cluster with two brokers. No process is started."""
     workdir = Workdir.claim(name, directory, **wanted)
     workdir.set_up_brokers(2, None)
-    workdir.settle()
+    workdir.commit_start()
     return workdir
 
 
@@ -97,14 +97,14 @@ def test_a_copy_gets_its_own_ports_on_all_listeners(home: Path) -> None:
     original = start()
     original.cluster.listeners = [OtherListener("127.0.0.1", 41_500, "gate", 9092)]
     original.set_up_brokers(2, None)
-    original.settle()
+    original.commit_start()
     shutil.copytree(home / "dev", home / "copy")
     copy = start("copy")
     taken = [
         port
         for cluster in (original.cluster, copy.cluster)
         for broker in cluster.brokers
-        for port in listeners.ports_of(cluster, broker.port)
+        for port in listeners.listener_ports(cluster, broker.port)
     ]
     assert len(set(taken)) == 8
     [other] = copy.cluster.listeners
@@ -131,9 +131,9 @@ def test_the_start_of_a_copy_of_a_running_cluster_is_lossy(home: Path) -> None:
     (running.data_dir(2) / shutdown_marker.CLEAN_MARKER).touch()
     shutil.copytree(home / "dev", home / "copy")
     copy = start("copy")
-    assert shutdown_marker.restart_kind(copy.data_dir(1), "this boot") == "lossy"
-    assert shutdown_marker.restart_kind(copy.data_dir(2), "this boot") == "clean"
-    assert shutdown_marker.restart_kind(running.data_dir(1), "this boot") == "crash"
+    assert shutdown_marker.detect_restart_kind(copy.data_dir(1), "this boot") == "lossy"
+    assert shutdown_marker.detect_restart_kind(copy.data_dir(2), "this boot") == "clean"
+    assert shutdown_marker.detect_restart_kind(running.data_dir(1), "this boot") == "crash"
 
 
 def test_the_copy_of_an_ephemeral_cluster_is_kept(home: Path, tmp_path: Path) -> None:
@@ -216,7 +216,7 @@ def test_a_cluster_whose_disk_is_not_mounted_does_not_start_elsewhere(
             start("dev", wanted)
         assert refused.value.hint == hint
     assert list_clusters() == []
-    assert list_recorded() == [("dev", disk)]
+    assert list_recorded_clusters() == [("dev", disk)]
     assert not (tmp_path / "elsewhere").exists()
     if leaves_mount_point:
         assert list(disk.iterdir()) == []
@@ -266,7 +266,7 @@ def test_a_cluster_does_not_begin_anew_while_its_disk_is_not_mounted(
 def test_an_ephemeral_cluster_whose_directory_was_deleted_is_forgotten(home: Path) -> None:
     ephemeral = start(is_ephemeral=True)
     shutil.rmtree(ephemeral.directory)
-    assert list_recorded() == []
+    assert list_recorded_clusters() == []
     assert not (home / "dev").is_symlink()
 
 
@@ -294,7 +294,7 @@ def test_a_refused_start_of_a_new_cluster_leaves_nothing(home: Path, tmp_path: P
         Workdir.claim("dev", directory).abandon()
         late = start("dev", directory)
         late.data_dir(1).mkdir()
-        late.withdraw()
+        late.roll_back_start()
         assert locate("dev") == home / "dev"
     assert sorted(tmp_path.iterdir()) == [home, tmp_path / "mine"]
     assert list(home.iterdir()) == list((tmp_path / "mine").iterdir()) == []
@@ -303,7 +303,7 @@ def test_a_refused_start_of_a_new_cluster_leaves_nothing(home: Path, tmp_path: P
 def test_a_refused_start_keeps_topics_that_a_client_has_created(home: Path) -> None:
     late = start()
     (late.data_dir(1) / "orders-0").mkdir(parents=True)
-    late.withdraw()
+    late.roll_back_start()
     assert (home / "dev" / "broker-1" / "orders-0").is_dir()
     assert len(start().cluster.brokers) == 2
 
@@ -313,9 +313,9 @@ def test_a_refused_start_does_not_change_an_existing_cluster(home: Path) -> None
     late = Workdir.claim("dev")
     late.cluster.options = {"num.partitions": "7"}
     late.set_up_brokers(2, None)
-    late.settle()
+    late.commit_start()
     late.next_incarnation()
-    late.withdraw()
+    late.roll_back_start()
     after = read_cluster(home / "dev")
     assert after is not None
     assert (after.options, after.brokers) == (before.options, before.brokers)

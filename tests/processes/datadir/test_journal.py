@@ -7,7 +7,12 @@ from pathlib import Path
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.processes.datadir.journal import FILES, TAIL_BYTES, Journal, last_events, read_events
-from kcluster.wire.bus.events import ClusterEvent, first_after_loss, from_line, to_line
+from kcluster.wire.bus.events import (
+    ClusterEvent,
+    first_after_loss,
+    from_journal_line,
+    to_journal_line,
+)
 from tests.support.processes.events import event, of_partition
 
 
@@ -79,18 +84,20 @@ def test_the_coordinator_is_0_unless_a_broker_has_that_id(tmp_path: Path) -> Non
     started = ClusterEvent(1, 1000, 1, SUPERVISOR, 1, "process", "Started", "x", broker=COORDINATOR)
     elected = ClusterEvent(2, 1000, 1, COORDINATOR, 1, "election", "Elected", "x", "orders", 0)
     of_broker_0 = ClusterEvent(3, 1000, 1, 0, 1, "segment", "SegmentRolled", "x", "orders", 0)
-    told = [json.loads(to_line(event, first_id=1)) for event in (started, elected)]
+    told = [json.loads(to_journal_line(event, first_id=1)) for event in (started, elected)]
     assert [(line["schema"], line["process"], line.get("broker")) for line in told] == [
         (1, -1, 0), (1, 0, None),
     ]  # fmt: skip
-    told = [json.loads(to_line(event, first_id=0)) for event in (started, elected, of_broker_0)]
+    told = [
+        json.loads(to_journal_line(event, first_id=0)) for event in (started, elected, of_broker_0)
+    ]
     assert [(line["schema"], line["process"], line.get("broker")) for line in told] == [
         (2, -1, -2), (2, -2, None), (2, 0, None),
     ]  # fmt: skip
     for first_id in (0, 1):
-        assert from_line(to_line(started, first_id)) == started
-        assert from_line(to_line(elected, first_id)) == elected
-    assert from_line(to_line(of_broker_0, 0)) == of_broker_0
+        assert from_journal_line(to_journal_line(started, first_id)) == started
+        assert from_journal_line(to_journal_line(elected, first_id)) == elected
+    assert from_journal_line(to_journal_line(of_broker_0, 0)) == of_broker_0
     assert (started.subject, of_broker_0.subject) == ("coordinator", "orders-0")
 
 
@@ -109,7 +116,9 @@ def test_events_of_processes_outlast_a_flood_of_others(tmp_path: Path) -> None:
 
 
 def test_a_journal_without_the_files_of_process_events_is_read(tmp_path: Path) -> None:
-    (tmp_path / FILES[1]).write_bytes(to_line(event(7), 1) + to_line(of_partition(8), 1))
+    (tmp_path / FILES[1]).write_bytes(
+        to_journal_line(event(7), 1) + to_journal_line(of_partition(8), 1)
+    )
     assert seqs(tmp_path) == [7, 8]
     assert first_after_loss(read_events(tmp_path)) == event(7)
     journal = Journal(tmp_path, 1)

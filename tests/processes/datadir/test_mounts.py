@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.processes.datadir import mounts
-from kcluster.processes.datadir.mounts import Disk, disk_of
+from kcluster.processes.datadir.mounts import MountedDisk, disk_of
 
 
 class Mounts:
@@ -46,18 +46,18 @@ def mounted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mounts:
 def test_a_disk_is_mounted_while_its_mount_point_is_one(mounted: Mounts) -> None:
     mounted.are(("/disk", "tmpfs"), (r"/disk/my\040disk", "tmpfs"))
     disk = disk_of(Path("/disk/my disk/clusters/dev"))
-    assert disk == Disk("/disk/my disk")
+    assert disk == MountedDisk("/disk/my disk")
     assert disk.is_mounted
     mounted.are(("/disk", "tmpfs"))
     assert not disk.is_mounted
-    assert disk_of(Path("/disk-2/dev")) == Disk("/")
+    assert disk_of(Path("/disk-2/dev")) == MountedDisk("/")
 
 
 def test_another_disk_at_the_same_mount_point_is_not_the_same(mounted: Mounts) -> None:
     one, other = mounted.device("sda1", "cafe"), mounted.device("sdb1", "beef")
     mounted.are(("/disk", other), ("/disk", one))
     disk = disk_of(Path("/disk/dev"))
-    assert disk == Disk("/disk", "cafe")
+    assert disk == MountedDisk("/disk", "cafe")
     assert disk.is_mounted
     mounted.are(("/disk", other))
     assert not disk.is_mounted

@@ -16,7 +16,7 @@ from kcluster.core.log import checkpoints
 from kcluster.errors import CorruptLogError, UsageError
 from kcluster.processes.datadir import snapshot_files as files
 from kcluster.processes.datadir.small_files import replace_file
-from kcluster.processes.servers.shutdown_marker import restart_kind
+from kcluster.processes.servers.shutdown_marker import detect_restart_kind
 from kcluster.supervisor_client.passwords import write_password
 
 SEALED, ACTIVE = "orders-0/00000000000000000000.log", "orders-0/00000000000000000005.log"
@@ -61,7 +61,9 @@ def cluster(tmp_path: Path) -> Path:
 
 def save(cluster: Path, name: str = "before") -> files.Snapshot:
     snapshot = files.Snapshot(name, 1, [], [], "boot 1")
-    files.complete(files.copy_cluster(cluster, ["coordinator", "broker-1"], ["broker-1"]), snapshot)
+    files.finish_save(
+        files.copy_cluster(cluster, ["coordinator", "broker-1"], ["broker-1"]), snapshot
+    )
     return snapshot
 
 
@@ -102,7 +104,7 @@ def test_snapshots_are_listed_and_deleted_by_name(cluster: Path) -> None:
     assert refused.value.exit_code == 4
     saved = save(cluster)
     assert files.list_snapshots(cluster) == [saved] == [files.find_snapshot(cluster, "before")]
-    assert files.size_bytes(cluster, saved) > len(b"sealedactive")
+    assert files.snapshot_size_bytes(cluster, saved) > len(b"sealedactive")
     files.delete_snapshot(cluster, "before")
     assert list((cluster / "snapshots").iterdir()) == []
     with pytest.raises(UsageError, match="invalid snapshot name"):
@@ -120,7 +122,7 @@ def test_a_full_disk_leaves_no_part_of_a_snapshot(
     monkeypatch.setattr(files, "copy_file", fail)
     for work in (
         lambda: files.copy_cluster(cluster, ["broker-1"], []),
-        lambda: files.prepare(cluster, snapshot, "boot 1"),
+        lambda: files.prepare_restore(cluster, snapshot, "boot 1"),
     ):
         with pytest.raises(OSError, match="full"):
             work()
@@ -146,8 +148,8 @@ def is_restored(cluster: Path) -> bool:
 
 
 def restore(cluster: Path, snapshot: files.Snapshot) -> None:
-    files.prepare(cluster, snapshot, "boot 1")
-    files.commit(cluster, snapshot)
+    files.prepare_restore(cluster, snapshot, "boot 1")
+    files.commit_restore(cluster, snapshot)
 
 
 def test_users_get_back_the_passwords_that_the_restored_metadata_knows(cluster: Path) -> None:
@@ -176,7 +178,7 @@ def test_only_the_owner_can_read_copies_of_the_metadata_log(cluster: Path) -> No
     restore(cluster, snapshot)
     assert modes(cluster) == private
     (cluster / "snapshots/before/coordinator").chmod(0o755)
-    files.tidy(cluster)
+    files.recover_snapshots(cluster)
     assert modes(cluster / "snapshots/before") == private
 
 
@@ -184,12 +186,12 @@ def test_a_snapshot_is_restored_several_times(cluster: Path) -> None:
     snapshot = save(cluster)
     for _ in range(2):
         change(cluster)
-        files.prepare(cluster, snapshot, "boot 1")
+        files.prepare_restore(cluster, snapshot, "boot 1")
         assert not is_restored(cluster)
-        files.commit(cluster, snapshot)
+        files.commit_restore(cluster, snapshot)
         assert is_restored(cluster)
         (cluster / "broker-1" / ACTIVE).write_bytes(b"written after the restore")
-    files.delete_old(cluster)
+    files.empty_trash(cluster)
     assert [path.name for path in (cluster / "snapshots").iterdir()] == ["before"]
 
 
@@ -202,7 +204,7 @@ def test_an_interrupted_restore_is_finished_or_has_no_effect(
     outcomes = []
     for last in range(8):
         change(cluster)
-        files.prepare(cluster, snapshot, "boot 1")
+        files.prepare_restore(cluster, snapshot, "boot 1")
         left = last
 
         def interrupted(self: Path, target: Any) -> Path:
@@ -215,8 +217,8 @@ def test_an_interrupted_restore_is_finished_or_has_no_effect(
         with monkeypatch.context() as patched:
             patched.setattr(Path, "rename", interrupted)
             with contextlib.suppress(KeyboardInterrupt):
-                files.commit(cluster, snapshot)
-        files.tidy(cluster)
+                files.commit_restore(cluster, snapshot)
+        files.recover_snapshots(cluster)
         outcomes.append(is_restored(cluster))
         assert (cluster / "coordinator" / METADATA).is_dir()
         assert [path.name for path in (cluster / "snapshots").iterdir()] == ["before"]
@@ -226,10 +228,10 @@ def test_an_interrupted_restore_is_finished_or_has_no_effect(
 def test_a_damaged_snapshot_leaves_the_present_data(cluster: Path) -> None:
     snapshot = save(cluster)
     change(cluster)
-    files.prepare(cluster, snapshot, "boot 1")
+    files.prepare_restore(cluster, snapshot, "boot 1")
     write(cluster / "snapshots/before/coordinator", {f"{METADATA}/{5:020d}.log": b""})
     with pytest.raises(CorruptLogError):
-        files.commit(cluster, snapshot)
+        files.commit_restore(cluster, snapshot)
     assert not is_restored(cluster)
 
 
@@ -240,6 +242,6 @@ def test_a_reboot_since_the_snapshot_is_no_power_failure(
     """But a broker that had not run since an earlier reboot may have lost records in it."""
     write(cluster / "broker-1", {".kcluster_boot_id": saved.encode()})
     snapshot = save(cluster)
-    files.prepare(cluster, snapshot, "boot 2")
-    files.commit(cluster, snapshot)
-    assert restart_kind(cluster / "broker-1", "boot 2") == expected
+    files.prepare_restore(cluster, snapshot, "boot 2")
+    files.commit_restore(cluster, snapshot)
+    assert detect_restart_kind(cluster / "broker-1", "boot 2") == expected

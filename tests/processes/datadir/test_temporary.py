@@ -29,7 +29,7 @@ def base(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def start(name: str = "test") -> Workdir:
     workdir = Workdir.claim(name, is_ephemeral=True, in_memory=True)
-    workdir.settle()
+    workdir.commit_start()
     return workdir
 
 
@@ -38,9 +38,9 @@ def test_data_lies_in_memory_only_where_there_is_room(
 ) -> None:
     free = SimpleNamespace(f_bavail=1 << 20, f_frsize=4096)
     monkeypatch.setattr(os, "statvfs", lambda _: free)
-    in_memory = temporary.make_directory("a", in_memory=True)
+    in_memory = temporary.make_ephemeral_directory("a", in_memory=True)
     free.f_bavail = 1 << 14
-    elsewhere = temporary.make_directory("a", in_memory=True)
+    elsewhere = temporary.make_ephemeral_directory("a", in_memory=True)
     elsewhere.rmdir()
     assert in_memory.parent == base
     assert elsewhere.parent != base
@@ -53,7 +53,7 @@ def test_data_is_not_in_memory_that_is_cleared_when_its_user_logs_out(
 
     def is_in_memory(user: int) -> bool:
         monkeypatch.setattr(os, "getuid", lambda: user)
-        directory = temporary.make_directory("a", in_memory=True)
+        directory = temporary.make_ephemeral_directory("a", in_memory=True)
         directory.rmdir()
         return directory.parent == base
 

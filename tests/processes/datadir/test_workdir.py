@@ -23,7 +23,7 @@ from kcluster.supervisor_client import find
 
 def claimed(name: str = "dev", **wanted: object) -> Workdir:
     made = Workdir.claim(name, **wanted)  # type: ignore[arg-type]
-    made.settle()
+    made.commit_start()
     return made
 
 
@@ -31,7 +31,7 @@ def claimed(name: str = "dev", **wanted: object) -> Workdir:
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
     # Ports that other tests reserve at the same time do not matter.
-    monkeypatch.setattr(ports, "claim_name", lambda port: f"{tmp_path}-{port}")
+    monkeypatch.setattr(ports, "port_lock_name", lambda port: f"{tmp_path}-{port}")
     # Live tests start clusters on the usual ports meanwhile.
     monkeypatch.setattr("kcluster.processes.network.broker_ports.FIRST_PORT", 21092)
     return tmp_path / "home"
@@ -39,11 +39,11 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_a_directory_is_held_by_one_supervisor_at_a_time(home: Path) -> None:
     first = claimed()
-    assert w.holder(home / "dev") == os.getpid()
+    assert w.lock_holder_pid(home / "dev") == os.getpid()
     with pytest.raises(UsageError, match=f"in use .pid {os.getpid()}"):
         Workdir.claim("dev")
     first.release()
-    assert w.holder(home / "dev") is None
+    assert w.lock_holder_pid(home / "dev") is None
     Workdir.claim("dev").release()
 
 
@@ -57,7 +57,7 @@ def test_a_cluster_in_another_directory_is_found_by_its_name(tmp_path: Path) -> 
 def test_a_home_may_be_relative(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("KCLUSTER_HOME", "here")
-    assert interpreter.environment()["KCLUSTER_HOME"] == str(tmp_path / "here")
+    assert interpreter.child_environment()["KCLUSTER_HOME"] == str(tmp_path / "here")
     claimed().release()
     assert find.list_clusters() == [("dev", tmp_path / "here" / "dev")]
 
@@ -162,7 +162,7 @@ sys.stdin.read()
 @contextmanager
 def another_cluster_keeps(*kept: int) -> Iterator[None]:
     """A process that has reserved these ports, like a cluster whose brokers do not run."""
-    command = [sys.executable, "-c", KEEPS, ports.claim_name(0)[:-2], *map(str, kept)]
+    command = [sys.executable, "-c", KEEPS, ports.port_lock_name(0)[:-2], *map(str, kept)]
     with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, text=True) as other:
         assert other.stdin is not None and other.stdout is not None
         assert other.stdout.readline() == "True\n"
@@ -310,27 +310,27 @@ def test_a_name_that_could_be_a_path_is_refused(name: str) -> None:
 
 
 def test_how_a_broker_ended_follows_from_its_directory_and_the_boot_id(tmp_path: Path) -> None:
-    assert shutdown_marker.restart_kind(tmp_path, "boot 1") == "clean"  # new
+    assert shutdown_marker.detect_restart_kind(tmp_path, "boot 1") == "clean"  # new
     (tmp_path / "orders-0").mkdir()
-    assert shutdown_marker.restart_kind(tmp_path, "boot 1") == "crash"
-    assert shutdown_marker.restart_kind(tmp_path, "boot 2") == "lossy"
-    assert shutdown_marker.restart_kind(tmp_path, "boot 2") == "lossy"  # not reported yet
-    shutdown_marker.record_reported(tmp_path, "boot 2")
-    assert shutdown_marker.restart_kind(tmp_path, "boot 2") == "crash"
+    assert shutdown_marker.detect_restart_kind(tmp_path, "boot 1") == "crash"
+    assert shutdown_marker.detect_restart_kind(tmp_path, "boot 2") == "lossy"
+    assert shutdown_marker.detect_restart_kind(tmp_path, "boot 2") == "lossy"  # not reported yet
+    shutdown_marker.clear_lossy_mark(tmp_path, "boot 2")
+    assert shutdown_marker.detect_restart_kind(tmp_path, "boot 2") == "crash"
     (tmp_path / shutdown_marker.CLEAN_MARKER).touch()
-    assert shutdown_marker.restart_kind(tmp_path, "boot 2") == "clean"
-    assert shutdown_marker.restart_kind(tmp_path, "boot 3") == "clean"
+    assert shutdown_marker.detect_restart_kind(tmp_path, "boot 2") == "clean"
+    assert shutdown_marker.detect_restart_kind(tmp_path, "boot 3") == "clean"
 
 
 def test_a_directory_without_a_boot_id_is_lossy(tmp_path: Path) -> None:
     (tmp_path / "orders-0").mkdir()
-    assert shutdown_marker.restart_kind(tmp_path, "boot 1") == "lossy"
+    assert shutdown_marker.detect_restart_kind(tmp_path, "boot 1") == "lossy"
 
 
 def test_where_the_boot_id_is_unknown_every_crash_may_have_lost_records(tmp_path: Path) -> None:
-    shutdown_marker.record_reported(tmp_path, "")
+    shutdown_marker.clear_lossy_mark(tmp_path, "")
     (tmp_path / "orders-0").mkdir()
-    assert shutdown_marker.restart_kind(tmp_path, "") == "lossy"
+    assert shutdown_marker.detect_restart_kind(tmp_path, "") == "lossy"
 
 
 def test_sockets_get_a_short_private_directory() -> None:
@@ -348,7 +348,7 @@ def test_a_directory_is_in_place_until_another_one_has_its_path(
 ) -> None:
     made = Workdir.claim("dev", tmp_path / "data")
     made.open_sockets()
-    made.settle()
+    made.commit_start()
     assert made.is_in_place()
     with monkeypatch.context() as patched:
         # Some file systems change the inode number of a directory at any time.
@@ -440,8 +440,8 @@ def test_a_cluster_in_a_data_home_that_cannot_be_made_is_refused(unwritable_home
 
 def test_links_in_a_directory_that_others_can_write_are_not_followed(unwritable_home: Path) -> None:
     claimed(directory=unwritable_home / "elsewhere").release()
-    spare = find.spare_home()
+    spare = find.fallback_home()
     assert spare is not None
     spare.chmod(0o777)
-    assert find.spare_home() is None
+    assert find.fallback_home() is None
     assert find.list_clusters() == []

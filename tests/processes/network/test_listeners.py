@@ -11,7 +11,7 @@ import pytest
 from kcluster.errors import UsageError
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.network import listeners
-from kcluster.processes.network.listeners import BRIDGES, binds, notes
+from kcluster.processes.network.listeners import BRIDGES, broker_binds, describe_remote_access
 from kcluster.processes.network.ports import port_problem
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile
 from kcluster.supervisor_client.listeners import OtherListener
@@ -24,7 +24,7 @@ INTERFACES = [("docker0", "172.17.0.1"), ("eth0", "192.0.2.5"), ("eth0", "fd00::
 
 def hosts(host: str, bridges: list[str] | None = None) -> list[str]:
     cluster = ClusterFile("dev", host=host, bridges=bridges or [])
-    return [bind.host for bind in binds(cluster, 19092)]
+    return [bind.host for bind in broker_binds(cluster, 19092)]
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_brokers_listen_on_bridges_in_addition_to_the_hosts() -> None:
 def test_ports_of_another_listener_count_up_like_those_of_the_first() -> None:
     other = OtherListener("192.0.2.5", 29092, "outside", 9092, first_port=19092)
     cluster = ClusterFile("dev", listeners=[other])
-    bind = binds(cluster, 19094)[-1]
+    bind = broker_binds(cluster, 19094)[-1]
     assert (bind.host, bind.port) == ("192.0.2.5", 29094)
     assert (bind.listener.advertise, 19094 + bind.listener.port_offset) == ("outside", 9094)
 
@@ -73,7 +73,7 @@ def test_bridges_to_containers_are_recognized_by_their_names(name: str, is_one: 
 def interfaces(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
     """The interfaces of an imaginary machine. A test may remove some."""
     found = list(INTERFACES)
-    monkeypatch.setattr(listeners, "_interfaces", lambda: iter(found))
+    monkeypatch.setattr(listeners, "_interface_addresses", lambda: iter(found))
     return found
 
 
@@ -135,7 +135,7 @@ def test_the_error_for_a_foreign_address_lists_those_of_this_machine(
 )  # fmt: skip
 def test_notes_say_who_can_reach_the_cluster_and_how(cluster: ClusterFile, said: list[str]) -> None:
     cluster.brokers = [BrokerEntry(1, 19092), BrokerEntry(2, 19093)]
-    assert notes(cluster) == said
+    assert describe_remote_access(cluster) == said
 
 
 UNSIGNED = {"sasl.oauthbearer.unsigned.tokens.enable": "true"}
@@ -160,7 +160,7 @@ def test_clients_from_other_machines_are_no_reason_to_warn_when_they_authenticat
     security: Security, options: dict[str, str], warns: str
 ) -> None:
     cluster = ClusterFile("dev", host="192.0.2.5", options=options, security=security)
-    said = notes(cluster)
+    said = describe_remote_access(cluster)
     assert (warns in said[-1]) if warns else not said
 
 
@@ -187,7 +187,8 @@ def free_port(count: int) -> int:
 
 def other_ports(workdir: Workdir) -> list[int]:
     return [
-        listeners.ports_of(workdir.cluster, broker.port)[1] for broker in workdir.cluster.brokers
+        listeners.listener_ports(workdir.cluster, broker.port)[1]
+        for broker in workdir.cluster.brokers
     ]
 
 

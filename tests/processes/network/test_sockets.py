@@ -20,12 +20,12 @@ from kcluster.world import platform
 def base(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """A short temporary directory that no other cluster uses."""
     with TemporaryDirectory(prefix="kt-") as path:
-        monkeypatch.setattr(sockets, "bases", lambda: [path])
+        monkeypatch.setattr(sockets, "socket_parent_dirs", lambda: [path])
         yield Path(path)
 
 
 def test_a_directory_is_removed_when_its_supervisor_has_ended(base: Path) -> None:
-    living = sockets.make_sockets()
+    living = sockets.make_socket_directory()
     program = (
         "import os, sys; from kcluster.processes.network import sockets;"
         " sockets.bases = lambda: [sys.argv[1]];"
@@ -37,7 +37,7 @@ def test_a_directory_is_removed_when_its_supervisor_has_ended(base: Path) -> Non
     dead = Path(done.stdout.strip())
     assert dead.is_dir()
     (base / "kcs-of-somebody").symlink_to(base)
-    sockets.remove_abandoned()
+    sockets.remove_orphaned_sockets()
     assert not dead.exists()
     assert living.path.stat().st_mode & 0o777 == 0o700
     living.remove()
@@ -45,10 +45,10 @@ def test_a_directory_is_removed_when_its_supervisor_has_ended(base: Path) -> Non
 
 
 def test_a_deleted_directory_is_created_and_locked_again(base: Path) -> None:
-    made = sockets.make_sockets()
+    made = sockets.make_socket_directory()
     made.path.rmdir()
     assert made.restore()
-    sockets.remove_abandoned()
+    sockets.remove_orphaned_sockets()
     assert made.path.is_dir()
     assert made.path.stat().st_mode & 0o777 == 0o700
     made.path.rmdir()
@@ -76,4 +76,4 @@ def test_old_directories_in_which_no_process_listens_are_reported(base: Path) ->
             bound.bind(str(place / "control"))
         gone.close()
         (base / "kc-other").mkdir()
-        assert sockets.left_by_older_versions() == [dead]
+        assert sockets.find_legacy_sockets() == [dead]

@@ -16,7 +16,7 @@ def test_progress_counts_the_bytes_before_the_position_of_the_read(tmp_path: Pat
     progress = RecoveryProgress(
         tmp_path, lambda done, total: told.append((done, total)), lambda: now_s
     )
-    progress.reads("a-0/0.log", 0, 50)
+    progress.on_read("a-0/0.log", 0, 50)
     assert told == [], "a fast start reports nothing"
     for path, position, size in (
         ("a-0/1.log", 100, 50),
@@ -25,6 +25,6 @@ def test_progress_counts_the_bytes_before_the_position_of_the_read(tmp_path: Pat
         ("b-0/0.log", 500, 4096),
     ):
         now_s += REPORT_S
-        progress.reads(path, position, size)
-        progress.reads(path, position + size, size)
+        progress.on_read(path, position, size)
+        progress.on_read(path, position + size, size)
     assert told == [(250, 1000), (250, 1000), (250, 1000), (1000, 1000)]

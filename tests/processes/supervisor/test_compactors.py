@@ -6,9 +6,9 @@ import asyncio
 import subprocess
 from typing import Any
 
-from kcluster.processes.supervisor.compactors import Compactors
+from kcluster.processes.supervisor.compactors import CompactorPool
 from kcluster.processes.supervisor.spawner import OnExit, Spawner
-from kcluster.processes.supervisor.waiting import Waiting
+from kcluster.processes.supervisor.waiting import ProcessWaiters
 
 TIMEOUT_S = 10
 
@@ -20,7 +20,7 @@ class Sleepers(Spawner):
         process = subprocess.Popen(["sleep", "60"])
         process.returncode = 0  # Spawner reaps it; Popen must not
         pid: int = process.pid
-        self._watch(pid, on_exit)
+        self._watch_pid(pid, on_exit)
         return pid
 
 
@@ -28,8 +28,8 @@ class Line:
     def __init__(self, at_once: int) -> None:
         self.begun: list[int] = []
         self.ended: list[tuple[int, int, int, int]] = []
-        waiting = Waiting(asyncio.get_running_loop())
-        self.compactors = Compactors(
+        waiting = ProcessWaiters(asyncio.get_running_loop())
+        self.compactors = CompactorPool(
             Sleepers(), waiting, self.begun.append, lambda *what: self.ended.append(what), at_once
         )
 

@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.processes.supervisor.event_texts import EventRecorder, describe
+from kcluster.processes.supervisor.event_texts import EventRecorder, describe_trace
 from kcluster.wire.bus.events import TYPES, ClusterEvent
 
 
@@ -63,11 +63,11 @@ def test_the_text_of_an_event_has_no_control_characters_of_a_client() -> None:
 def test_an_election_names_both_leaders_and_how_the_new_one_was_chosen(
     source: str, text: str
 ) -> None:
-    assert describe(t.Elected("orders", 0, 3, 1, 5, source)) == ("election", text)
+    assert describe_trace(t.Elected("orders", 0, 3, 1, 5, source)) == ("election", text)
 
 
 def test_an_election_without_a_result_shows_no_leader() -> None:
-    assert describe(t.Elected("orders", 0, 3, -1, 5, "none")) == (
+    assert describe_trace(t.Elected("orders", 0, 3, -1, 5, "none")) == (
         "election",
         "leader 3 → none, epoch 5",
     )
@@ -77,7 +77,9 @@ def test_each_trace_has_an_event_type_and_a_text() -> None:
     examples = {bool: True, list[int]: [1], str: "x", int: 1}
     for kind in get_args(t.AnyTrace):
         types = get_type_hints(kind)
-        described = describe(kind(*(examples[types[name]] for name in kind.__struct_fields__)))
+        described = describe_trace(
+            kind(*(examples[types[name]] for name in kind.__struct_fields__))
+        )
         assert described is not None, kind
         type, text = described
         assert type in TYPES
@@ -86,7 +88,7 @@ def test_each_trace_has_an_event_type_and_a_text() -> None:
 
 def test_the_event_of_a_fenced_producer_names_all_possible_causes() -> None:
     """`kcluster transaction abort` fences as a new producer does: the broker sees no difference."""
-    described = describe(t.ProducerFenced("billing"))
+    described = describe_trace(t.ProducerFenced("billing"))
     assert described == (
         "transaction",
         "billing aborted and its producer fenced by a new producer, an abort command or a restore",

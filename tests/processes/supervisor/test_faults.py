@@ -37,15 +37,15 @@ def told(home: Path, process: str) -> list[str]:
 def test_each_process_is_told_its_own_faults_also_after_a_restart(toys: Toys, home: Path) -> None:
     cluster = toys(brokers=2).wait_up()
     with cluster.control() as control:
-        [active] = control.command(c.SetFault(CUT)).faults
+        [active] = control.run_command(c.SetFault(CUT)).faults
         assert (active.number, active.kind, active.target) == (1, "link", "1-coordinator")
         assert control.describe().faults == [active]
         # A toy writes to its log after it has confirmed its faults.
         wait_until(lambda: [len(told(home, name)) for name in TOYS] == [1, 1], "both are told")
-        control.command(c.Restart([1]))
+        control.run_command(c.Restart([1]))
         wait_until(lambda: len(told(home, "broker-1")) == 2, "its next process is told")
-        assert control.command(c.Heal([1])).faults == [active]
-        assert control.command(c.Heal([1])).faults == []
+        assert control.run_command(c.Heal([1])).faults == [active]
+        assert control.run_command(c.Heal([1])).faults == []
         assert control.describe().faults == []
         wait_until(lambda: [len(told(home, name)) for name in TOYS] == [3, 2], "it has ended")
         assert told(home, "broker-1")[2] == told(home, "coordinator")[1] == "{})"
@@ -55,11 +55,11 @@ def test_each_process_is_told_its_own_faults_also_after_a_restart(toys: Toys, ho
 def test_a_fault_ends_when_its_time_is_over_or_with_the_cluster(toys: Toys, home: Path) -> None:
     cluster = toys(brokers=1).wait_up()
     with cluster.control() as control:
-        control.command(c.SetFault(CUT, for_ms=50))
-        control.command(c.SetFault(CUT))
+        control.run_command(c.SetFault(CUT, for_ms=50))
+        control.run_command(c.SetFault(CUT))
         wait_until(lambda: len(control.describe().faults) == 1, "the first one has ended")
         assert control.describe().faults[0].number == 2
-        control.command(c.Down())
+        control.run_command(c.Down())
     found = [event for event in read_events(home / "toys" / "logs") if event.event in FAULT_EVENTS]
     assert sorted((event.fields["fault"], event.event) for event in found) == [
         (1, "FaultHealed"), (1, "FaultSet"), (2, "FaultEnded"), (2, "FaultSet"),
@@ -69,12 +69,12 @@ def test_a_fault_ends_when_its_time_is_over_or_with_the_cluster(toys: Toys, home
 def test_heal_resumes_paused_processes_and_leaves_killed_ones(toys: Toys) -> None:
     cluster = toys(brokers=2).wait_up()
     with cluster.control() as control:
-        control.command(c.Kill([1]))
-        control.command(c.Pause([2]))
-        [active] = control.command(c.SetFault(CUT)).faults
-        control.command(c.Heal([active.number]))
+        control.run_command(c.Kill([1]))
+        control.run_command(c.Pause([2]))
+        [active] = control.run_command(c.SetFault(CUT)).faults
+        control.run_command(c.Heal([active.number]))
         assert cluster.states()[2] == "paused"
-        assert control.command(c.Heal()).ids == [2]
+        assert control.run_command(c.Heal()).ids == [2]
     assert (cluster.states()[1], cluster.states()[2]) == ("killed", "running")
 
 
@@ -84,11 +84,11 @@ def test_heal_restarts_a_broker_whose_log_has_failed(toys: Toys, home: Path) -> 
     before = cluster.pids()
     with cluster.control() as control:
         wait_until(lambda: "LogOffline" in control.describe().events, "the supervisor knows of it")
-        [active] = control.command(c.SetFault(CUT)).faults
+        [active] = control.run_command(c.SetFault(CUT)).faults
         # A fault of a link cannot have caused it.
-        assert control.command(c.Heal([active.number])).ids == []
-        assert control.command(c.Heal()).ids == [1]
-        assert control.command(c.Heal()).ids == []
+        assert control.run_command(c.Heal([active.number])).ids == []
+        assert control.run_command(c.Heal()).ids == [1]
+        assert control.run_command(c.Heal()).ids == []
     after = cluster.pids()
     assert after[1] != before[1] and after[2] == before[2]
 
@@ -97,9 +97,9 @@ def test_a_failed_start_names_the_fault(toys: Toys, home: Path) -> None:
     cluster = toys(brokers=1).wait_up()
     (home / "toys" / "broker-1" / "misbehave").write_text("slow")
     with cluster.control() as control:
-        control.command(c.SetFault(CUT))
+        control.run_command(c.SetFault(CUT))
         with pytest.raises(UsageError) as refused:
-            control.command(c.Restart([1], timeout_ms=100))
+            control.run_command(c.Restart([1], timeout_ms=100))
     assert refused.value.why.endswith("with fault 1: link 1-coordinator: drops all messages")
     assert refused.value.hint.startswith("kcluster heal 1")
 
@@ -107,26 +107,26 @@ def test_a_failed_start_names_the_fault(toys: Toys, home: Path) -> None:
 def test_the_end_of_a_disk_fault_starts_processes_that_it_may_have_ended(toys: Toys) -> None:
     cluster = toys(brokers=2, restart="no").wait_up()
     with cluster.control() as control:
-        [active] = control.command(c.SetFault(DiskFault([1], is_full=True))).faults
+        [active] = control.run_command(c.SetFault(DiskFault([1], is_full=True))).faults
         for id in (1, 2):
             os.kill(cluster.pids()[id], signal.SIGKILL)
         wait_until(lambda: set(cluster.states().values()) == {"running", "failed"}, "they fail")
         wait_until(lambda: cluster.states()[1] == cluster.states()[2], "both")
-        assert control.command(c.Heal([active.number])).ids == [1]
+        assert control.run_command(c.Heal([active.number])).ids == [1]
         assert (cluster.states()[1], cluster.states()[2]) == ("running", "failed")
-        assert control.command(c.Heal()).ids == [2]
+        assert control.run_command(c.Heal()).ids == [2]
 
 
 def test_a_fault_that_cannot_be_is_refused(toys: Toys, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = toys(brokers=1).wait_up()
     with cluster.control() as control:
         with pytest.raises(UsageError, match="no broker 7") as refused:
-            control.command(c.SetFault(LinkFault([7], [1], drop=True)))
+            control.run_command(c.SetFault(LinkFault([7], [1], drop=True)))
         assert refused.value.exit_code == 4
         with pytest.raises(UsageError, match="there is no fault 1") as refused:
-            control.command(c.Heal([1]))
+            control.run_command(c.Heal([1]))
         assert refused.value.exit_code == 4
         for _ in range(faults.ACTIVE_MAX):
-            control.command(c.SetFault(CUT))
+            control.run_command(c.SetFault(CUT))
         with pytest.raises(UsageError, match=f"{faults.ACTIVE_MAX} faults are active"):
-            control.command(c.SetFault(CUT))
+            control.run_command(c.SetFault(CUT))

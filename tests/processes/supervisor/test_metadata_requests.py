@@ -40,7 +40,7 @@ async def asking(*responses: bytes | None) -> tuple[MetadataRequests, list[Descr
 def test_the_supervisor_waits_until_each_partition_has_a_leader() -> None:
     async def story() -> None:
         metadata, asked = await asking(with_leader(-1), with_leader(2))
-        await metadata.until_all_led(now_ms() + 30_000)
+        await metadata.await_all_leaders(now_ms() + 30_000)
         assert len(asked) == 2
 
     asyncio.run(story())
@@ -51,7 +51,7 @@ def test_a_lost_request_is_sent_again(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def story() -> None:
         metadata, asked = await asking(None, with_leader(1))
-        assert await metadata.replicas_of([2, 3], now_ms() + 30_000) == ["orders-0"]
+        assert await metadata.partitions_on_brokers([2, 3], now_ms() + 30_000) == ["orders-0"]
         assert len(asked) == 2
 
     asyncio.run(story())

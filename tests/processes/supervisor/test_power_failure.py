@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from kcluster.core.turn import Append, DiskOperation, Rename, Replace, Sync, Truncate
-from kcluster.processes.servers.shutdown_marker import restart_kind
+from kcluster.processes.servers.shutdown_marker import detect_restart_kind
 from kcluster.processes.supervisor.power_failure import lose_power
 from kcluster.world import platform
 from kcluster.world.disk import RealDisk
@@ -122,11 +122,11 @@ def test_what_has_survived_a_reboot_counts_as_synced(
 
 def test_a_power_failure_makes_the_next_start_lossy_and_the_rest_durable(tmp_path: Path) -> None:
     run(tmp_path, append(0, OLD))
-    assert restart_kind(tmp_path, "this boot") == "lossy"
+    assert detect_restart_kind(tmp_path, "this boot") == "lossy"
     (tmp_path / ".kcluster_boot_id").write_text("this boot")
     assert lose_power(tmp_path, Random(3))
     left = (tmp_path / LOG).read_bytes()
-    assert restart_kind(tmp_path, "this boot") == "lossy"
+    assert detect_restart_kind(tmp_path, "this boot") == "lossy"
     assert lose_power(tmp_path, Random(4)) == []
     assert (tmp_path / LOG).read_bytes() == left
 

@@ -9,7 +9,7 @@ from kcluster.processes.supervisor.server_process import (
     BACKOFF_MAX_MS,
     HEALTHY_MS,
     ServerProcess,
-    end_text,
+    format_exit_status,
 )
 
 EXIT_1 = 1 << 8
@@ -17,7 +17,7 @@ EXIT_1 = 1 << 8
 
 def started(now_ms: int = 0) -> ServerProcess:
     process = ServerProcess(1)
-    process.launched(1, now_ms, now_ms)
+    process.begin_incarnation(1, now_ms, now_ms)
     process.pid = 77
     return process
 
@@ -42,7 +42,7 @@ def test_whether_a_process_is_restarted_depends_on_policy_and_cause(
 ) -> None:
     process = started()
     process.commanded_end = commanded_end
-    assert (process.process_ended(status, policy, 10, 10) is not None) == comes_back
+    assert (process.record_exit(status, policy, 10, 10) is not None) == comes_back
     assert process.state == state
     assert not process.has_process
 
@@ -56,9 +56,9 @@ def test_a_crash_before_a_forked_process_is_ready_does_not_end_its_start(
 ) -> None:
     process = started()
     process.fork_is_risky, process.was_ready = True, was_ready
-    process.process_ended(status, "no", 10, 10)
+    process.record_exit(status, "no", 10, 10)
     assert (process.state == "starting") == comes_back_at_once
-    process.launched(2, 20, 20)
+    process.begin_incarnation(2, 20, 20)
     assert process.starts == (1 if comes_back_at_once else 2)
 
 
@@ -66,8 +66,8 @@ def test_the_time_until_a_restart_doubles_up_to_its_maximum() -> None:
     process = started()
     delays = []
     for now_ms in range(12):
-        delays.append(process.process_ended(EXIT_1, "on-failure", now_ms, now_ms))
-        process.launched(2, now_ms, now_ms)
+        delays.append(process.record_exit(EXIT_1, "on-failure", now_ms, now_ms))
+        process.begin_incarnation(2, now_ms, now_ms)
     assert delays[:3] == [BACKOFF_FIRST_MS, 2 * BACKOFF_FIRST_MS, 4 * BACKOFF_FIRST_MS]
     assert delays[-1] == BACKOFF_MAX_MS
 
@@ -75,12 +75,12 @@ def test_the_time_until_a_restart_doubles_up_to_its_maximum() -> None:
 def test_a_process_that_has_run_for_long_is_restarted_soon() -> None:
     process = started()
     process.failures = 5
-    assert process.process_ended(EXIT_1, "on-failure", HEALTHY_MS, 0) == BACKOFF_FIRST_MS
+    assert process.record_exit(EXIT_1, "on-failure", HEALTHY_MS, 0) == BACKOFF_FIRST_MS
 
 
 def test_an_end_by_a_signal_shows_the_name_of_the_signal() -> None:
-    assert end_text(signal.SIGKILL) == "SIGKILL"
-    assert end_text(3 << 8) == "exit 3"
+    assert format_exit_status(signal.SIGKILL) == "SIGKILL"
+    assert format_exit_status(3 << 8) == "exit 3"
 
 
 @pytest.mark.parametrize(
@@ -92,16 +92,16 @@ def test_only_an_ordinary_kill_of_the_next_process_reveals_a_silent_end(
 ) -> None:
     process = started()
     process.ends_silently = True
-    process.process_ended(signal.SIGKILL, "no", 10, 10)
-    process.launched(2, 20, 20)
+    process.record_exit(signal.SIGKILL, "no", 10, 10)
+    process.begin_incarnation(2, 20, 20)
     assert process.as_state().has_silent_end
     process.ends_silently, process.commanded_end = False, commanded_end
-    process.process_ended(status, "no", 30, 30)
+    process.record_exit(status, "no", 30, 30)
     assert process.as_state().has_silent_end == stays_silent
 
 
 def test_a_clean_shutdown_is_not_silent() -> None:
     process = started()
     process.ends_silently = True
-    process.process_ended(0, "no", 10, 10)
+    process.record_exit(0, "no", 10, 10)
     assert not process.as_state().has_silent_end

@@ -19,7 +19,7 @@ from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.servers.server import ServerArguments
 from kcluster.processes.servers.zygote import ENTRIES
-from kcluster.processes.supervisor.commands import Commands
+from kcluster.processes.supervisor.commands import CommandHandler
 from kcluster.processes.supervisor.spawner import OnExit, Spawner
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.wire.bus import control as c
@@ -49,8 +49,8 @@ def test_servers_can_be_started_after_the_zygote_has_ended(toys: Toys) -> None:
     before = cluster.pids()
     os.kill(zygote_of(cluster), signal.SIGKILL)
     with cluster.control() as control:
-        control.command(c.Kill([1]))
-        control.command(c.Start([1]))
+        control.run_command(c.Kill([1]))
+        control.run_command(c.Start([1]))
     assert cluster.pids()[COORDINATOR] == before[COORDINATOR]
     assert cluster.states()[1] == "running"
 
@@ -63,7 +63,7 @@ def test_the_guard_forks_servers_and_reports_how_they_end(toys: Toys, portable: 
     os.kill(before[1], signal.SIGKILL)
     wait_until(lambda: cluster.pids()[1] not in (0, before[1]), "another process has its broker")
     with cluster.control() as control:
-        control.command(c.Stop([2]))
+        control.run_command(c.Stop([2]))
         ends = {i.state.id: i.last_end for i in control.describe().processes}
     assert (ends[1], ends[2]) == ("SIGKILL", "exit 0 by command")
     cluster.launch.write(b"stop")
@@ -77,7 +77,7 @@ def test_the_guard_kills_paused_servers_when_the_supervisor_has_ended(
     cluster = toys(brokers=2).wait_up()
     pids = [*cluster.pids().values(), zygote_of(cluster)]
     with cluster.control() as control:
-        control.command(c.Pause([2]))
+        control.run_command(c.Pause([2]))
     os.kill(cluster.launch.pid, signal.SIGKILL)
     wait_until(lambda: not any(map(is_alive, pids)), "all processes are gone")
 
@@ -87,7 +87,7 @@ def test_new_servers_replace_those_of_a_guard_that_has_ended(toys: Toys, portabl
     cluster = toys(brokers=2).wait_up()
     before = cluster.pids()
     with cluster.control() as control:
-        control.command(c.Pause([2]))
+        control.run_command(c.Pause([2]))
     os.kill(zygote_of(cluster), signal.SIGKILL)
     wait_until(lambda: not any(map(is_alive, before.values())), "its servers have ended")
     wait_until(lambda: set(cluster.states().values()) == {"running"}, "others run")
@@ -102,7 +102,7 @@ def test_a_server_that_crashes_after_its_fork_is_started_as_a_new_interpreter(
     assert not is_forked(cluster.pids()[1])
     with cluster.control() as control:
         assert [i.starts for i in control.describe().processes] == [1, 1]
-        control.command(c.Restart([COORDINATOR]))
+        control.run_command(c.Restart([COORDINATOR]))
     assert not is_forked(cluster.pids()[COORDINATOR]), "later servers are not forked either"
 
 
@@ -154,7 +154,7 @@ def test_concurrent_commands_start_each_process_once(workdir: Workdir) -> None:
     async def run() -> None:
         supervisor = Supervisor(workdir, Recording(), asyncio.get_running_loop())
         supervisor.signal = Mock()  # type: ignore[method-assign]
-        carry_out = Commands(supervisor).carry_out
+        carry_out = CommandHandler(supervisor).carry_out
         start = c.Start([1, COORDINATOR], waits_until_ready=False)
         await asyncio.gather(carry_out(start), carry_out(start))
         assert len(exits[1]) == 1

@@ -45,14 +45,14 @@ def test_a_port_that_is_taken_while_certificates_are_made_is_not_used(
 ) -> None:
     first = 22092
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path))
-    monkeypatch.setattr(ports, "claim_name", lambda port: f"{tmp_path}-{port}")
+    monkeypatch.setattr(ports, "port_lock_name", lambda port: f"{tmp_path}-{port}")
     monkeypatch.setattr(broker_ports, "FIRST_PORT", first)
     with contextlib.ExitStack() as stack:
 
         def prepare(*_: object) -> None:
             stack.enter_context(socket.create_server(("127.0.0.1", first)))
 
-        monkeypatch.setattr(certificates, "prepare", prepare)
-        workdir = startup._claim(Up("dev", has_tls=True))
+        monkeypatch.setattr(certificates, "ensure_certificate", prepare)
+        workdir = startup._claim_and_configure(Up("dev", has_tls=True))
         stack.callback(workdir.release)
         assert workdir.cluster.brokers[0].port > first

@@ -16,11 +16,11 @@ import pytest
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
-from kcluster.processes.launch import Launch
+from kcluster.processes.launch import SupervisorProcess
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.supervisor import Supervisor
-from kcluster.processes.supervisor.waiting import Waiting
-from kcluster.supervisor_client.find import holder, read_cluster
+from kcluster.processes.supervisor.waiting import ProcessWaiters
+from kcluster.supervisor_client.find import lock_holder_pid, read_cluster
 from kcluster.wire.bus import control as c
 from kcluster.world.synced_sizes import SyncedSizes
 from tests.support.processes.toy_clusters import ToyCluster, is_alive, misbehave
@@ -43,7 +43,7 @@ def test_no_process_survives_a_supervisor_killed_while_a_broker_is_paused(toys: 
     cluster = toys(brokers=3).wait_up()
     pids = cluster.pids()
     with cluster.control() as control:
-        control.command(c.Pause([2]))
+        control.run_command(c.Pause([2]))
     os.kill(cluster.launch.pid, signal.SIGKILL)
     wait_until(lambda: not any(map(is_alive, pids.values())), "all servers are gone")
 
@@ -64,7 +64,7 @@ def test_a_foreground_cluster_stops_when_its_starter_has_ended(toys: Toys, home:
     cluster.launch.close()
     assert cluster.launch.wait(20) == 0
     assert not any(map(is_alive, pids.values()))
-    assert holder(home / "toys") is None
+    assert lock_holder_pid(home / "toys") is None
 
 
 def test_kill_on_its_input_ends_servers_that_ignore_a_stop(toys: Toys, home: Path) -> None:
@@ -82,7 +82,7 @@ def test_a_stop_that_is_written_with_the_request_stops_the_start(toys: Toys, hom
     assert isinstance(cluster.read(until="stopped"), c.Progress)
     assert cluster.launch.wait(20) == 0
     assert not [line for line in cluster.lines if getattr(line, "event", "") == "up"]
-    assert holder(home / "toys") is None
+    assert lock_holder_pid(home / "toys") is None
 
 
 def test_a_broker_that_ignores_a_stop_is_killed_after_the_timeout(toys: Toys, home: Path) -> None:
@@ -90,9 +90,9 @@ def test_a_broker_that_ignores_a_stop_is_killed_after_the_timeout(toys: Toys, ho
     cluster = toys(brokers=2).wait_up()
     pids = cluster.pids()
     with cluster.control() as control:
-        control.command(c.Stop([1], timeout_ms=50))
+        control.run_command(c.Stop([1], timeout_ms=50))
         assert not is_alive(pids[1])
-        control.command(c.Down(timeout_ms=10_000))
+        control.run_command(c.Down(timeout_ms=10_000))
     assert cluster.launch.wait(20) == 0
 
 
@@ -101,11 +101,11 @@ def test_a_broker_killed_by_command_is_not_restarted(toys: Toys, home: Path) -> 
     sockets = Path(read_cluster(home / "toys").sockets)  # type: ignore[union-attr]
     assert list(sockets.glob("1-*"))
     with cluster.control() as control:
-        done = control.command(c.Kill([1]))
+        done = control.run_command(c.Kill([1]))
         assert [moment.event for moment in done.moments] == ["signalled", "died"]
         assert cluster.states()[1] == "killed"
         assert not list(sockets.glob("1-*")), "its inbox is left behind"
-        control.command(c.Start([1]))
+        control.run_command(c.Start([1]))
         assert cluster.states()[1] == "running"
 
 
@@ -121,12 +121,12 @@ def test_a_start_command_tries_again_when_an_earlier_start_fails(toys: Toys, hom
     """The user has repaired the server, but the supervisor had begun a restart before that."""
     cluster = toys(brokers=2).wait_up()
     with cluster.control() as control, ThreadPoolExecutor(1) as threads:
-        control.command(c.Kill([2]))
+        control.run_command(c.Kill([2]))
         (home / "toys" / "broker-1" / "misbehave").write_text("doomed")
         os.kill(cluster.pids()[1], signal.SIGKILL)
         doomed = home / "toys" / "broker-1" / "doomed"
         wait_until(doomed.exists, "it is started again")
-        starts = threads.submit(control.command, c.Start([2, 1]))
+        starts = threads.submit(control.run_command, c.Start([2, 1]))
         wait_until(lambda: cluster.states()[2] == "running", "the command is carried out")
         doomed.unlink()
         ready = [moment.id for moment in starts.result().moments if moment.event == "ready"]
@@ -145,7 +145,7 @@ def test_the_restart_policy_always_restarts_servers_killed_by_command(toys: Toys
     cluster = toys(brokers=1, restart="always").wait_up()
     before = cluster.pids()
     with cluster.control() as control:
-        control.command(c.Kill([1]))
+        control.run_command(c.Kill([1]))
     wait_until(lambda: cluster.pids()[1] not in (0, before[1]), "another process has its broker")
 
 
@@ -153,7 +153,7 @@ def test_restart_after_restarts_a_killed_broker(toys: Toys) -> None:
     cluster = toys(brokers=1).wait_up()
     before = cluster.pids()
     with cluster.control() as control:
-        control.command(c.Kill([1], restart_after_ms=50))
+        control.run_command(c.Kill([1], restart_after_ms=50))
     wait_until(lambda: cluster.pids()[1] not in (0, before[1]), "another process has its broker")
 
 
@@ -164,29 +164,29 @@ def test_a_power_failure_takes_unsynced_data_before_the_next_start(toys: Toys, h
     (data_dir / "t-0" / "0.log").write_bytes(b"synced" + bytes(100_000))
     SyncedSizes(data_dir).set("t-0/0.log", 6)
     with cluster.control() as control:
-        control.command(c.Kill([1], loses_power=True))
+        control.run_command(c.Kill([1], loses_power=True))
         found = (data_dir / "t-0" / "0.log").read_bytes()
         assert found.startswith(b"synced")
         assert found != b"synced" + bytes(100_000)
-        control.command(c.Start([1]))
+        control.run_command(c.Start([1]))
 
 
 def test_a_pause_with_a_duration_ends_by_itself(toys: Toys) -> None:
     cluster = toys(brokers=1).wait_up()
     with cluster.control() as control:
-        control.command(c.Pause([1]))
+        control.run_command(c.Pause([1]))
         assert cluster.states()[1] == "paused"
         with pytest.raises(UsageError, match="paused"):
-            control.command(c.Start([1]))
+            control.run_command(c.Start([1]))
         # It is still paused, so only the end of this duration can make it run again.
-        control.command(c.Pause([1], for_ms=50))
+        control.run_command(c.Pause([1], for_ms=50))
     wait_until(lambda: cluster.states()[1] == "running", "it goes on")
 
 
 def test_the_error_for_an_unknown_broker_lists_the_existing_ids(toys: Toys) -> None:
     cluster = toys(brokers=2).wait_up()
     with cluster.control() as control, pytest.raises(UsageError) as refused:
-        control.command(c.Kill([7]))
+        control.run_command(c.Kill([7]))
     assert refused.value.exit_code == 4
     assert refused.value.why == "its brokers are 1, 2"
 
@@ -194,23 +194,23 @@ def test_the_error_for_an_unknown_broker_lists_the_existing_ids(toys: Toys) -> N
 def test_a_broker_that_does_not_run_cannot_be_killed(toys: Toys) -> None:
     cluster = toys(brokers=1).wait_up()
     with cluster.control() as control:
-        control.command(c.Stop([1]))
+        control.run_command(c.Stop([1]))
         with pytest.raises(UsageError, match="not running") as refused:
-            control.command(c.Kill([1]))
+            control.run_command(c.Kill([1]))
     assert "start-broker 1" in refused.value.hint
 
 
 def test_a_broker_can_be_added(toys: Toys) -> None:
     cluster = toys(brokers=1).wait_up()
     with cluster.control() as control:
-        assert control.command(c.AddBroker()).ids == [2]
+        assert control.run_command(c.AddBroker()).ids == [2]
     assert cluster.states()[2] == "running"
 
 
 def test_the_coordinator_learns_of_the_end_of_a_broker(toys: Toys, home: Path) -> None:
     cluster = toys(brokers=2).wait_up()
     with cluster.control() as control:
-        control.command(c.Kill([1]))
+        control.run_command(c.Kill([1]))
     log = home / "toys" / "logs" / "coordinator.log"
     wait_until(lambda: "Died(id=1" in log.read_text(), "the coordinator has heard of it")
 
@@ -226,7 +226,7 @@ def test_the_error_for_a_server_that_ends_at_its_start_has_its_last_log_lines(
     assert "exit 3" in refused.why
     assert "the toy is about to exit" in refused.why
     assert cluster.launch.wait(20) == 1
-    assert holder(home / "toys") is None
+    assert lock_holder_pid(home / "toys") is None
 
 
 def test_the_error_for_a_failed_start_has_the_servers_own_reason(toys: Toys, home: Path) -> None:
@@ -254,7 +254,7 @@ def test_a_supervisor_leaves_the_terminal_also_where_its_start_cannot_request_th
         return spawn(*arguments, **options)
 
     monkeypatch.setattr(posix, "posix_spawn", without_setsid)
-    supervisor = Launch()
+    supervisor = SupervisorProcess()
     wait_until(lambda: os.getsid(supervisor.pid) == supervisor.pid, "it has its own session")
     supervisor.close()
     assert supervisor.wait(20) == 0
@@ -339,10 +339,10 @@ def test_a_start_waits_beyond_its_timeout_while_log_recovery_makes_progress(
     told = [line for line in cluster.lines if isinstance(line, c.Progress)]
     shares = [(each.done_bytes, each.total_bytes) for each in told if each.event == "recovering"]
     assert shares == [(done, 10) for done in range(1, 11)]
-    heard: list[c.Recovery] = []
+    heard: list[c.BrokerRecovery] = []
     with cluster.control() as control:
         control.on_working = lambda working: heard.extend(working.recoveries)
-        control.command(c.Restart([1], timeout_ms=500))
+        control.run_command(c.Restart([1], timeout_ms=500))
     assert {(each.id, each.total_bytes) for each in heard} == {(1, 10)}
     assert cluster.states()[1] == "running"
 
@@ -373,10 +373,10 @@ def test_the_error_for_a_broker_that_cannot_register_names_the_killed_coordinato
 ) -> None:
     cluster = toys(brokers=1).wait_up()
     with cluster.control() as control:
-        control.command(c.Kill([COORDINATOR, 1]))
+        control.run_command(c.Kill([COORDINATOR, 1]))
         (home / "toys" / "broker-1" / "misbehave").write_text("slow")
         with pytest.raises(UsageError, match="broker 1 did not start") as refused:
-            control.command(c.Start([1], timeout_ms=100))
+            control.run_command(c.Start([1], timeout_ms=100))
     assert "because the coordinator is killed" in refused.value.why
     assert refused.value.hint == "kcluster start-broker --coordinator -c toys"
 
@@ -387,14 +387,14 @@ def test_a_start_waits_for_the_reason_of_a_process_that_has_just_ended() -> None
     async def reason() -> str:
         loop = asyncio.get_running_loop()
         supervisor = Supervisor.__new__(Supervisor)
-        supervisor.waiting = Waiting(loop)
+        supervisor.waiting = ProcessWaiters(loop)
         process = ServerProcess(1, state="failed", last_end="exit 70")
 
         def told() -> None:
             process.failure = "the log is damaged"
-            supervisor.waiting.changed(1)
+            supervisor.waiting.notify_change(1)
 
         loop.call_soon(told)
-        return await supervisor._reason(process)
+        return await supervisor._await_exit_reason(process)
 
     assert asyncio.run(reason()) == "the log is damaged"

@@ -4,14 +4,14 @@ import pytest
 
 from kcluster import Cluster
 from kcluster.errors import UsageError
-from kcluster.registry.client import Entry, RegistryClient
+from kcluster.registry.client import RegistryClient, SchemaEntry
 
 
 @pytest.mark.parametrize("subject", ["first", "second"])
 def test_each_test_finds_only_the_given_schemas(kcluster: Cluster, subject: str) -> None:
     with RegistryClient(kcluster.schema_registry_url) as registry:
         assert registry.subjects() == ["orders-value"]
-        assert registry.register(subject, Entry('"int"')).id == 2
+        assert registry.register(subject, SchemaEntry('"int"')).id == 2
 
 
 @pytest.mark.kcluster(schema_registry=False)

@@ -149,7 +149,7 @@ def test_referenced_types_are_only_named() -> None:
     inner = schema(record(field(ENUM), name="x.A"))
     middle = schema(record(field("A"), name="x.B"), a=inner)
     outer = record(field("x.B"), field("x.A", "b"))
-    assert AvroSchema.names_in(json.dumps(outer)) == ["x.B", "x.A"]
+    assert AvroSchema.reference_names(json.dumps(outer)) == ["x.B", "x.A"]
     assert json.loads(schema(outer, b=middle).text) == outer
     assert schema(outer, b=middle).decode(b"\0\2") == {"a": {"a": {"a": "A"}}, "b": {"a": "B"}}
 
@@ -187,7 +187,9 @@ def test_a_stored_schema_with_an_invalid_default_can_be_read_and_corrected() -> 
     text = json.dumps(record(field("string", default=None)))
     stored = parse(SchemaType.AVRO, text, {}, is_stored=True)
     assert stored.decode(b"\2x") == {"a": "x"}
-    assert schema(record(field(["null", "string"], default=None))).cannot_read(stored) == []
+    assert (
+        schema(record(field(["null", "string"], default=None))).read_incompatibilities(stored) == []
+    )
 
 
 @pytest.mark.extended
@@ -227,8 +229,8 @@ def test_deep_and_exponential_schemas_are_refused() -> None:
 def test_a_change_is_compatible_as_in_java(
     reader: object, writer: object, is_backward: bool, is_forward: bool
 ) -> None:
-    assert (not schema(reader).cannot_read(schema(writer))) == is_backward
-    assert (not schema(writer).cannot_read(schema(reader))) == is_forward
+    assert (not schema(reader).read_incompatibilities(schema(writer))) == is_backward
+    assert (not schema(writer).read_incompatibilities(schema(reader))) == is_forward
 
 
 def test_each_reason_names_its_place_also_in_a_referenced_schema() -> None:
@@ -236,7 +238,7 @@ def test_each_reason_names_its_place_also_in_a_referenced_schema() -> None:
     order = record(field(["null", array("Item")], "items"), name="Order")
     old = schema(order, item=schema(record(field("long", "price"), name="Item")))
     new = schema(order, item=schema(record(field("int", "price"), field("int"), name="Item")))
-    assert new.cannot_read(old) == [
+    assert new.read_incompatibilities(old) == [
         "Order.items[].price: the reader's int cannot read the writer's long",
         "Order.items[].a: the reader's field has no default, and the writer lacks it",
     ]
@@ -244,8 +246,8 @@ def test_each_reason_names_its_place_also_in_a_referenced_schema() -> None:
 
 def test_shared_definitions_are_compared_once() -> None:
     narrow, wide = schema(doubling("int", 60)), schema(doubling("long", 60))
-    assert wide.cannot_read(narrow) == []
-    assert len(narrow.cannot_read(wide)) == 100
+    assert wide.read_incompatibilities(narrow) == []
+    assert len(narrow.read_incompatibilities(wide)) == 100
 
 
 def test_a_comparison_that_goes_too_deep_says_so() -> None:
@@ -253,7 +255,7 @@ def test_a_comparison_that_goes_too_deep_says_so() -> None:
     for n in range(120):
         tree = record(field(f"T{n}"), name=f"T{n + 1}")
         links = schema(tree, last=links[0]), schema(tree, last=links[1])
-    assert "too complex" in links[0].cannot_read(links[1])[0]
+    assert "too complex" in links[0].read_incompatibilities(links[1])[0]
 
 
 # Values

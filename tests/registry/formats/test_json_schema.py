@@ -112,7 +112,7 @@ def test_a_ref_finds_its_target(source: Any) -> None:
     text = schema({"$id": "urn:text", **TEXT})
     parts = schema({"definitions": {"a": {"$ref": "other.json"}}}, {"other.json": text})
     found = schema(source, {"text.json": text, "parts.json": parts})
-    assert found.cannot_read(schema(record(x=TEXT))) == []
+    assert found.read_incompatibilities(schema(record(x=TEXT))) == []
     with pytest.raises(InvalidValue, match="at /x, 1 is not of type 'string'"):
         found.encode({"x": 1})
 
@@ -121,7 +121,7 @@ def test_the_names_of_needed_references_leave_out_what_the_schema_holds() -> Non
     refs = ["b.json#/x", "a.json", "b.json", "#", "own.json", DRAFT_4["$schema"]]
     source = {"anyOf": [{"$ref": ref} for ref in refs], "$defs": {"own": {"$id": "own.json"}}}
     source["default"] = {"$ref": "data.json"}
-    assert JsonSchema.names_in(json.dumps(source)) == ["b.json", "a.json"]
+    assert JsonSchema.reference_names(json.dumps(source)) == ["b.json", "a.json"]
 
 
 def tree(leaf: Any) -> dict[str, Any]:
@@ -170,9 +170,9 @@ WIDER = [
 
 @pytest.mark.parametrize(("narrow", "wide", "place"), WIDER)
 def test_only_the_wider_schema_reads_the_other(narrow: Any, wide: Any, place: str) -> None:
-    assert schema(wide).cannot_read(schema(narrow)) == []
-    assert schema(narrow).cannot_read(schema(narrow)) == []
-    reasons = schema(narrow).cannot_read(schema(wide))
+    assert schema(wide).read_incompatibilities(schema(narrow)) == []
+    assert schema(narrow).read_incompatibilities(schema(narrow)) == []
+    reasons = schema(narrow).read_incompatibilities(schema(wide))
     assert any(reason.startswith(place) for reason in reasons), reasons
 
 
@@ -186,7 +186,7 @@ def test_every_incompatibility_has_a_reason() -> None:
         city=TEXT,
         zone={**TEXT, "default": ""},
     )
-    assert schema(reader).cannot_read(schema(writer)) == [
+    assert schema(reader).read_incompatibilities(schema(writer)) == [
         "#/properties/city: the reader requires this property and has no default for it",
         "#/properties/note: the writer has this property, and the reader does not allow it",
         "#/properties/id: the reader has the type integer, the writer the type number",
@@ -199,7 +199,7 @@ def test_a_required_property_added_to_a_reference_is_found_as_redpanda_29611_ask
         schema(record(to={"$ref": "address.json"}), {"address.json": schema(address)})
         for address in (record(CLOSED), record(CLOSED, {"required": ["city"]}, city=TEXT))
     )
-    (reason,) = reader.cannot_read(writer)
+    (reason,) = reader.read_incompatibilities(writer)
     assert reason.startswith("address.json#/properties/city: the reader requires")
 
 
@@ -208,7 +208,7 @@ def test_a_pair_that_was_assumed_compatible_in_a_circle_is_compared_again() -> N
         definitions = {"a": record(b=to("b"), leaf=leaf), "b": record(a=to("a"))}
         return {"definitions": definitions, **record(x={"anyOf": [to("a"), {}]}, y=to("b"))}
 
-    assert schema(source(WHOLE)).cannot_read(schema(source(NUMBER)))
+    assert schema(source(WHOLE)).read_incompatibilities(schema(source(NUMBER)))
 
 
 @pytest.mark.extended
@@ -218,15 +218,15 @@ def test_a_pair_that_was_assumed_compatible_in_a_circle_is_compared_again() -> N
 def test_long_chains_of_shared_definitions_take_few_steps(link: Any, monkeypatch: Any) -> None:
     monkeypatch.setattr(json_comparison, "STEPS_MAX", 100 * 1100)
     narrow, wide = (schema(chain(1100, link, end)) for end in (WHOLE, NUMBER))
-    assert wide.cannot_read(narrow) == []
-    assert "given up" not in narrow.cannot_read(wide)[0]
+    assert wide.read_incompatibilities(narrow) == []
+    assert "given up" not in narrow.read_incompatibilities(wide)[0]
 
 
 def test_a_comparison_with_too_many_steps_is_given_up(monkeypatch: Any) -> None:
     monkeypatch.setattr(json_comparison, "STEPS_MAX", 1000)
     one, other = (schema({"oneOf": [{"const": n + k} for n in range(40)]}) for k in (0, 40))
-    assert one.cannot_read(one) == []
-    assert one.cannot_read(other) == [
+    assert one.read_incompatibilities(one) == []
+    assert one.read_incompatibilities(other) == [
         "#: the comparison of the schemas was given up after 1,000 steps"
     ]
 
@@ -235,7 +235,7 @@ def test_no_pattern_is_matched_by_backtracking_in_a_comparison() -> None:
     writer = schema(record(CLOSED, **{"a" * 100 + "!": TEXT}))
     for pattern, reason in {"^(a+)+$": "does not allow it", "^(?=(a+)+$)": "cannot tell"}.items():
         reader = schema(record(CLOSED, {"patternProperties": {pattern: TEXT}}))
-        assert reason in reader.cannot_read(writer)[0]
+        assert reason in reader.read_incompatibilities(writer)[0]
 
 
 def test_a_value_keeps_its_numbers_and_the_order_of_its_keys() -> None:
@@ -327,8 +327,8 @@ def test_a_mistake_counts_only_in_a_part_that_is_used(mistake: object) -> None:
     assert found.encode({"a": "x"}) == b'{"a":"x"}'
     with pytest.raises(InvalidValue, match="at /a"):
         found.encode({"a": 1})
-    assert not found.cannot_read(schema(record(a=TEXT, b=TEXT)))
-    assert found.cannot_read(schema(record(a=WHOLE, b=TEXT)))
+    assert not found.read_incompatibilities(schema(record(a=TEXT, b=TEXT)))
+    assert found.read_incompatibilities(schema(record(a=WHOLE, b=TEXT)))
     schema({"$ref": "p.json#/definitions/good"}, {"p.json": found})
     with pytest.raises(InvalidSchema):
         schema(record(parts, a={"items": to("bad")}))
@@ -339,5 +339,5 @@ def test_a_mistake_counts_only_in_a_part_that_is_used(mistake: object) -> None:
 def test_a_reference_that_only_unused_parts_have_is_optional() -> None:
     parts = {"a": {"$ref": "a.json"}, "b": {"$ref": "b.json"}, "c": {"$ref": "b.json"}, "d": to(0)}
     text = json.dumps({"definitions": parts, **record(x=to("b"))})
-    assert JsonSchema.names_in(text) == ["a.json", "b.json"]
-    assert JsonSchema.optional_names_in(text) == ["a.json"]
+    assert JsonSchema.reference_names(text) == ["a.json", "b.json"]
+    assert JsonSchema.optional_reference_names(text) == ["a.json"]

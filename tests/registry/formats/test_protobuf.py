@@ -162,7 +162,7 @@ def test_map_entries_of_javas_serializer_stay_only_where_positions_depend_on_the
 
 def test_confluents_options_need_neither_a_reference_nor_an_import() -> None:
     text = PROTO3 + 'message A { int32 a = 1 [(confluent.field_meta).params = {key: "k"}]; }'
-    assert ProtobufSchema.names_in(text) == []
+    assert ProtobufSchema.reference_names(text) == []
     assert 'import "confluent/meta.proto";' in proto(text).text
     assert 'key: "k"' in proto(text).text
 
@@ -172,8 +172,8 @@ def test_imports_come_from_references_and_stay_in_the_serialized_form() -> None:
     """karapace 1263"""
     text = PROTO3 + 'import "shop.proto"; message A { shop.Order order = 1; }'
     schema = proto(text, shop=proto(SHOP))
-    assert ProtobufSchema.names_in(text) == ["shop.proto"]
-    assert ProtobufSchema.names_in(schema.serialized()) == ["shop.proto"]
+    assert ProtobufSchema.reference_names(text) == ["shop.proto"]
+    assert ProtobufSchema.reference_names(schema.serialized()) == ["shop.proto"]
     assert descriptor_of(schema).message_type[0].field[0].type_name == ".shop.Order"
     assert schema.encode({"order": {"price": {"units": 1}}}) == b"\0\n\4*\2\x10\1"
 
@@ -183,7 +183,7 @@ def test_the_files_of_features_need_no_reference() -> None:
     imports = [f'import "google/protobuf/{name}_features.proto";' for name in ("cpp", "go", "java")]
     option = "option features.(pb.java).legacy_closed_enum = true;"
     text = f'edition = "2023"; {"".join(imports)} {option} message A {{ int32 a = 1; }}'
-    assert ProtobufSchema.names_in(text) == []
+    assert ProtobufSchema.reference_names(text) == []
     assert proto(text).encode({"a": 1}) == b"\0\x08\1"
     assert proto(proto(text).serialized()).text == proto(text).text
 
@@ -215,7 +215,7 @@ def test_an_import_never_reads_a_file() -> None:
     with pytest.raises(InvalidSchema, match="has no reference"):
         proto(text)
     with pytest.raises(InvalidSchema, match=r"plugin\.proto: File not found"):
-        protobuf_compiler.compiled(protobuf_compiler.Source(text), [])
+        protobuf_compiler.compile_proto(protobuf_compiler.ProtoSource(text), [])
 
 
 def test_imports_in_a_circle_are_refused() -> None:
@@ -304,20 +304,22 @@ def test_a_change_is_judged_as_confluents_registry_does(number: int) -> None:
         proto("".join(f"message M{n} {{ {row[side]} }}" for n, row in enumerate(CHANGES)))
         for side in (0, 1)
     )
-    found = [each for each in reader.cannot_read(writer) if each.startswith(f"M{number}.")]
+    found = [
+        each for each in reader.read_incompatibilities(writer) if each.startswith(f"M{number}.")
+    ]
     code = CHANGES[number][2]
     assert [each.split()[-1] for each in found] == [f"({code})"] * bool(code)
 
 
 def test_another_package_is_incompatible() -> None:
-    assert "(PACKAGE_CHANGED)" in proto(SHOP).cannot_read(proto(EDITION))[0]
+    assert "(PACKAGE_CHANGED)" in proto(SHOP).read_incompatibilities(proto(EDITION))[0]
 
 
 def test_a_required_field_that_a_reference_adds_is_found() -> None:
     """redpanda 29611"""
     text = PROTO3 + '\nimport "a.proto";\n\nmessage B {\n  A a = 1;\n}\n'
     writer, reader = proto(text, a=proto("message A {}")), proto(text, a=proto(EDITION))
-    assert reader.cannot_read(writer) == [
+    assert reader.read_incompatibilities(writer) == [
         "A.a (field 1): the reader requires this field, which the writer lacks "
         "(REQUIRED_FIELD_ADDED)"
     ]
@@ -327,7 +329,7 @@ def test_a_required_field_that_a_reference_adds_is_found() -> None:
 def test_a_long_circle_of_shared_types_is_compared_without_recursion() -> None:
     uses = "message M{0} {{ M{1} a = 1; M{1} b = 2; }}"
     schema = proto(PROTO3 + "".join(uses.format(n, (n + 1) % 1100) for n in range(1100)))
-    assert schema.cannot_read(schema) == []
+    assert schema.read_incompatibilities(schema) == []
 
 
 def test_a_value_survives_encoding_and_decoding() -> None:
@@ -449,7 +451,7 @@ enum Size {
 def test_what_only_confluents_parser_accepts_is_stored_as_it_is() -> None:
     assert proto(LENIENT).text == proto(proto(LENIENT).serialized()).text == LENIENT
     assert b"kcluster" not in base64.b64decode(proto(LENIENT).serialized())
-    assert proto(LENIENT).cannot_read(proto(LENIENT)) == []
+    assert proto(LENIENT).read_incompatibilities(proto(LENIENT)) == []
     with pytest.raises(InvalidSchema, match="at least one value"):
         proto(LENIENT + "enum Empty {}")
 

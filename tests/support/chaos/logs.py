@@ -1,4 +1,4 @@
-"""Makes segment files with the records of a load, and checks them with the `Judge`."""
+"""Makes segment files with the records of a load, and checks them with the `RecordChecker`."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from kcluster.basics.model import TopicPartition
-from kcluster.tools.chaos.judges.records import Judge, Replica, Verdict
-from kcluster.tools.chaos.judges.replicas import from_files
-from kcluster.tools.chaos.load.ledger import OK, Stream
-from kcluster.tools.chaos.load.seen import Seen
-from kcluster.tools.chaos.load.workload import Workload
+from kcluster.tools.chaos.judges.records import CheckResult, RecordChecker, ReplicaToCheck
+from kcluster.tools.chaos.judges.replicas import read_from_files
+from kcluster.tools.chaos.load.ledger import OK, SentRecords
+from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.load.workload import RecordGenerator
 from kcluster.wire.records.batches import Record, build_batch
 
 TP = TopicPartition("load", 0)
 
-WORKLOAD = Workload("c0ffee00", "load", 1, 2, 60)
+WORKLOAD = RecordGenerator("c0ffee00", "load", 1, 2, 60)
 """Two producers, one partition: streams 0 and 1."""
 
 
@@ -53,19 +53,19 @@ def write(
     return directory
 
 
-def sent(*counts: int, outcome: int = OK, told_from: int | None = None) -> list[Stream]:
+def sent(*counts: int, outcome: int = OK, told_from: int | None = None) -> list[SentRecords]:
     """Streams with these numbers of sent records, all with one outcome. `told_from`: the offset in
     the acknowledgement of the first record of each stream."""
-    streams = [Stream() for _ in range(WORKLOAD.streams)]
+    streams = [SentRecords() for _ in range(WORKLOAD.streams)]
     for stream, count in zip(streams, counts, strict=False):
         for _ in range(count):
-            stream.send()
-        stream.settle(0, count, outcome, -1 if told_from is None else told_from)
+            stream.add_record()
+        stream.set_outcome(0, count, outcome, -1 if told_from is None else told_from)
     return streams
 
 
 def judged(
-    streams: list[Stream],
+    streams: list[SentRecords],
     directories: dict[int, Path],
     *,
     acks: int = -1,
@@ -73,14 +73,14 @@ def judged(
     log_start: int = 0,
     end: int | None = None,
     out_of_sync: Iterable[int] = (),
-    seen: Seen | None = None,
+    seen: ConsumedRecords | None = None,
     is_drained: bool = False,
-) -> tuple[Verdict, list[Replica]]:
+) -> tuple[CheckResult, list[ReplicaToCheck]]:
     """Check the replicas in these directories, which are given by broker."""
-    judge = Judge(WORKLOAD, streams, acks)
+    judge = RecordChecker(WORKLOAD, streams, acks)
     replicas = [
-        Replica(broker, from_files(directory, end), broker not in out_of_sync)
+        ReplicaToCheck(broker, read_from_files(directory, end), broker not in out_of_sync)
         for broker, directory in directories.items()
     ]
-    judge.partition(TP, begin, log_start, replicas, seen, is_drained=is_drained)
+    judge.check_partition(TP, begin, log_start, replicas, seen, is_drained=is_drained)
     return judge.verdict, replicas

@@ -4,21 +4,26 @@ from __future__ import annotations
 
 import msgspec
 
-from kcluster.tools.chaos.judges.faults import FAULTS_MAX, Fault
-from kcluster.tools.chaos.judges.findings import FINDINGS_MAX, Finding
-from kcluster.tools.chaos.judges.marks import SLOTS, Mark
-from kcluster.tools.chaos.load.samples import INTERVALS_MAX, Samples
-from kcluster.tools.chaos.load.waits import SHOWN_MAX, Outage, Wait
-from kcluster.tools.chaos.reports.report import AnomalyReport, Course, LoadSettings, Report
+from kcluster.tools.chaos.judges.faults import FAULTS_MAX, FaultPeriod
+from kcluster.tools.chaos.judges.findings import FINDINGS_MAX, AnomalyFinding
+from kcluster.tools.chaos.judges.marks import SLOTS, TimelineMark
+from kcluster.tools.chaos.load.samples import INTERVALS_MAX, LoadSamples
+from kcluster.tools.chaos.load.waits import SHOWN_MAX, OutageSummary, ServiceGap
+from kcluster.tools.chaos.reports.report import (
+    AnomalyReport,
+    LoadReport,
+    LoadSettings,
+    LoadTimeline,
+)
 from tests.support.observe.fake_journal import NOON_MS
 
 HOSTILE = "<script>alert(1)</script>\"'&\x00\x1b[31m\u202e]]>"
 """Text that a client could choose, such as the name of a group."""
 
 
-def small(verdict: str = "ok", **fields: object) -> Report:
+def small(verdict: str = "ok", **fields: object) -> LoadReport:
     settings = LoadSettings("dev", "orders", "c0ffee", -1, True, 1, 1, None, 500.0, 100, 6, 2.0)
-    report = Report(
+    report = LoadReport(
         1, verdict, settings, 500.0, 5.0, 9.0, 12.0, 12.0, 1000, 1000, 0, 0, 0, 0, 0, 0, 0, 1000, 0,
         {}, {}, [], [],
     )  # fmt: skip
@@ -27,29 +32,31 @@ def small(verdict: str = "ok", **fields: object) -> Report:
 
 def lost(
     count: int = 1, *, text: str = "orders-0, offset 7 lost", is_promised: bool = True
-) -> Report:
+) -> LoadReport:
     """With `count` findings."""
     return small(
         "violated" if is_promised else "lost",
         lost=count,
         anomalies={"lost-write": AnomalyReport(count, is_promised, ["an example"], "lost-write")},
         findings=[
-            Finding("lost-write", 0, 7, 7, 1, [], text, ["broker 3 was elected", "SIGKILL"], 900)
+            AnomalyFinding(
+                "lost-write", 0, 7, 7, 1, [], text, ["broker 3 was elected", "SIGKILL"], 900
+            )
             for _ in range(count)
         ],
     )
 
 
-def largest(text: str) -> Report:
+def largest(text: str) -> LoadReport:
     """An hour of load with the most content that a report can have. `text` is in every place that
     has text of clients or of the journal."""
     hour_ms = 3_600_000
     interval_ms = hour_ms // INTERVALS_MAX
-    waits = [Wait(at, at + 900) for at in range(0, hour_ms, hour_ms // SHOWN_MAX)][:SHOWN_MAX]
+    waits = [ServiceGap(at, at + 900) for at in range(0, hour_ms, hour_ms // SHOWN_MAX)][:SHOWN_MAX]
     latencies: list[float | None] = [12.34 + number for number in range(INTERVALS_MAX)]
-    course = Course(
+    course = LoadTimeline(
         NOON_MS,
-        Samples(
+        LoadSamples(
             interval_ms,
             [100_000 + number % 7 for number in range(INTERVALS_MAX)],
             [100_000 + number % 5 for number in range(INTERVALS_MAX)],
@@ -57,11 +64,11 @@ def largest(text: str) -> Report:
             latencies,
         ),
         [
-            Fault(f"{text}{number % 50}", text, number * 1_700, number * 1_700 + 900)
+            FaultPeriod(f"{text}{number % 50}", text, number * 1_700, number * 1_700 + 900)
             for number in range(FAULTS_MAX)
         ],
         [
-            Mark(at, kind, 300, text)
+            TimelineMark(at, kind, 300, text)
             for at in range(0, hour_ms, hour_ms // SLOTS)
             for kind in ("election", "isr", "anomaly")
         ],
@@ -73,7 +80,7 @@ def largest(text: str) -> Report:
         errors={f"{text}{number}": 7 for number in range(300)},
         notes=[text] * 3_000,
         command=text,
-        writers_waited=Outage(99_000, 900, 5_000, waits),
-        readers_waited=Outage(99_000, 900, 5_000, waits),
+        writers_waited=OutageSummary(99_000, 900, 5_000, waits),
+        readers_waited=OutageSummary(99_000, 900, 5_000, waits),
         course=course,
     )

@@ -17,7 +17,7 @@ def commands(made: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]
         yield from commands(below, (*path, name))
 
 
-ROOT: Any = loader.commands()
+ROOT: Any = loader.load_commands()
 
 ALL = sorted(commands(ROOT))
 

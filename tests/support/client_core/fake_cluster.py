@@ -13,11 +13,17 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.exchange import Exchange, Outgoing, broker_of_connection
+from kcluster.client_core.exchange import Exchange, OutgoingRequest, broker_of_connection
 from kcluster.errors import ErrorCode
 from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages import fetch, init_producer_id, list_offsets, metadata, produce
-from kcluster.wire.records.batches import Record, build_batch, patch, read_header, read_records
+from kcluster.wire.records.batches import (
+    Record,
+    build_batch,
+    patch_header,
+    read_header,
+    read_records,
+)
 
 BROKERS = (1, 2, 3)
 
@@ -46,7 +52,7 @@ class Log:
             self.sequences[producer] = header.base_sequence + header.record_count
             self.offsets[producer, header.base_sequence] = self.end_offset
         batch = bytearray(records)
-        patch(batch, 0, self.end_offset, self.leader_epoch)
+        patch_header(batch, 0, self.end_offset, self.leader_epoch)
         self.batches.append(batch)
         self.end_offset += header.last_offset_delta + 1
         return ErrorCode.NONE, read_header(batch).base_offset
@@ -96,7 +102,7 @@ class FakeCluster:
         self.batch_bytes_max = 1 << 20
         self.tells_leader = True
         self.now_ms = 0
-        self.asked: list[Outgoing] = []
+        self.asked: list[OutgoingRequest] = []
         self._next_producer_id = 100
 
     def create(self, topic: str, partitions: int) -> None:
@@ -136,14 +142,14 @@ class FakeCluster:
         self.now_ms = max(self.now_ms + 1, deadline if deadline is not None else 0)
         core.tick(self.now_ms)
 
-    def _serve(self, exchange: Exchange, each: Outgoing) -> None:
+    def _serve(self, exchange: Exchange, each: OutgoingRequest) -> None:
         self.asked.append(each)
         if broker_of_connection(each.broker_id) in self.paused:
             return
         is_lost = self.chance.random() < self.loss
         broker = broker_of_connection(each.broker_id)
         if broker in self.down or is_lost:
-            exchange.lost(each.broker_id, self.now_ms)
+            exchange.on_connection_lost(each.broker_id, self.now_ms)
             return
         request = decode(type(each.request), encode(each.request, each.version), each.version)
         answer = getattr(self, "_" + type(request).__name__)(broker, request)
@@ -151,10 +157,10 @@ class FakeCluster:
         if self.chance.random() < self.loss or name in self.lost_responses:
             if name in self.lost_responses:
                 self.lost_responses.remove(name)
-            exchange.lost(each.broker_id, self.now_ms)
+            exchange.on_connection_lost(each.broker_id, self.now_ms)
         elif each.response is not None:
             message = decode(each.response, encode(answer, each.version), each.version)
-            exchange.arrived(each.correlation, message, self.now_ms)
+            exchange.on_response(each.correlation, message, self.now_ms)
 
     def _MetadataRequest(self, broker: int, request: Any) -> Any:  # noqa: N802
         topics = []

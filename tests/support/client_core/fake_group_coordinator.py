@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.exchange import Exchange, Outgoing, broker_of_connection
+from kcluster.client_core.exchange import Exchange, OutgoingRequest, broker_of_connection
 from kcluster.errors import ErrorCode
 from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages import find_coordinator as fc
@@ -37,7 +37,7 @@ COORDINATED = (
 @dataclass
 class Waiting:
     exchange: Exchange
-    asked: Outgoing
+    asked: OutgoingRequest
     since_ms: int
 
 
@@ -82,7 +82,7 @@ class FakeGroupCoordinator(FakeCluster):
         for member in self.members.values():
             for waiting in (member.joining, member.syncing):
                 if waiting is not None:
-                    waiting.exchange.lost(waiting.asked.broker_id, self.now_ms)
+                    waiting.exchange.on_connection_lost(waiting.asked.broker_id, self.now_ms)
             member.joining = member.syncing = None
 
     def put_out(self, member_id: str) -> None:
@@ -96,7 +96,7 @@ class FakeGroupCoordinator(FakeCluster):
             unknown = ErrorCode.UNKNOWN_MEMBER_ID
             self._answer(member.joining, jg.JoinGroupResponse(error_code=unknown))
 
-    def _serve(self, exchange: Exchange, each: Outgoing) -> None:
+    def _serve(self, exchange: Exchange, each: OutgoingRequest) -> None:
         if not isinstance(each.request, (*COORDINATED, fc.FindCoordinatorRequest)):
             super()._serve(exchange, each)
             return
@@ -105,7 +105,7 @@ class FakeGroupCoordinator(FakeCluster):
         is_lost = self.chance.random() < self.loss
         broker = broker_of_connection(each.broker_id)
         if broker in self.down or is_lost:
-            exchange.lost(each.broker_id, self.now_ms)
+            exchange.on_connection_lost(each.broker_id, self.now_ms)
             return
         request: Any = decode(type(each.request), encode(each.request, each.version), each.version)
         waiting = Waiting(exchange, each, self.now_ms)
@@ -121,11 +121,11 @@ class FakeGroupCoordinator(FakeCluster):
     def _answer(self, waiting: Waiting, answer: Any) -> None:
         asked = waiting.asked
         if self.chance.random() < self.loss:
-            waiting.exchange.lost(asked.broker_id, self.now_ms)
+            waiting.exchange.on_connection_lost(asked.broker_id, self.now_ms)
             return
         assert asked.response is not None
         message = decode(asked.response, encode(answer, asked.version), asked.version)
-        waiting.exchange.arrived(asked.correlation, message, self.now_ms)
+        waiting.exchange.on_response(asked.correlation, message, self.now_ms)
 
     def _error(self, request: Any, code: ErrorCode) -> Any:
         match request:

@@ -21,7 +21,7 @@ from kcluster.wire.messages import init_producer_id as ip
 from kcluster.wire.messages import txn_offset_commit as tc
 from kcluster.wire.messages.api_versions import ApiVersionsResponse, FinalizedFeatureKey
 from kcluster.wire.messages.fetch import AbortedTransaction
-from kcluster.wire.records.batches import BatchHeader, patch, read_header, read_records
+from kcluster.wire.records.batches import BatchHeader, patch_header, read_header, read_records
 from kcluster.wire.records.markers import Marker, build_marker
 from tests.support.client_core.fake_cluster import FakeCluster
 
@@ -116,7 +116,7 @@ class FakeTransactionCoordinator(FakeCluster):
             first_offset = self._first_offset(tp, id)
             self.ended.append(Ended(tp, id, first_offset, log.end_offset, commits))
             marker = build_marker(Marker(commits, 0), id, transaction.epoch, timestamp=0)
-            patch(marker, 0, log.end_offset, log.leader_epoch)
+            patch_header(marker, 0, log.end_offset, log.leader_epoch)
             log.batches.append(marker)
             log.end_offset += 1
         if commits:

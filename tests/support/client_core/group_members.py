@@ -54,9 +54,9 @@ def step_until(
             return
         cluster.step_all(cores)
         for core in cores:
-            core.polled(cluster.now_ms)
+            core.record_poll(cluster.now_ms)
             taken = core.take()
-            core.done(taken)
+            core.mark_processed(taken)
             if got is not None:
                 got += taken
     raise AssertionError(f"never: {[core.membership.state for core in cores]}")

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 from kcluster.core.turn import DiskOperation, Received, Send, Timer
 from kcluster.sim.disk import SimDisk
-from kcluster.sim.network import Frames, Network
+from kcluster.sim.network import EncodedMessage, SimNetwork
 from kcluster.sim.scheduler import MS, Scheduler
 from kcluster.sim.world import SimWorld
 from kcluster.wire.bus.servers import Ack, Announce, Envelope, Message, ProcessState
@@ -66,7 +66,7 @@ class RealEnds:
             world.start(self.received.setdefault(id, []).append)
         everybody = [self._state(1, 11), self._state(2, 22)]
         for id in (SUPERVISOR, 1, 2, 3):
-            self._buses[id].peers_changed(everybody)
+            self._buses[id].update_peers(everybody)
         self._strangers = 0
         # Wait until both are connected. Otherwise, the connection of the real process 2 would
         # replace one that `send_envelope` opens in its name.
@@ -93,7 +93,7 @@ class RealEnds:
         )
         self._buses[100 + self._strangers] = liar
         target = self._buses[envelope.target]
-        liar.peers_changed(
+        liar.update_peers(
             [ProcessState(envelope.target, envelope.target_epoch, target.endpoint, 0, "running")]
         )
         liar.send([Send(envelope.target, envelope.message)])
@@ -139,7 +139,7 @@ class SimEnds:
         self._scheduler = Scheduler()
         self.received: dict[int, list[Any]] = {1: [], 2: [], 3: []}
         self._worlds: dict[int, SimWorld] = {}
-        self._network = Network(self._scheduler, Random(1), self._deliver)
+        self._network = SimNetwork(self._scheduler, Random(1), self._deliver)
         nobody: Any = None
         for id, incarnation in ((SUPERVISOR, 1), (1, 11), (2, 22), (3, 1)):
             self._worlds[id] = SimWorld(
@@ -155,7 +155,7 @@ class SimEnds:
             )
             self._worlds[id].known = {1: 11, 2: 22}
 
-    def _deliver(self, id: int, frames: Frames) -> bool:
+    def _deliver(self, id: int, frames: EncodedMessage) -> bool:
         event: Received | None = self._worlds[id].receive(frames)
         if event is not None:
             self.received[id].append(event)

@@ -8,19 +8,19 @@ from typing import Any, cast
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core import partition_apis as q
-from kcluster.client_core.admin import AdminCore, Future, Operation, Stopped
+from kcluster.client_core.admin import AdminCore, Future, Operation, OperationStopped
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.shared_requests import PRODUCE_BYTES, SharedRequests
-from kcluster.client_core.side_by_side import Semaphore, together
+from kcluster.client_core.side_by_side import Semaphore, run_concurrently
 from kcluster.errors import ErrorCode
-from kcluster.tools.copy.beginning import begin
+from kcluster.tools.copy.beginning import choose_start_offsets
 from kcluster.tools.copy.checkpoints import LOAD, SAVE
-from kcluster.tools.copy.comparison import Comparison
+from kcluster.tools.copy.comparison import PartitionComparison
 from kcluster.tools.copy.partition import PartitionCopy
 from kcluster.tools.copy.records import TURNS
-from kcluster.tools.copy.task import TopicTask
-from kcluster.tools.copy.translation import translate
+from kcluster.tools.copy.task import TopicCopyTask
+from kcluster.tools.copy.translation import translate_offset
 from kcluster.wire.messages.fetch import AbortedTransaction, PartitionData
 from kcluster.wire.messages.produce import PartitionProduceResponse
 from kcluster.wire.records.batches import (
@@ -29,7 +29,7 @@ from kcluster.wire.records.batches import (
     Record,
     build_batch,
     check_crc,
-    patch,
+    patch_header,
     read_header,
     read_records,
 )
@@ -51,7 +51,7 @@ class Log:
         """(sequence, count, base offset) of the last batches of each producer."""
 
     def append(self, batch: bytes | bytearray) -> None:
-        patch(batch := bytearray(batch), 0, self.end, 0)
+        patch_header(batch := bytearray(batch), 0, self.end, 0)
         self.batches.append(bytes(batch))
         self.end = read_header(batch).last_offset + 1
 
@@ -169,7 +169,7 @@ class _Cluster:
 
     def ensure_same_topic(self, _topic: str) -> Operation[None]:
         if self._logs[0].is_created_again:
-            raise Stopped(f"the topic was deleted in {self.name}, and created again")
+            raise OperationStopped(f"the topic was deleted in {self.name}, and created again")
         yield from ()
 
 
@@ -177,7 +177,7 @@ class Process:
     """One run of a copy. To kill it, stop calling `step`."""
 
     def __init__(
-        self, sources: list[Log], targets: list[Log], task: TopicTask | None = None
+        self, sources: list[Log], targets: list[Log], task: TopicCopyTask | None = None
     ) -> None:
         self.asked: list[Request] = []
         self._core = AdminCore(Exchange([1]))
@@ -185,7 +185,7 @@ class Process:
         target = cast(SharedRequests, _Cluster("the target", targets, self.asked))
         self._source, turns = source, Semaphore(TURNS)
         self.copies = [
-            PartitionCopy(turns, source, target, task or TopicTask("t"), index)
+            PartitionCopy(turns, source, target, task or TopicCopyTask("t"), index)
             for index in range(len(sources))
         ]
         self.whole = self._start(self._copy())
@@ -198,9 +198,9 @@ class Process:
         return self._core.start(operation, self.now_ms, None)
 
     def _copy(self) -> Operation[None]:
-        yield from begin(self.copies, self.copies[0])
+        yield from choose_start_offsets(self.copies, self.copies[0])
         runs = [each.run(follows=False) for each in self.copies if not each.stopped]
-        yield from together(runs)
+        yield from run_concurrently(runs)
 
     def step(self) -> None:
         """Answer the oldest request."""
@@ -231,8 +231,8 @@ class Process:
         return [each.stopped.text for each in self.copies if each.stopped]
 
     def translate(self, offset: int) -> Any:
-        return self.result(self._start(translate(self.copies[0], offset)))
+        return self.result(self._start(translate_offset(self.copies[0], offset)))
 
     def difference(self) -> str:
-        found = self.result(self._start(Comparison(self.copies[0]).run()))
-        return found.text if isinstance(found, Stopped) else ""
+        found = self.result(self._start(PartitionComparison(self.copies[0]).run()))
+        return found.text if isinstance(found, OperationStopped) else ""

@@ -6,21 +6,21 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from kcluster.tools.copy.masks.masking import Masks
+from kcluster.tools.copy.masks.masking import TopicMasker
 from kcluster.wire.records.batches import Record
 
 SECRET = "a secret of the tests"
 
 ANN = "ann@private.org"
 
-Read = Callable[..., Masks]
+Read = Callable[..., TopicMasker]
 
 
-def masked(masks: Masks, original: Record, topic: str = "t") -> Record:
-    change = masks.for_topic(topic)
+def masked(masks: TopicMasker, original: Record, topic: str = "t") -> Record:
+    change = masks.mask_function(topic)
     assert change is not None
     return change(original)
 
 
-def in_json(masks: Masks, value: object) -> Any:
+def in_json(masks: TopicMasker, value: object) -> Any:
     return json.loads(masked(masks, Record(json.dumps(value).encode())).value or b"")

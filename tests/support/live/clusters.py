@@ -15,7 +15,7 @@ import pytest
 
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
-from kcluster.processes.launch import MODULE, Launch
+from kcluster.processes.launch import MODULE, SupervisorProcess
 from kcluster.supervisor_client.control import BusClient, ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.wire.bus import control as c
@@ -54,7 +54,7 @@ class LiveCluster:
     ) -> None:
         """`module` runs the supervisor. `security` has those fields of `Up`, such as `has_tls`."""
         self.name = name
-        self._launch = Launch(module)
+        self._launch = SupervisorProcess(module)
         up = c.Up(
             name,
             brokers=brokers,
@@ -145,25 +145,25 @@ class LiveCluster:
         assert response.topics[0].error_code == 0, response.topics[0].error_message
         return name
 
-    def kill(self, *ids: int) -> list[c.Moment]:
+    def kill(self, *ids: int) -> list[c.ProcessEvent]:
         """SIGKILL, all at once; they stay dead. 0 is the coordinator, if no broker has that id."""
-        return self.control.command(c.Kill(list(ids))).moments
+        return self.control.run_command(c.Kill(list(ids))).moments
 
-    def start(self, *ids: int) -> list[c.Moment]:
-        return self.control.command(c.Start(list(ids))).moments
+    def start(self, *ids: int) -> list[c.ProcessEvent]:
+        return self.control.run_command(c.Start(list(ids))).moments
 
     def stop(self, *ids: int) -> None:
-        self.control.command(c.Stop(list(ids)))
+        self.control.run_command(c.Stop(list(ids)))
 
     def pause(self, *ids: int) -> None:
-        self.control.command(c.Pause(list(ids)))
+        self.control.run_command(c.Pause(list(ids)))
 
     def resume(self, *ids: int) -> None:
-        self.control.command(c.Resume(list(ids)))
+        self.control.run_command(c.Resume(list(ids)))
 
     def heal(self) -> None:
         """No fault is active, everything runs again and every replica is in sync."""
-        self.control.command(c.Heal())
+        self.control.run_command(c.Heal())
         if ended := [state.id for state in self.states() if state.state in ("stopped", "killed")]:
             self.start(*sorted(ended))
         self.wait_healthy()

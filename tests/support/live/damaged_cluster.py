@@ -7,7 +7,7 @@ from pathlib import Path
 
 from kcluster.client.consumer import Consumer
 from kcluster.client.producer import Producer
-from kcluster.client.transport.connect import over_tcp
+from kcluster.client.transport.connect import connect_over_tcp
 from kcluster.client_core.producer import Failed, ProducerSettings
 from kcluster.supervisor_client.control import BusClient
 from kcluster.wire.messages import elect_leaders
@@ -46,7 +46,7 @@ class Patient:
         """Return when all are acknowledged by all in sync."""
         values = [b"%09d" % next(self._numbers) * (VALUE_BYTES // 9) for _ in range(count)]
         settings = ProducerSettings(batch_bytes=VALUE_BYTES * 2)
-        with Producer(over_tcp(self.cluster.bootstrap), settings) as producer:
+        with Producer(connect_over_tcp(self.cluster.bootstrap), settings) as producer:
             for value in values:
                 producer.send(self.topic, value, partition=0)
             assert producer.flush(IN_TIME_S)
@@ -62,7 +62,7 @@ class Patient:
         return sorted(self.directory(self.victim).glob("*.log"))
 
     def read(self) -> list[bytes | None]:
-        with Consumer(over_tcp(self.cluster.bootstrap)) as consumer:
+        with Consumer(connect_over_tcp(self.cluster.bootstrap)) as consumer:
             consumer.assign(self.topic, [0])
             return [consumed.record.value for consumed in consumer.read_to_end()]
 

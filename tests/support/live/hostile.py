@@ -262,7 +262,7 @@ def place(connection: Connection, wanted: dict[str, dict[str, str]], replicas: i
     )
     assert not any(topic.error_code for topic in created.topics), created
     with Admin(connection.name, security=connection.security) as admin:
-        return {topics.leaders(admin, name, 1)[0] for name in wanted}.pop()
+        return {topics.wait_for_leaders(admin, name, 1)[0] for name in wanted}.pop()
 
 
 @contextmanager

@@ -309,15 +309,15 @@ def counts(target: Target) -> Answers:
 
 @hostile("10 000 tagged fields in a header", "closed")
 def tagged_header(target: Target) -> Answers:
-    fields = b"".join(varint.unsigned(tag) + b"\0" for tag in range(10_000))
-    frame = struct.pack(">hhih", 18, 3, 1, -1) + varint.unsigned(10_000) + fields
+    fields = b"".join(varint.encode_unsigned(tag) + b"\0" for tag in range(10_000))
+    frame = struct.pack(">hhih", 18, 3, 1, -1) + varint.encode_unsigned(10_000) + fields
     return Counter([throw(target, sized(frame + b"\x01\x01\x00"))])
 
 
 @hostile("a million tagged fields in a body", "closed")
 def tagged_body(target: Target) -> Answers:
     head = struct.pack(">hhih", 18, 3, 1, -1) + b"\0\x02a\x02a"
-    return Counter([throw(target, sized(head + varint.unsigned(10**6) + bytes(2 * 10**6)))])
+    return Counter([throw(target, sized(head + varint.encode_unsigned(10**6) + bytes(2 * 10**6)))])
 
 
 @hostile("varints without an end", "closed")

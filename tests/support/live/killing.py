@@ -89,23 +89,23 @@ class KclusterBrokers:
 
     def kill(self, ids: list[int]) -> int:
         asked_at = time.monotonic_ns()
-        done = self.control.command(c.Kill(ids))
+        done = self.control.run_command(c.Kill(ids))
         signals = [each.monotonic_ns for each in done.moments if each.event == "signalled"]
         return min(signals, default=asked_at)
 
     def start(self, ids: list[int]) -> None:
-        self.control.command(c.Start(ids))
+        self.control.run_command(c.Start(ids))
 
     def pause(self, ids: list[int]) -> int:
         asked_at = time.monotonic_ns()
-        self.control.command(c.Pause(ids))
+        self.control.run_command(c.Pause(ids))
         return asked_at
 
     def resume(self, ids: list[int]) -> None:
-        self.control.command(c.Resume(ids))
+        self.control.run_command(c.Resume(ids))
 
     def restart(self, ids: list[int]) -> None:
-        self.control.command(c.Restart(ids))
+        self.control.run_command(c.Restart(ids))
 
 
 @dataclass

@@ -4,38 +4,38 @@ from __future__ import annotations
 
 import time
 
-from kcluster.tools.learn.course import Course, Noticed
-from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_all
-from kcluster.tools.learn.progress import Progress
-from kcluster.tools.learn.session import Session
+from kcluster.tools.learn.course import LessonCourse, StepCompleted
+from kcluster.tools.learn.files import ENGLISH, SHIPPED, read_lessons
+from kcluster.tools.learn.progress import CourseProgress
+from kcluster.tools.learn.session import CourseSession
 
 
-class Learner(Session):
+class Learner(CourseSession):
     def __init__(self, cluster: str) -> None:
-        super().__init__(cluster, Course(read_all(SHIPPED / ENGLISH), Progress()))
+        super().__init__(cluster, LessonCourse(read_lessons(SHIPPED / ENGLISH), CourseProgress()))
 
     def begin(self, name: str) -> None:
         """Open a lesson, and guess."""
         super().begin(name)
-        self.course.guess(self.lesson.lesson.guess.right, time.monotonic_ns())
+        self.course.submit_guess(self.lesson.lesson.guess.right, time.monotonic_ns())
 
     def run(self, *commands: str) -> None:
         """Run other commands than those of the lesson, and see what they cause."""
         assert self.commands.run(commands)
         while self.commands.is_busy:
-            assert self.look() is None
-        assert self.look() is None
+            assert self.poll() is None
+        assert self.poll() is None
 
     def press_x(self) -> None:
         commands, step = self.course.commands(), self.lesson.step
         assert step is not None
         assert len(commands) == len(step.commands), "a command lacks a figure"
-        assert self.course.start(self.commands.run, time.monotonic_ns()) == ""
+        assert self.course.start_commands(self.commands.run, time.monotonic_ns()) == ""
 
-    def until_noticed(self, timeout_s: float) -> Noticed:
+    def until_noticed(self, timeout_s: float) -> StepCompleted:
         deadline = time.monotonic() + timeout_s
-        while (noticed := self.look()) is None:
+        while (noticed := self.poll()) is None:
             assert time.monotonic() < deadline, "\n".join(
-                ["not noticed:", self.course.task(), *map(str, self.printed)]
+                ["not noticed:", self.course.current_task(), *map(str, self.printed)]
             )
         return noticed

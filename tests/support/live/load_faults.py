@@ -6,7 +6,7 @@ import random
 import time
 
 from kcluster.supervisor_client.control import ControlClient
-from kcluster.tools.chaos.load.load import Load
+from kcluster.tools.chaos.load.load import CheckedLoad
 from kcluster.wire.bus import control as c
 from tests.support.live import killing
 from tests.support.waiting import wait_until
@@ -17,7 +17,7 @@ ASLEEP_S = 1.5
 BACK_MS = (0, 1000)
 
 
-def await_acknowledgements(load: Load, count: int, timeout_s: float = 120) -> None:
+def await_acknowledgements(load: CheckedLoad, count: int, timeout_s: float = 120) -> None:
     """So many more."""
     wanted = load.meter.acknowledged + count
     wait_until(lambda: load.meter.acknowledged >= wanted, "further acknowledgements", timeout_s)
@@ -38,7 +38,7 @@ def kill_any(control: ControlClient, chance: random.Random) -> int | None:
     if not running:
         return None
     victim = chance.choice(running)
-    control.command(c.Kill([victim], restart_after_ms=chance.randint(*BACK_MS)))
+    control.run_command(c.Kill([victim], restart_after_ms=chance.randint(*BACK_MS)))
     return victim
 
 
@@ -46,12 +46,12 @@ def kill_with_followers_asleep(control: ControlClient, bootstrap: str, topic: st
     """The leader that was killed; it is started again."""
     state = killing.partitions_of(bootstrap, topic)[0]
     followers = [id for id in state.replica_nodes if id != state.leader_id]
-    control.command(c.Pause(followers))
+    control.run_command(c.Pause(followers))
     try:
         time.sleep(ASLEEP_S)
-        control.command(c.Kill([state.leader_id]))
+        control.run_command(c.Kill([state.leader_id]))
     finally:
-        control.command(c.Resume(followers))
+        control.run_command(c.Resume(followers))
     killing.await_leader(bootstrap, topic, lambda leader: leader in followers)
-    control.command(c.Start([state.leader_id]))
+    control.run_command(c.Start([state.leader_id]))
     return state.leader_id

@@ -10,10 +10,10 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from kcluster.core.log.partition_log import Appended, PartitionLog
+from kcluster.core.log.partition_log import LogAppendInfo, PartitionLog
 from kcluster.processes import __main__ as program
 from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
-from kcluster.wire.records.batches import HEADER, Record, build_batch, patch, read_records
+from kcluster.wire.records.batches import HEADER, Record, build_batch, patch_header, read_records
 
 PLANTED = "planted"
 
@@ -72,15 +72,15 @@ def _append_as_leader(was: Any) -> Any:
             begin = log.log_end_offset
             log.producers.update(header, begin, header[Field.MAX_TIMESTAMP])
             # The request waits until the last offset is committed, which this one already is.
-            return Appended(begin, log.high_watermark - 1, -1, 0, is_duplicate=True)
+            return LogAppendInfo(begin, log.high_watermark - 1, -1, 0, is_duplicate=True)
         if partition == REORDER:
             batch[:] = _changed(batch, _swap)
             return was(log, turn, batch, epoch, *rest)
         again = bytearray(batch)
         appended = was(log, turn, batch, epoch, *rest)
-        patch(again, 0, log.log_end_offset, epoch)
+        patch_header(again, 0, log.log_end_offset, epoch)
         header = HEADER.unpack_from(again)
-        log._stage(turn, again, last_offset_of(header), header[Field.MAX_TIMESTAMP], epoch)
+        log._stage_batch(turn, again, last_offset_of(header), header[Field.MAX_TIMESTAMP], epoch)
         return appended
 
     return append

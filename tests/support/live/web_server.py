@@ -23,7 +23,7 @@ class WebServer(NamedTuple):
 
 @contextlib.contextmanager
 def web_server(directory: Path, *words: str) -> Iterator[WebServer]:
-    command = interpreter.command("kcluster.cli.main", "top", "--web", *words)
+    command = interpreter.python_command("kcluster.cli.main", "top", "--web", *words)
     with subprocess.Popen(command, cwd=directory, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None

@@ -6,7 +6,7 @@ from kcluster.core import traces as t
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.observe.timeline import Timeline
-from kcluster.wire.bus.control import Moment
+from kcluster.wire.bus.control import ProcessEvent
 from tests.support.observe.fake_journal import FakeJournal
 
 TOPIC = b"o" * 16
@@ -35,7 +35,7 @@ def begun(victims: list[int], before: ClusterImage | None, journal: FakeJournal)
     for id in victims:
         journal.killed(1_000, id)
     timeline.add_kill(
-        Moment(name, id, journal.incarnations.get(id, 1), int((1_000_000 + at) * 1e6))
+        ProcessEvent(name, id, journal.incarnations.get(id, 1), int((1_000_000 + at) * 1e6))
         for id in victims
         for name, at in (("signalled", 1_000), ("died", 1_003))
     )

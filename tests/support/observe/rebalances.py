@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from kcluster.basics.model import TopicPartition
-from kcluster.observe.rebalances import explain_group, lines_of
-from kcluster.wire.bus.events import from_line, to_line
+from kcluster.observe.rebalances import entry_lines, explain_group
+from kcluster.wire.bus.events import from_journal_line, to_journal_line
 from kcluster.wire.consumer_protocol import encode_assignment
 from tests.support.core.coordinators.groups.consumer.playbook import ConsumerStory
 from tests.support.core.coordinators.groups.playbook import Join, Sync
@@ -35,10 +35,10 @@ class Traced(ConsumerStory):
 
 def said(journal: FakeJournal) -> list[list[str]]:
     """The lines of each entry, with the members named by their client ids alone."""
-    events = [from_line(to_line(event, 1)) for event in journal.events]
+    events = [from_journal_line(to_journal_line(event, 1)) for event in journal.events]
     return [
         [" ".join(w for w in _words(line.text) if w[0] != "…").replace(" ,", ",") for line in lines]
-        for lines in map(lines_of, explain_group(events, "g", clock).entries)
+        for lines in map(entry_lines, explain_group(events, "g", clock).entries)
     ]
 
 

@@ -26,7 +26,7 @@ from kcluster.basics.model import SUPERVISOR
 from kcluster.core.traces import LogOffline
 from kcluster.core.turn import DiskOperation, Event, Received, Turn
 from kcluster.errors import UsageError
-from kcluster.processes.servers.server import ServerArguments, ServerRuntime, main_of
+from kcluster.processes.servers.server import ServerArguments, ServerRuntime, server_main
 from kcluster.wire.bus import monitoring
 from kcluster.wire.bus import servers as bus
 
@@ -89,7 +89,7 @@ def run(arguments: ServerArguments) -> int:
 
 if __name__ == "__main__":
     if len(sys.argv) > 1:
-        main_of(run)
+        server_main(run)
     from kcluster.processes import __main__
     from kcluster.processes.servers import zygote
 

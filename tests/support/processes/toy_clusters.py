@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 import psutil
 
-from kcluster.processes.launch import Launch
+from kcluster.processes.launch import SupervisorProcess
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import connect
 from kcluster.wire.bus import control as c
@@ -33,7 +33,7 @@ class ToyCluster:
         # Any port, because another test may take the ports of a cluster between two starts of it.
         usual = {"name": "toys", "timeout_ms": 15_000, "is_any_port": True}
         self.up = c.Up(**{**usual, **wanted})  # type: ignore[arg-type]
-        self.launch = Launch("tests.support.processes.toy")
+        self.launch = SupervisorProcess("tests.support.processes.toy")
         self.launch.write(msgspec.json.encode(self.up))
         self.lines: list[c.Line] = []
 

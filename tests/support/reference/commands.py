@@ -131,7 +131,7 @@ def _help(command: Any) -> Iterator[str]:
 
 
 def _item(param: Any) -> str:
-    declared = parameters.reader(param).declared
+    declared = parameters.parser_of(param).declaration
     if param.param_type_name == "argument":
         return f"- `{param.get_help_record(None)[0]}`: {inline(declared.help)}"
     name = " / ".join(

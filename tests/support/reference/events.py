@@ -10,7 +10,7 @@ from typing import get_args
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core import traces
 from kcluster.processes.datadir.journal import FILE_BYTES, LASTING_FILE_BYTES
-from kcluster.processes.supervisor.event_texts import describe
+from kcluster.processes.supervisor.event_texts import describe_trace
 from kcluster.wire.bus.events import LASTING_TYPES, TYPES, ClusterEvent
 from tests.support.reference import source
 from tests.support.reference.markdown import fenced, inline, page, table
@@ -110,9 +110,9 @@ def _json_fields() -> Iterator[tuple[str, ...]]:
 
 
 def _traces_by_type() -> dict[str, list[type]]:
-    """Each case of `describe` names a trace, and returns the type of its events."""
+    """Each case of `describe_trace` names a trace, and returns the type of its events."""
     found: dict[str, list[type]] = {}
-    for case in ast.walk(ast.parse(inspect.getsource(describe))):
+    for case in ast.walk(ast.parse(inspect.getsource(describe_trace))):
         if isinstance(case, ast.match_case):
             (name,) = {
                 node.value.elts[0].value

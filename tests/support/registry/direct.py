@@ -7,7 +7,14 @@ from collections.abc import Callable
 
 import msgspec
 
-from kcluster.registry.client import Entry, Missing, Reference, Refused, RegistryClient, T
+from kcluster.registry.client import (
+    NotInRegistry,
+    RegistryClient,
+    RegistryRefused,
+    SchemaEntry,
+    SchemaReference,
+    T,
+)
 from kcluster.registry.errors import RegistryError
 from tests.support.registry.in_memory import InMemory, answer_to
 
@@ -24,7 +31,7 @@ class Direct(RegistryClient):
         self.proxy: Callable[[str], str] = lambda line: line
         """Changes the method and the path of each request."""
 
-    def ask(self, kind: type[T], method: str, path: str, body: object = None) -> T:
+    def request_as(self, kind: type[T], method: str, path: str, body: object = None) -> T:
         self.asked.append(f"{method} {path}")
         if method != "GET":
             self.writes_left -= 1
@@ -37,13 +44,15 @@ class Direct(RegistryClient):
                 self.store, self.proxy(f"{method} {path}"), msgspec.json.encode(body)
             )
         except RegistryError as error:
-            refusal = (Missing if error.status == 404 else Refused)("refused", error.message)
+            refusal = (NotInRegistry if error.status == 404 else RegistryRefused)(
+                "refused", error.message
+            )
             refusal.status, refusal.code = error.status, error.code
             raise refusal from None
         return msgspec.json.decode(msgspec.json.encode(answer), type=kind)
 
-    def add(self, subject: str, schema: object, *references: Reference) -> None:
-        self.register(subject, Entry(json.dumps(schema), references=references or None))
+    def add(self, subject: str, schema: object, *references: SchemaReference) -> None:
+        self.register(subject, SchemaEntry(json.dumps(schema), references=references or None))
 
     def state(self) -> object:
         subjects = self.store.subjects

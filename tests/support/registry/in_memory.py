@@ -9,21 +9,21 @@ from typing import Any
 import msgspec
 
 from kcluster.registry.errors import RegistryError
-from kcluster.registry.records import Entry
-from kcluster.registry.request import Request
-from kcluster.registry.routes import Needs, route_of
-from kcluster.registry.store import Decide, Store
+from kcluster.registry.records import RawRecord
+from kcluster.registry.request import RestRequest
+from kcluster.registry.routes import TopicAccess, find_route
+from kcluster.registry.store import Decide, SchemaStore
 from kcluster.registry.subjects import Subjects
 
 
-class InMemory(Store):
-    def __init__(self, log: Iterable[Entry] = ()) -> None:
-        self.log: list[Entry] = []
+class InMemory(SchemaStore):
+    def __init__(self, log: Iterable[RawRecord] = ()) -> None:
+        self.log: list[RawRecord] = []
         self.subjects = Subjects()
         self.damage: list[str] = []
         self.append(log)
 
-    def append(self, entries: Iterable[Entry]) -> None:
+    def append(self, entries: Iterable[RawRecord]) -> None:
         for entry in entries:
             if why := self.subjects.replay(len(self.log), *entry):
                 self.damage.append(why)
@@ -35,9 +35,9 @@ class InMemory(Store):
         kept = [self.log[offset] for offset in sorted(last.values())]
         return InMemory(entry for entry in kept if entry.value is not None)
 
-    def respond(self, needs: Needs, decide: Decide) -> object:
+    def respond(self, needs: TopicAccess, decide: Decide) -> object:
         decision = decide(self.subjects)
-        assert needs is Needs.WRITE or not decision.entries
+        assert needs is TopicAccess.WRITE or not decision.entries
         self.append(decision.entries)
         return decision.response
 
@@ -45,7 +45,7 @@ class InMemory(Store):
         return ask(self, line, body, is_new=is_new)
 
 
-def ask(store: Store, line: str, body: object = None, *, is_new: bool = False) -> Any:
+def ask(store: SchemaStore, line: str, body: object = None, *, is_new: bool = False) -> Any:
     """The response to a request such as "GET /subjects", or the code of its error."""
     try:
         return answer_to(store, line, body, is_new=is_new)
@@ -53,11 +53,11 @@ def ask(store: Store, line: str, body: object = None, *, is_new: bool = False) -
         return error.code
 
 
-def answer_to(store: Store, line: str, body: object = None, *, is_new: bool = False) -> Any:
+def answer_to(store: SchemaStore, line: str, body: object = None, *, is_new: bool = False) -> Any:
     method, target = line.split(" ", 1)
     data = body if isinstance(body, bytes) else json.dumps(body or {}).encode()
-    request = Request.of(target, data, takes_new_fields=is_new)
-    route = route_of(method, request)
+    request = RestRequest.parse(target, data, takes_new_fields=is_new)
+    route = find_route(method, request)
     response = store.respond(route.needs, lambda subjects: route.decide(subjects, request))
     return response if isinstance(response, bytes) else json.loads(msgspec.json.encode(response))
 

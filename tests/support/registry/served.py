@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 
 import msgspec
 
-from kcluster.registry.client import Entry, RegistryClient
-from kcluster.registry.server import Server
+from kcluster.registry.client import RegistryClient, SchemaEntry
+from kcluster.registry.server import RegistryServer
 from tests.support.registry.in_memory import InMemory
 
 
@@ -54,19 +54,19 @@ class Registry(InMemory):
         kind, _gap, text = (authorization or "").partition(" ")
         self.requests.append(base64.b64decode(text).decode() if kind == "Basic" else text)
 
-    def add(self, subject: str, schema: object) -> Entry:
+    def add(self, subject: str, schema: object) -> SchemaEntry:
         """Register an Avro schema."""
-        return self.client.register(subject, Entry(msgspec.json.encode(schema).decode()))
+        return self.client.register(subject, SchemaEntry(msgspec.json.encode(schema).decode()))
 
 
 @contextlib.contextmanager
 def running(tls: ssl.SSLContext | None = None) -> Iterator[Registry]:
     registry = Registry()
-    server = Server(registry, None if tls is None else lambda: tls, registry.check)
+    server = RegistryServer(registry, None if tls is None else lambda: tls, registry.check)
 
     def talk(connection: socket.socket) -> None:
         registry.connections.append(connection)
-        server.talk(connection)
+        server.serve_connection(connection)
 
     with listening(talk) as port:
         registry.url = f"{'https' if tls else 'http'}://127.0.0.1:{port}"

@@ -21,7 +21,7 @@ from typing import Any
 
 from kcluster.basics.model import TopicPartition
 from kcluster.errors import ErrorCode
-from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, Call, SimClient, Sleep, Step, Task
+from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, SimClient, SimRequest, Sleep, Step, Task
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.find_coordinator import FindCoordinatorRequest
 from kcluster.wire.messages.heartbeat import HeartbeatRequest
@@ -89,9 +89,9 @@ class GroupStory:
     ) -> Generator[Step, Any, Any]:
         """Send a request to the group coordinator until there is a reply, and return it."""
         while True:
-            found = yield Call(client.some_broker(), FindCoordinatorRequest(key=group), 3)
+            found = yield SimRequest(client.random_broker(), FindCoordinatorRequest(key=group), 3)
             if found is not None and not found.error_code:
-                response = yield Call(found.node_id, request, version, WAIT_MS)
+                response = yield SimRequest(found.node_id, request, version, WAIT_MS)
                 if response is not None and error_of(response) not in ELSEWHERE:
                     return response
             yield Sleep(RETRY_BACKOFF_MS)

@@ -35,23 +35,23 @@ from collections.abc import Callable
 from typing import Any
 
 from kcluster.basics.model import COORDINATOR
-from kcluster.check.history import History
+from kcluster.check.history import ClientHistory
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.traces import GroupsLoaded, MemberTrace, ReadingBegun
 from kcluster.errors import ErrorCode
-from kcluster.sim.checks.watch import Watch, batches_of, replica_seen
+from kcluster.sim.checks.watch import ClusterObserver, observe_replica, read_log_batches
 from kcluster.sim.clients.admin import create_topic, delete_topic, reassign
-from kcluster.sim.clients.consumer import Consumer
-from kcluster.sim.clients.raw import Call, Producer, SimClient, Task, metadata_request
+from kcluster.sim.clients.consumer import SimConsumer
+from kcluster.sim.clients.raw import SimClient, SimProducer, SimRequest, Task, metadata_request
 from kcluster.sim.cluster import NotReached, SimCluster
 from kcluster.sim.cores import make_broker, make_controller
-from kcluster.sim.network import Loss, Weather
-from kcluster.sim.process import Process
+from kcluster.sim.network import MessageLoss, NetworkConditions
+from kcluster.sim.process import SimProcess
 from kcluster.sim.scheduler import MS
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.messages import fetch as f
 from kcluster.wire.messages import offset_for_leader_epoch as fe
-from kcluster.wire.records.batches import batches, read_records
+from kcluster.wire.records.batches import iter_batches, read_records
 from tests.support.sim.group_story import GroupStory, named, parse_partition
 
 INDENT = "    "
@@ -73,7 +73,7 @@ class Script:
         self.brokers = 3
         self.settings: dict[str, str] = {}
         self.out: list[str] = []
-        self.history = History()
+        self.history = ClientHistory()
         self._cluster: SimCluster | None = None
         self._sending: list[SimClient] = []
         self._names = 1
@@ -129,13 +129,13 @@ class Script:
             brokers=self.brokers,
             settings=self.settings,
         )
-        self._cluster.network.weather = Weather(delay_us=(200, 200))
+        self._cluster.network.weather = NetworkConditions(delay_us=(200, 200))
         self._cluster.ended_hooks.append(self._ended)
-        self._watch = Watch(self._cluster)
+        self._watch = ClusterObserver(self._cluster)
         self._cluster.start_all()
         cluster = self._cluster
         cluster.run_until(
-            lambda: all((p.id, p.incarnation) in cluster.ready for p in cluster.alive()),
+            lambda: all((p.id, p.incarnation) in cluster.ready for p in cluster.live_processes()),
             BOUND_MS,
             "everybody ready",
         )
@@ -148,10 +148,10 @@ class Script:
 
     def _named_client(self, name: str) -> SimClient:
         client = SimClient(self.cluster, name, self.history)
-        self._watch.client(client)
+        self._watch.observe_client(client)
         return client
 
-    def _traced(self, process: Process, trace: Any) -> None:
+    def _traced(self, process: SimProcess, trace: Any) -> None:
         if getattr(trace, "topic", None) in INTERNAL_TOPICS or isinstance(
             trace, GroupsLoaded | MemberTrace | ReadingBegun
         ):
@@ -159,7 +159,7 @@ class Script:
             return
         self.tell(f"{_name(process.id)}: {named(trace_line(trace))}")
 
-    def _ended(self, process: Process, reason: str) -> None:
+    def _ended(self, process: SimProcess, reason: str) -> None:
         self.tell(f"{_name(process.id)}: ended, {reason}")
 
     def do_kill(self, words: list[str]) -> None:
@@ -184,21 +184,21 @@ class Script:
         )
 
     def do_cut(self, words: list[str]) -> None:
-        self.cluster.cut(_id(words[0]), _id(words[2]))
+        self.cluster.cut_link(_id(words[0]), _id(words[2]))
 
     def do_isolate(self, words: list[str]) -> None:
         id = _id(words[0])
         for other in self.cluster.processes:
             if other != id:
-                self.cluster.cut(id, other)
-                self.cluster.cut(other, id)
+                self.cluster.cut_link(id, other)
+                self.cluster.cut_link(other, id)
 
     def do_heal(self, words: list[str]) -> None:
         self.cluster.network.cuts.clear()
 
     def do_drop(self, words: list[str]) -> None:
         assert hasattr(bus, words[0]), f"no message {words[0]}"
-        self.cluster.network.losses.append(Loss((words[0],), _id(words[1]), _id(words[3])))
+        self.cluster.network.losses.append(MessageLoss((words[0],), _id(words[1]), _id(words[3])))
 
     def do_undrop(self, words: list[str]) -> None:
         self.cluster.network.losses.clear()
@@ -248,7 +248,7 @@ class Script:
         )
         self._finish(client, self._tell_error(creation), "the topic is created")
         if "retention.ms" in configs:
-            self._watch.deletions.may_age(plain[0], int(configs["retention.ms"]))
+            self._watch.deletions.allow_retention_ms(plain[0], int(configs["retention.ms"]))
 
     def do_delete(self, words: list[str]) -> None:
         client = self._new_client()
@@ -273,7 +273,7 @@ class Script:
         acks = {"all": -1, "1": 1, "0": 0}[options.get("acks", "all")]
         values = [word.encode() for word in words[1:] if "=" not in word and word != "plain"]
         client = self._new_client()
-        producer = Producer(
+        producer = SimProducer(
             client,
             parse_partition(words[0]),
             acks=acks,
@@ -305,7 +305,7 @@ class Script:
     def do_fetch(self, words: list[str]) -> None:
         client = self._new_client()
         options = dict(word.split("=", 1) for word in words[1:])
-        consumer = Consumer(
+        consumer = SimConsumer(
             client,
             parse_partition(words[0]),
             position=int(options.get("from", "0")),
@@ -325,7 +325,7 @@ class Script:
 
         def task() -> Task:
             while tp.topic not in client.topic_ids:
-                yield from client.refresh(tp.topic)
+                yield from client.refresh_metadata(tp.topic)
             partition = f.FetchPartition(
                 partition=tp.partition,
                 current_leader_epoch=int(options.get("epoch", "-1")),
@@ -334,7 +334,7 @@ class Script:
             )
             topic = f.FetchTopic(topic_id=client.topic_ids[tp.topic], partitions=[partition])
             request = f.FetchRequest(max_wait_ms=0, min_bytes=1, max_bytes=1 << 20, topics=[topic])
-            response = yield Call(int(words[2]), request, 17)
+            response = yield SimRequest(int(words[2]), request, 17)
             self.tell(_fetched(response) if response is not None else "no answer")
 
         self._finish(client, task(), "the fetch is answered")
@@ -347,7 +347,7 @@ class Script:
 
         def task() -> Task:
             request = fe.OffsetForLeaderEpochRequest(topics=[topic])
-            response = yield Call(int(words[2]), request, 4)
+            response = yield SimRequest(int(words[2]), request, 4)
             result = response.topics[0].partitions[0]
             name = ErrorCode(result.error_code).name
             is_found = result.error_code == ErrorCode.NONE
@@ -364,7 +364,7 @@ class Script:
 
         def task() -> Task:
             asked_ms = self.cluster.now_ms
-            response = yield Call(int(words[2]), metadata_request(tp.topic), 12)
+            response = yield SimRequest(int(words[2]), metadata_request(tp.topic), 12)
             waited = "at once" if self.cluster.now_ms - asked_ms <= 5 else "held a while"
             partitions = response.topics[0].partitions if response is not None else []
             leaders = [p.leader_id for p in partitions if p.partition_index == tp.partition]
@@ -374,7 +374,7 @@ class Script:
         self.tell(found[0])
 
     def do_freeze(self, words: list[str]) -> None:
-        self.cluster.freeze()
+        self.cluster.freeze_elections()
 
     # --- claims ---------------------------------------------------------------------------
 
@@ -426,14 +426,16 @@ class Script:
             replica = process.replica(tp)
             if replica is None:
                 continue
-            seen = replica_seen(process, tp, replica)
+            seen = observe_replica(process, tp, replica)
             if seen is None:
                 self.tell(f"{_name(id)}: offline")
                 continue
             role = f"leader, isr {sorted(seen.isr)}" if seen.is_leader else "follower"
             epochs = [
                 f"{batch.base_offset}@{batch.leader_epoch}"
-                for batch in batches_of(replica.log, seen.log_start_offset, seen.log_end_offset)
+                for batch in read_log_batches(
+                    replica.log, seen.log_start_offset, seen.log_end_offset
+                )
             ]
             self.tell(
                 f"{_name(id)}: epoch {seen.leader_epoch} {role}, hw {seen.high_watermark}, "
@@ -446,7 +448,11 @@ def _fetched(response: Any) -> str:
     result = response.responses[0].partitions[0]
     if result.error_code == ErrorCode.NONE:
         data = memoryview(bytes(result.records or b""))
-        got = [r for at, header in batches(data) for r in read_records(data[at : at + header.size])]
+        got = [
+            r
+            for at, header in iter_batches(data)
+            for r in read_records(data[at : at + header.size])
+        ]
         return " ".join(f"{r.offset}:{bytes(r.value or b'').decode()}" for r in got) or "nothing"
     error = ErrorCode(result.error_code).name
     leader = result.current_leader

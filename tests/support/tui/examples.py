@@ -14,7 +14,7 @@ from kcluster.observe.snapshot import (
 from kcluster.observe.watch import Update
 from kcluster.tui.view import View
 from kcluster.wire.bus.events import ClusterEvent
-from kcluster.wire.bus.monitoring import Counters, Traffic
+from kcluster.wire.bus.monitoring import BrokerCounters, TrafficCounters
 
 NOON_MS = 1_700_049_600_000 + 4 * 60_000 + 31_207
 """12:04:31.207 UTC."""
@@ -36,7 +36,9 @@ def broker(id: int, *, state: str = "running", at_ms: int = NOON_MS, second: int
            partitions: list[PartitionStatus]) -> BrokerStatus:  # fmt: skip
     own = [r for p in partitions for r in p.replicas if r.broker == id]
     runs = state == "running"
-    traffic = Traffic(1_400_000 * second // id, 4_100_000 * second // id, 900 * second // id)
+    traffic = TrafficCounters(
+        1_400_000 * second // id, 4_100_000 * second // id, 900 * second // id
+    )
     return BrokerStatus(
         id, 41_022 + id if runs else None, state, "127.0.0.1", 19_091 + id,
         f"/data/broker-{id}", is_fenced=not runs, incarnation=1, broker_epoch=id,
@@ -46,7 +48,7 @@ def broker(id: int, *, state: str = "running", at_ms: int = NOON_MS, second: int
         leads=sum(p.leader == id for p in partitions), replicas=len(own),
         size=sum(r.size or 0 for r in own), segments=sum(len(r.segments) for r in own),
         max_lag=max((r.lag or 0 for r in own), default=None),
-        counters=Counters(traffic, connections=4, bus_clients=3) if runs else None,
+        counters=BrokerCounters(traffic, connections=4, bus_clients=3) if runs else None,
         disk_used=420 << 30, disk_free=580 << 30,
     )  # fmt: skip
 

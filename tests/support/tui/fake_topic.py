@@ -14,7 +14,13 @@ from kcluster.wire.messages.fetch import (
     FetchResponse,
     PartitionData,
 )
-from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch, patch, read_header
+from kcluster.wire.records.batches import (
+    TRANSACTIONAL,
+    Record,
+    build_batch,
+    patch_header,
+    read_header,
+)
 from kcluster.wire.records.markers import Marker, build_marker
 
 
@@ -45,7 +51,7 @@ class Log:
     def mark(self, producer: int, *, is_commit: bool, first: int, at_ms: int = 0) -> None:
         """End the only open transaction, which began at the offset `first`."""
         batch = build_marker(Marker(is_commit, 0), producer, 0, at_ms)
-        patch(batch, 0, self.end, 3)
+        patch_header(batch, 0, self.end, 3)
         self._append(batch)
         self.stable = self.end
         if not is_commit:

@@ -104,7 +104,7 @@ def watched(
                 )
                 for tp in own[reading.group.group]
             }
-        watch.take(
+        watch.apply_fetched(
             FetchedGroups(second * 1000, listed, committed, [each.group for each in readings]),
             snapshot(
                 {tp: START + rate * second for tp, rate in rates.items()},

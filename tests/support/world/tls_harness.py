@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from kcluster.world.tcp.acceptor import Bind
-from kcluster.world.tcp.handshakes import Certificates
+from kcluster.world.tcp.handshakes import BrokerTlsConfig
 from kcluster.world.tcp.kafka_server import KafkaServer
 from tests.support.world.harness import Harness
 
@@ -70,7 +70,9 @@ class TlsHarness(Harness):
 
     def serve(self, binds: Sequence[Bind] = (Bind("127.0.0.1", 0),), **limits: Any) -> KafkaServer:
         server = super().serve(binds, **limits)
-        server.encrypt(Certificates(self.certificates, self.client_auth), lambda certificate: "me")
+        server.enable_tls(
+            BrokerTlsConfig(self.certificates, self.client_auth), lambda certificate: "me"
+        )
         return server
 
     def connect(self) -> Any:

@@ -3,8 +3,8 @@ from __future__ import annotations
 import pytest
 
 from kcluster.tools.bench import produce
-from kcluster.tools.bench.compare import Outcome, Target, mb_per_s, ratio
-from kcluster.tools.bench.produce import Load, Round
+from kcluster.tools.bench.compare import BenchTarget, ClusterResult, mb_per_s, throughput_ratio
+from kcluster.tools.bench.produce import ProduceSettings, RoundResult
 from kcluster.wire.codec.frame import parse_request_header
 from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.messages.produce import (
@@ -18,7 +18,7 @@ from kcluster.wire.records.batches import check_crc, read_records
 
 @pytest.mark.parametrize("size", [2_000, 16_384, 65_536, 1_000_000])
 def test_batches_are_valid_and_have_as_many_records_as_fit(size: int) -> None:
-    batches, records = produce.build(Load(batch_bytes=size, record_bytes=1000))
+    batches, records = produce.build_batches(ProduceSettings(batch_bytes=size, record_bytes=1000))
     for batch in batches:
         assert size - 1100 < len(batch) <= size
         assert check_crc(batch, 0, len(batch))
@@ -26,13 +26,13 @@ def test_batches_are_valid_and_have_as_many_records_as_fit(size: int) -> None:
 
 
 def test_a_record_larger_than_a_batch_gets_its_own_batch() -> None:
-    _, records = produce.build(Load(batch_bytes=100, record_bytes=1000))
+    _, records = produce.build_batches(ProduceSettings(batch_bytes=100, record_bytes=1000))
     assert records == 1
 
 
 def test_our_codec_reads_the_finished_request() -> None:
-    [batch, *_], _ = produce.build(Load(batch_bytes=3000, record_bytes=100))
-    head = produce.produce_head("a-topic", 3, -1, batch)
+    [batch, *_], _ = produce.build_batches(ProduceSettings(batch_bytes=3000, record_bytes=100))
+    head = produce.encode_produce_head("a-topic", 3, -1, batch)
     frame = memoryview(bytearray(head + batch))
     assert int.from_bytes(frame[:4], "big") == len(frame) - 4
     header, position = parse_request_header(frame[4:])
@@ -58,11 +58,11 @@ def test_the_error_code_of_a_response_is_at_the_expected_position() -> None:
 
 
 def test_the_results_are_medians_and_the_ratio_compares_them() -> None:
-    def outcome(*megabytes: int) -> Outcome:
-        rounds = [Round(1.0, 1, each * 1_000_000, 1, 0, 0) for each in megabytes]
-        return Outcome(Target("x", []), rounds, 1, 1)
+    def outcome(*megabytes: int) -> ClusterResult:
+        rounds = [RoundResult(1.0, 1, each * 1_000_000, 1, 0, 0) for each in megabytes]
+        return ClusterResult(BenchTarget("x", []), rounds, 1, 1)
 
     ours = outcome(10, 40, 20)
     assert ours.median(mb_per_s) == 20
     assert ours.spread(mb_per_s) == 1.5
-    assert ratio([ours, outcome(5, 5, 9)]) == 4
+    assert throughput_ratio([ours, outcome(5, 5, 9)]) == 4

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.tools.chaos.judges.records import is_promised
+from kcluster.tools.chaos.judges.records import is_ruled_out
 from kcluster.tools.chaos.load.ledger import FAIL, UNKNOWN
-from kcluster.tools.chaos.load.seen import Seen
+from kcluster.tools.chaos.load.seen import ConsumedRecords
 from kcluster.tools.chaos.load.workload import OTHER, token_of
 from tests.support.chaos.logs import WORKLOAD, in_order, judged, sent, values, write
 
@@ -126,9 +126,9 @@ def test_a_flipped_bit_is_damage_and_its_records_are_lost(tmp_path: Path) -> Non
 def test_refused_records_must_not_be_in_the_log_but_unknown_ones_may(tmp_path: Path) -> None:
     contents = [*in_order(4), *in_order(3, 1)]
     streams = sent(5, 5)
-    streams[0].settle(3, 1, FAIL)
-    streams[0].settle(4, 1, FAIL)
-    streams[1].settle(2, 3, UNKNOWN)
+    streams[0].set_outcome(3, 1, FAIL)
+    streams[0].set_outcome(4, 1, FAIL)
+    streams[1].set_outcome(2, 3, UNKNOWN)
     verdict, _ = judged(streams, three(tmp_path, contents))
     assert verdict.anomalies.counts == {"phantom-write": 1}
     assert verdict.unknown_written == 1
@@ -137,7 +137,7 @@ def test_refused_records_must_not_be_in_the_log_but_unknown_ones_may(tmp_path: P
 def test_a_record_of_unknown_outcome_may_not_be_there_twice(tmp_path: Path) -> None:
     contents = [*in_order(4), *values((0, 3))]
     streams = sent(4)
-    streams[0].settle(3, 1, UNKNOWN)
+    streams[0].set_outcome(3, 1, UNKNOWN)
     verdict, _ = judged(streams, three(tmp_path, contents))
     assert verdict.anomalies.counts == {"duplicate": 1}
 
@@ -182,11 +182,11 @@ def test_records_that_retention_has_deleted_are_not_lost(tmp_path: Path) -> None
     assert (verdict.expired, verdict.expired_unread) == (20, 20)
 
 
-def received(sequences: list[int]) -> Seen:
+def received(sequences: list[int]) -> ConsumedRecords:
     """A reader has received these records of stream 0, from offset 0 on."""
-    seen = Seen(0)
+    seen = ConsumedRecords(0)
     for offset, sequence in enumerate(sequences):
-        seen.give("reader", offset, token_of(0, sequence))
+        seen.record_received("reader", offset, token_of(0, sequence))
     return seen
 
 
@@ -216,9 +216,9 @@ def test_a_record_that_was_read_and_then_truncated_is_lost_although_its_offset_e
 ) -> None:
     log = write(tmp_path / "load-0", in_order(COUNT)[21:], base_offset=20)
     seen = received([*range(8)])
-    seen.begin("reader")
+    seen.reset_position("reader")
     for offset in range(7, COUNT - 1):
-        seen.give("reader", offset, token_of(0, offset + 1))
+        seen.record_received("reader", offset, token_of(0, offset + 1))
     verdict, _ = judged(sent(COUNT, told_from=0), {1: log}, acks=1, log_start=20, seen=seen)
     assert verdict.lost == 1
 
@@ -233,7 +233,7 @@ def test_a_duplicate_is_found_although_its_first_copy_has_expired(tmp_path: Path
 def test_with_acks_0_a_sent_record_that_is_missing_counts_as_lost(tmp_path: Path) -> None:
     verdict, _ = judged(sent(COUNT), three(tmp_path, in_order(COUNT - 1)), acks=0)
     assert (verdict.lost, verdict.anomalies.counts) == (1, {"lost-write": 1})
-    assert not is_promised("lost-write", 0, is_idempotent=True)
+    assert not is_ruled_out("lost-write", 0, is_idempotent=True)
 
 
 @pytest.mark.parametrize(
@@ -251,22 +251,22 @@ def test_with_acks_0_a_sent_record_that_is_missing_counts_as_lost(tmp_path: Path
 def test_guarantees_depend_on_acks_and_idempotence(
     name: str, acks: int, is_idempotent: bool, promised: bool
 ) -> None:
-    assert is_promised(name, acks, is_idempotent=is_idempotent) is promised
+    assert is_ruled_out(name, acks, is_idempotent=is_idempotent) is promised
 
 
 # --- received records -----------------------------------------------------------------------
 
 
-def read(*runs: range, reader: str = "reader-0") -> Seen:
+def read(*runs: range, reader: str = "reader-0") -> ConsumedRecords:
     """A reader that received the records at these offsets, which are those of `in_order`."""
-    seen = Seen(0)
+    seen = ConsumedRecords(0)
     for run in runs:
         for offset in run:
-            seen.give(reader, offset, token_of(0, offset))
+            seen.record_received(reader, offset, token_of(0, offset))
     return seen
 
 
-def polled(tmp_path: Path, seen: Seen, *, is_drained: bool = True) -> dict[str, int]:
+def polled(tmp_path: Path, seen: ConsumedRecords, *, is_drained: bool = True) -> dict[str, int]:
     log = write(tmp_path / "load-0", in_order(COUNT))
     verdict, _ = judged(sent(COUNT), {1: log}, seen=seen, is_drained=is_drained)
     return verdict.anomalies.counts
@@ -282,9 +282,9 @@ def test_a_reader_must_not_receive_an_offset_again(tmp_path: Path) -> None:
 
 def test_after_a_new_assignment_a_reader_may_receive_old_offsets(tmp_path: Path) -> None:
     seen = read(range(20))
-    seen.begin("reader-0")
+    seen.reset_position("reader-0")
     for offset in range(10, COUNT):
-        seen.give("reader-0", offset, token_of(0, offset))
+        seen.record_received("reader-0", offset, token_of(0, offset))
     assert polled(tmp_path, seen) == {}
     assert seen.repeated == 10
 
@@ -303,7 +303,7 @@ def test_records_after_the_last_poll_are_unseen_only_if_readers_reached_the_end(
 def test_a_received_value_that_is_not_in_the_log_is_inconsistent(tmp_path: Path) -> None:
     seen = read(range(COUNT))
     seen.tokens[5] = token_of(0, 99)
-    seen.give("reader-0", COUNT, token_of(0, COUNT))
+    seen.record_received("reader-0", COUNT, token_of(0, COUNT))
     assert polled(tmp_path, seen) == {"inconsistent-offsets": 2}
 
 
@@ -332,13 +332,13 @@ def test_replicas_that_are_not_in_sync_may_have_different_ends(tmp_path: Path) -
 
 def test_two_readers_must_receive_the_same_value_at_an_offset(tmp_path: Path) -> None:
     seen = read(range(COUNT))
-    seen.give("reader-1", 3, OTHER)
+    seen.record_received("reader-1", 3, OTHER)
     assert polled(tmp_path, seen) == {"inconsistent-offsets": 1}
 
 
 def test_received_records_above_the_limit_are_ignored(tmp_path: Path) -> None:
-    seen = Seen(0, 20)
+    seen = ConsumedRecords(0, 20)
     for offset in range(COUNT):
-        seen.give("reader-0", offset, token_of(0, offset))
+        seen.record_received("reader-0", offset, token_of(0, offset))
     assert (len(seen.tokens), seen.is_cut) == (20, True)
     assert polled(tmp_path, seen) == {}

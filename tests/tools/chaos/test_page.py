@@ -42,14 +42,14 @@ class Page(HTMLParser):
 
 
 def test_a_page_names_what_was_lost_and_why() -> None:
-    texts = Page(html_page.document(lost())).texts
+    texts = Page(html_page.render_html(lost())).texts
     for wanted in ("A guarantee was broken", "orders-0, offset 7 lost", "broker 3 was elected"):
         assert wanted in texts
 
 
 @pytest.mark.extended
 def test_text_of_clients_stays_text() -> None:
-    found = Page(html_page.document(largest(HOSTILE)))
+    found = Page(html_page.render_html(largest(HOSTILE)))
     assert found.tags.isdisjoint({"script", "link", "img", "iframe", "a"})
     assert not any(name.startswith("on") or name in ("src", "href") for name in found.attributes)
     shown = HOSTILE.replace("\x00", "\ufffd").replace("\x1b", "\ufffd").replace("\u202e", "\ufffd")
@@ -57,7 +57,7 @@ def test_text_of_clients_stays_text() -> None:
 
 
 def test_a_page_loads_nothing() -> None:
-    document = html_page.document(largest("orders-0"))
+    document = html_page.render_html(largest("orders-0"))
     assert "default-src 'none'" in document
     assert "url(" not in document and "@import" not in document
     assert document.count("http") == document.count('xmlns="http://www.w3.org/2000/svg"') + 1
@@ -65,8 +65,8 @@ def test_a_page_loads_nothing() -> None:
 
 @pytest.mark.parametrize("text", ["orders-0: leader 1 → 2, epoch 6 → 7", "&" * 10_000])
 def test_the_size_of_a_page_has_a_limit(text: str) -> None:
-    assert len(html_page.document(largest(text)).encode()) < html_page.SIZE_MAX
+    assert len(html_page.render_html(largest(text)).encode()) < html_page.SIZE_MAX
 
 
 def test_a_report_of_an_earlier_release_has_a_page_without_a_time_line() -> None:
-    assert "svg" not in Page(html_page.document(small("incomplete"))).tags
+    assert "svg" not in Page(html_page.render_html(small("incomplete"))).tags

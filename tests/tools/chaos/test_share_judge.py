@@ -8,20 +8,20 @@ import xml.etree.ElementTree as ET
 import pytest
 
 from kcluster.cli.reports.verdict import exit_code
-from kcluster.tools.chaos.judges.share_groups import Log, check, is_always_released
-from kcluster.tools.chaos.judges.verdict import Verdict
-from kcluster.tools.chaos.load.deliveries import Deliveries
-from kcluster.tools.chaos.load.ledger import Meter
+from kcluster.tools.chaos.judges.share_groups import FinalLog, check_deliveries, is_always_released
+from kcluster.tools.chaos.judges.verdict import CheckResult
+from kcluster.tools.chaos.load.deliveries import DeliveryTracker
+from kcluster.tools.chaos.load.ledger import LoadMetrics
 from kcluster.tools.chaos.load.workload import EMPTY, OTHER
 from kcluster.tools.chaos.reports import html_page, junit, wording
-from kcluster.tools.chaos.reports.report import Report, ShareCounts, make_report
+from kcluster.tools.chaos.reports.report import LoadReport, ShareCounts, make_report
 from tests.support.chaos.reports import small
 
 ORDINARY, POISON = 104, 107
 TOKENS = list(range(10))
 
 
-class History(Deliveries):
+class History(DeliveryTracker):
     def __init__(self, *, without: int = -1) -> None:
         """All records are accepted at their first delivery, except the one at offset `without`."""
         super().__init__([100, 0], 1_000)
@@ -30,23 +30,28 @@ class History(Deliveries):
             self.accept(offset)
 
     def deliver(self, offset: int, count: int, fetch: int | None = None) -> None:
-        self.delivered(0, range(offset, offset + 1), count, fetch or self.fetching([0]))
-        self.responded([0])
+        self.on_delivery(0, range(offset, offset + 1), count, fetch or self.on_fetch_start([0]))
+        self.on_fetch_response([0])
 
     def accept(self, offset: int) -> None:
-        self.accepting(0, offset)
-        self.confirmed(0, offset, offset)
+        self.on_accept_start(0, offset)
+        self.on_accept_confirmed(0, offset, offset)
 
-    def report(self, log: Log = Log(TOKENS, 0, 110), *, is_unclean: bool = False) -> Report:  # noqa: B008 - immutable
-        verdict = Verdict()
-        share = check(verdict, "jobs", self, [log, Log([], 0, 0)], 3)
+    def report(
+        self,
+        log: FinalLog = FinalLog(TOKENS, 0, 110),  # noqa: B008 - immutable
+        *,
+        is_unclean: bool = False,
+    ) -> LoadReport:
+        verdict = CheckResult()
+        share = check_deliveries(verdict, "jobs", self, [log, FinalLog([], 0, 0)], 3)
         return make_report(
-            small().load, Meter(2), verdict, [], [], 0, is_settled=True, share=share,
+            small().load, LoadMetrics(2), verdict, [], [], 0, is_settled=True, share=share,
             has_lost_share_state=is_unclean,
         )  # fmt: skip
 
 
-def found(report: Report) -> dict[str, list[str]]:
+def found(report: LoadReport) -> dict[str, list[str]]:
     return {name: [text.split()[0] for text in each.examples]
             for name, each in report.anomalies.items()}  # fmt: skip
 
@@ -68,8 +73,8 @@ def test_a_delivery_after_a_confirmed_acceptance_is_found() -> None:
 
 def test_a_delivery_in_the_response_that_confirms_the_acceptance_is_found() -> None:
     history = History(without=ORDINARY)
-    history.delivered(
-        0, range(104, 105), 2, history.fetching([0]), [range(100, 102), range(103, 106)]
+    history.on_delivery(
+        0, range(104, 105), 2, history.on_fetch_start([0]), [range(100, 102), range(103, 106)]
     )
     history.accept(ORDINARY)
     assert found(history.report()) == {"delivered-after-accept": ["jobs-0@104"]}
@@ -77,7 +82,7 @@ def test_a_delivery_in_the_response_that_confirms_the_acceptance_is_found() -> N
 
 def test_a_late_response_to_a_fetch_from_before_the_confirmation_is_no_anomaly() -> None:
     history = History(without=ORDINARY)
-    early = history.fetching([0])
+    early = history.on_fetch_start([0])
     history.deliver(ORDINARY, 2)
     history.accept(ORDINARY)
     history.deliver(ORDINARY, 1, early)
@@ -87,7 +92,7 @@ def test_a_late_response_to_a_fetch_from_before_the_confirmation_is_no_anomaly()
 def test_a_record_may_come_again_after_an_acceptance_with_an_unknown_result() -> None:
     history = History(without=ORDINARY)
     history.deliver(ORDINARY, 1)
-    history.accepting(0, ORDINARY)
+    history.on_accept_start(0, ORDINARY)
     report = history.report()
     assert (exit_code(report), report.share) == (0, ShareCounts(3, 9, probably_accepted=1))
     assert "for 1 that cannot be proven" in wording.conclusion(report)
@@ -99,8 +104,8 @@ def test_a_record_may_come_again_after_an_acceptance_with_an_unknown_result() ->
 def test_a_refused_acceptance_does_not_excuse_a_skipped_record() -> None:
     history = History(without=ORDINARY)
     history.deliver(ORDINARY, 1)
-    history.accepting(0, ORDINARY)
-    history.refused(0, ORDINARY, ORDINARY)
+    history.on_accept_start(0, ORDINARY)
+    history.on_accept_refused(0, ORDINARY, ORDINARY)
     assert found(history.report()) == {"archived-early": ["jobs-0@104"]}
 
 
@@ -130,7 +135,7 @@ def test_each_lost_response_of_its_partition_excuses_one_missing_delivery(
     if seen:
         history.deliver(offset, seen)
     for partitions in [[0, 1]] * lost + [[1]] * 5:
-        history.fetching(partitions)
+        history.on_fetch_start(partitions)
     report = history.report()
     assert exit_code(report) == code
     assert report.share == ShareCounts(3, 9, **({outcome: 1} if outcome else {}))
@@ -138,33 +143,33 @@ def test_each_lost_response_of_its_partition_excuses_one_missing_delivery(
 
 
 def test_a_record_that_the_group_has_not_passed_makes_the_verdict_incomplete() -> None:
-    report = History(without=ORDINARY).report(Log(TOKENS, 0, ORDINARY))
+    report = History(without=ORDINARY).report(FinalLog(TOKENS, 0, ORDINARY))
     assert (exit_code(report), report.share) == (10, ShareCounts(3, 9, unfinished=1))
     assert "not every record" in wording.conclusion(report)
-    assert "<dt>unfinished</dt><dd>1" in html_page.document(report)
+    assert "<dt>unfinished</dt><dd>1" in html_page.render_html(report)
 
 
 @pytest.mark.parametrize(
     "log",
     [
-        Log([EMPTY, *TOKENS[1:]], 0, 110),
-        Log([OTHER, *TOKENS[1:]], 0, 110),
-        Log(TOKENS, 101, 110),
+        FinalLog([EMPTY, *TOKENS[1:]], 0, 110),
+        FinalLog([OTHER, *TOKENS[1:]], 0, 110),
+        FinalLog(TOKENS, 101, 110),
     ],
 )
-def test_markers_records_of_others_and_deleted_records_need_no_delivery(log: Log) -> None:
+def test_markers_records_of_others_and_deleted_records_need_no_delivery(log: FinalLog) -> None:
     report = History(without=100).report(log)
     assert (exit_code(report), report.share) == (0, ShareCounts(3, 9))
 
 
 def test_an_anomaly_fails_its_own_case_unless_the_state_topic_had_an_unclean_election() -> None:
     history = History(without=ORDINARY)
-    [suite] = ET.fromstring(junit.document(history.report()))
+    [suite] = ET.fromstring(junit.render_junit(history.report()))
     assert [case.get("name") for case in suite if len(case)] == [junit.SHARE]
     assert exit_code(history.report(is_unclean=True)) == 0
 
 
 def test_offsets_beyond_the_bound_take_no_memory() -> None:
     history = History()
-    history.delivered(0, range(1 << 40), 1, 0)
+    history.on_delivery(0, range(1 << 40), 1, 0)
     assert len(history.partitions[0].confirmed) == 1_000

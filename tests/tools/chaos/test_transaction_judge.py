@@ -7,16 +7,16 @@ from pathlib import Path
 import pytest
 
 from kcluster.tools.chaos.judges import transactions as transaction_judge
-from kcluster.tools.chaos.judges.records import LOST, Verdict
-from kcluster.tools.chaos.judges.transactions import ABORTED, History, Reading
+from kcluster.tools.chaos.judges.records import LOST, CheckResult
+from kcluster.tools.chaos.judges.transactions import ABORTED, ConsumerView, TransactionHistory
 from kcluster.tools.chaos.load.ledger import OK, UNKNOWN
-from kcluster.tools.chaos.load.seen import Seen
-from kcluster.tools.chaos.load.workload import Workload, token_of
-from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch, patch
+from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.load.workload import RecordGenerator, token_of
+from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch, patch_header
 from kcluster.wire.records.markers import Marker, build_marker
 from tests.support.chaos.logs import judged, sent, values
 
-WORKLOAD = Workload("c0ffee00", "load", 2, 1, 60)
+WORKLOAD = RecordGenerator("c0ffee00", "load", 2, 1, 60)
 """One writer, two partitions: streams 0 and 1."""
 
 COMMITTED_0, ABORTED_1, COMMITTED_2 = range(3)
@@ -27,11 +27,11 @@ class Case:
     """A load without a fault, which a test changes."""
 
     def __init__(self) -> None:
-        self.history = History(WORKLOAD.partitions)
+        self.history = TransactionHistory(WORKLOAD.partitions)
         for outcome in (OK, ABORTED, OK):
             self.history.outcomes[self.history.begin()] = outcome
             for partition in (0, 0, 1, 1):
-                self.history.send(partition)
+                self.history.add_record(partition)
         self.records = [[0, 1, 4, 5], [0, 1, 4, 5]]
         """By partition: the sequence numbers of the records that consumers receive. Offset 2 and 3
         have aborted records."""
@@ -39,14 +39,14 @@ class Case:
         self.log_starts = [0, 0]
         self.is_drained = True
 
-    def check(self) -> Verdict:
-        verdict = Verdict()
-        seen = [Seen(0), Seen(0)]
+    def check(self) -> CheckResult:
+        verdict = CheckResult()
+        seen = [ConsumedRecords(0), ConsumedRecords(0)]
         for stream, (each, records) in enumerate(zip(seen, self.records, strict=True)):
             for sequence in records:
-                each.give("reader-0", sequence, token_of(stream, sequence))
-        reading = Reading("reader-0", seen, self.is_drained)
-        transaction_judge.check(
+                each.record_received("reader-0", sequence, token_of(stream, sequence))
+        reading = ConsumerView("reader-0", seen, self.is_drained)
+        transaction_judge.check_transactions(
             verdict, WORKLOAD, [self.history], [reading], self.log_starts, self.flags
         )
         return verdict
@@ -134,7 +134,7 @@ def write_transactions(directory: Path, *transactions: tuple[list[tuple[int, int
         )  # fmt: skip
         offset, sequence = offset + len(sends), sequence + len(sends)
         marker = build_marker(Marker(commits, 0), 7, 0, 1)
-        patch(marker, 0, offset, 0)
+        patch_header(marker, 0, offset, 0)
         log += marker
         offset += 1
     (directory / f"{0:020}.log").write_bytes(log)
@@ -158,7 +158,7 @@ def test_records_of_transactions_must_be_in_the_log_once(
 ) -> None:
     """Markers are no records, and those of an aborted transaction may be there or not."""
     streams = sent(6)
-    streams[0].settle(2, 2, UNKNOWN)
+    streams[0].set_outcome(2, 2, UNKNOWN)
     log = write_transactions(
         tmp_path / "load-0", ([(0, 0), (0, 1)], True), ([(0, 2)], False), (second, True)
     )

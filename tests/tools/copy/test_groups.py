@@ -7,7 +7,7 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.tools.copy import groups
-from kcluster.tools.copy.groups import GroupResult
+from kcluster.tools.copy.groups import GroupCopyResult
 from tests.support.client.fake_kafka_release import KAFKA_2_8, FakeKafkaRelease
 
 FIRST, SECOND = TopicPartition("orders", 0), TopicPartition("orders", 1)
@@ -20,23 +20,23 @@ def source_with(type: str = "classic", **highest: int) -> FakeKafkaRelease:
     return source
 
 
-def copied(source: FakeKafkaRelease, target: FakeKafkaRelease) -> list[GroupResult]:
+def copied(source: FakeKafkaRelease, target: FakeKafkaRelease) -> list[GroupCopyResult]:
     with source.admin() as here, target.admin() as there:
-        return groups.write(there, dict, groups.read(here, {"orders"}))
+        return groups.write_group_offsets(there, dict, groups.read_group_offsets(here, {"orders"}))
 
 
 @pytest.mark.parametrize("type", ["classic", "streams", "future"])
 @pytest.mark.parametrize("highest", [{}, KAFKA_2_8])
 def test_offsets_arrive_with_their_metadata(type: str, highest: dict[str, int]) -> None:
     target = FakeKafkaRelease(**highest)
-    assert copied(source_with(type, **highest), target) == [GroupResult("app", 2)]
+    assert copied(source_with(type, **highest), target) == [GroupCopyResult("app", 2)]
     assert target.offsets == {"app": OFFSETS}
 
 
 def test_groups_are_copied_from_a_source_that_hides_their_topic() -> None:
     source = source_with()
     source.delete("__consumer_offsets")
-    assert copied(source, FakeKafkaRelease()) == [GroupResult("app", 2)]
+    assert copied(source, FakeKafkaRelease()) == [GroupCopyResult("app", 2)]
 
 
 def test_a_second_run_adds_missing_metadata_and_a_third_commits_nothing() -> None:
@@ -69,7 +69,7 @@ def test_an_error_of_a_partition_is_a_difference(side: str) -> None:
 def test_an_error_in_another_topic_is_no_difference() -> None:
     source, other = source_with(), TopicPartition("clicks", 0)
     source.offsets["app"][other], source.errors[other] = (1, ""), ErrorCode.UNKNOWN_SERVER_ERROR
-    assert copied(source, FakeKafkaRelease()) == [GroupResult("app", 2)]
+    assert copied(source, FakeKafkaRelease()) == [GroupCopyResult("app", 2)]
 
 
 @pytest.mark.parametrize(
@@ -86,7 +86,7 @@ def test_a_group_whose_offsets_cannot_be_read_is_named_and_the_others_are_copied
     source = source_with()
     source.types["odd"], source.errors["odd"] = type, code
     app, odd = copied(source, FakeKafkaRelease())
-    assert app == GroupResult("app", 2)
+    assert app == GroupCopyResult("app", 2)
     assert odd.note.startswith("not copied") and why in odd.note
 
 

@@ -8,9 +8,9 @@ import pytest
 
 from kcluster.errors import UsageError
 from kcluster.registry import values
-from kcluster.registry.client import Entry
+from kcluster.registry.client import SchemaEntry
 from kcluster.registry.formats.schema import SchemaType
-from kcluster.tools.copy.masks.masking import Doubt, Masks
+from kcluster.tools.copy.masks.masking import MaskWarning, TopicMasker
 from kcluster.wire.records.batches import Record
 from tests.support.copy.masking import ANN, Read, in_json, masked
 from tests.support.registry.direct import Direct
@@ -24,10 +24,10 @@ ORDER = {
 }
 
 
-def doubts(masks: Masks, *sample: object, topic: str = "t") -> list[Doubt]:
+def doubts(masks: TopicMasker, *sample: object, topic: str = "t") -> list[MaskWarning]:
     for value in sample:
         masks.try_record(topic, Record(json.dumps(value).encode(), headers=[("user", b"ann")]))
-    return masks.doubts([topic])
+    return masks.check_rules([topic])
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_an_optional_field_that_no_record_has_is_only_a_doubt(read: Read, rule: 
     [doubt] = doubts(masks, ORDER)
     assert not doubt.is_mistake and "names no field" in doubt.text
     assert in_json(masks, ORDER) == ORDER
-    assert [text for _, text in masks.notes(["t"])] == [
+    assert [text for _, text in masks.result_notes(["t"])] == [
         "copied unmasked",
         f'{rule} = "text" has matched nothing',
     ]
@@ -70,8 +70,8 @@ def test_rules_that_fit_leave_no_doubt_and_no_note(read: Read) -> None:
     masks = read('["*"]\nvalue.customer.email = "email"\n[t]\nheader.user = "name"')
     masks.try_record("other", Record(b'{"count": 1}'))
     event = {"op": "c", "after": ORDER}
-    assert doubts(masks, event, {"id": 2}) == masks.doubts(["other"]) == []
-    assert list(masks.notes(["t", "other"])) == [("other", "copied unmasked")]
+    assert doubts(masks, event, {"id": 2}) == masks.check_rules(["other"]) == []
+    assert list(masks.result_notes(["t", "other"])) == [("other", "copied unmasked")]
 
 
 def test_a_similar_field_in_the_records_that_lack_the_field_is_a_doubt(read: Read) -> None:
@@ -85,8 +85,8 @@ def test_fields_with_the_name_or_the_value_of_a_masked_one_are_named(read: Read)
     masks = read('[t]\nvalue.by.email = "email"\nvalue.shop.email = "keep"')
     value = {"by": {"email": ANN}, "to": {"email": "b"}, "login": ANN, "shop": {"email": ANN}}
     masks.try_record("t", Record(json.dumps(value).encode(), ANN.encode()))
-    assert masks.twins("t").endswith("no rule: key, value.login, value.to.email")
-    assert masks.doubts(["t"]) == []
+    assert masks.lookalike_warning("t").endswith("no rule: key, value.login, value.to.email")
+    assert masks.check_rules(["t"]) == []
 
 
 def test_digits_for_an_email_address_are_a_doubt(read: Read) -> None:
@@ -113,7 +113,7 @@ def test_the_plan_tells_of_a_record_that_stops_the_copy(read: Read) -> None:
 def test_the_result_names_a_field_that_a_rule_has_masked_in_another_place(read: Read) -> None:
     masks = read('[t]\nvalue.name = "name"')
     in_json(masks, {"product": {"name": "Tea"}})
-    assert list(masks.notes(["t"])) == [
+    assert list(masks.result_notes(["t"])) == [
         ("t", 'value.name = "name" has also masked value.product.name')
     ]
 
@@ -123,19 +123,19 @@ def test_a_table_that_names_nothing_is_a_mistake_if_a_similar_topic_has_no_table
     read: Read, table: str
 ) -> None:
     rules, topics = f'["*"]\nkey = "text"\n["{table}"]\nvalue.id = "digits"\n', ["logs", "orders"]
-    [doubt] = read(rules).table_doubts(topics, topics)
+    [doubt] = read(rules).check_unused_tables(topics, topics)
     assert doubt.is_mistake and "the similar topic orders" in doubt.text
-    [doubt] = read(f'{rules}[orders]\nvalue = "keep"').table_doubts(topics, topics)
+    [doubt] = read(f'{rules}[orders]\nvalue = "keep"').check_unused_tables(topics, topics)
     assert not doubt.is_mistake
 
 
 def test_a_table_of_another_run_and_a_topic_without_rules_are_only_doubts(read: Read) -> None:
     masks = read('[order]\nkey = "text"\n[logs]\nvalue = "keep"')
-    [table] = masks.table_doubts(["logs", "order", "orders"], ["logs", "orders"])
-    [topic] = masks.doubts(["logs", "orders"])
+    [table] = masks.check_unused_tables(["logs", "order", "orders"], ["logs", "orders"])
+    [topic] = masks.check_rules(["logs", "orders"])
     assert (table.text, table.is_mistake) == ("[order] matches no topic of this copy", False)
     assert (topic.topic, topic.is_mistake) == ("orders", False)
-    assert masks.lines()[1:] == [
+    assert masks.plan_lines()[1:] == [
         '  logs: value = "keep", so it is unmasked',
         "  orders: no rule, so it is unmasked",
     ]
@@ -144,21 +144,21 @@ def test_a_table_of_another_run_and_a_topic_without_rules_are_only_doubts(read: 
 # --- schemas
 
 
-def avro(**fields: object) -> Entry:
-    return Entry(json.dumps(record("Order", **fields)))
+def avro(**fields: object) -> SchemaEntry:
+    return SchemaEntry(json.dumps(record("Order", **fields)))
 
 
-def proto(text: str) -> Entry:
-    return Entry(f'syntax = "proto3"; {text}', SchemaType.PROTOBUF)
+def proto(text: str) -> SchemaEntry:
+    return SchemaEntry(f'syntax = "proto3"; {text}', SchemaType.PROTOBUF)
 
 
-def json_schema(*names: str) -> Entry:
+def json_schema(*names: str) -> SchemaEntry:
     person = {"properties": {name: {"type": "string"} for name in names}}
     root = {"properties": {"by": {"$ref": "#/definitions/p"}}, "definitions": {"p": person}}
-    return Entry(json.dumps(root), SchemaType.JSON)
+    return SchemaEntry(json.dumps(root), SchemaType.JSON)
 
 
-def registry_with(*versions: Entry, subject: str = "t-value") -> Direct:
+def registry_with(*versions: SchemaEntry, subject: str = "t-value") -> Direct:
     registry = Direct()
     registry.request("PUT", "/config", {"compatibility": "NONE"})
     for each in versions:
@@ -171,7 +171,7 @@ ALIASED["fields"][0] |= {"name": "email", "aliases": ["to"]}
 
 RENAMED = {
     "an alias": (
-        avro(to="bytes", x="string"), Entry(json.dumps(ALIASED)), "value.email", "value.to"
+        avro(to="bytes", x="string"), SchemaEntry(json.dumps(ALIASED)), "value.email", "value.to"
     ),
     "no alias": (avro(to="string"), avro(email=["null", "string"]), "value.email", "value.to"),
     "the later version": (avro(email="string"), avro(to="string"), "value.email", "value.to"),
@@ -199,7 +199,7 @@ RENAMED = {
 @pytest.mark.extended
 @pytest.mark.parametrize(("one", "other", "rule", "old"), RENAMED.values(), ids=RENAMED)
 def test_a_renamed_field_is_a_mistake_until_both_names_have_a_rule(
-    read: Read, one: Entry, other: Entry, rule: str, old: str
+    read: Read, one: SchemaEntry, other: SchemaEntry, rule: str, old: str
 ) -> None:
     registry, rules = registry_with(one, other), f'[t]\n"{rule}" = "email"\n'
     [doubt] = [each for each in doubts(read(rules, registry)) if each.is_mistake]
@@ -216,7 +216,9 @@ def test_a_renamed_field_is_a_mistake_until_both_names_have_a_rule(
         (proto("message A { string note = 1; }"), proto("message A { string email = 2; }")),
     ],
 )
-def test_a_field_that_was_only_added_is_no_doubt(read: Read, versions: tuple[Entry, ...]) -> None:
+def test_a_field_that_was_only_added_is_no_doubt(
+    read: Read, versions: tuple[SchemaEntry, ...]
+) -> None:
     assert doubts(read('[t]\nvalue.email = "email"', registry_with(*versions))) == []
 
 
@@ -237,9 +239,12 @@ def test_a_field_that_is_renamed_during_the_copy_stops_it(read: Read, subject: s
     registry = registry_with(avro(email="string"), subject=subject)
     masks = read('[t]\nvalue.email = "email"', registry)
 
-    def copy(entry: Entry, value: object) -> Record:
+    def copy(entry: SchemaEntry, value: object) -> Record:
         found = registry.register(subject, entry)
-        return masked(masks, Record(values.encode(registry.parsed(found)[0], found.id or 0, value)))
+        return masked(
+            masks,
+            Record(values.encode(registry.parse_with_references(found)[0], found.id or 0, value)),
+        )
 
     assert not any(each.is_mistake for each in doubts(masks))
     assert ANN.encode() not in (copy(avro(email="string"), {"email": ANN}).value or b"")

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from kcluster.errors import UsageError
 from kcluster.registry import values
-from kcluster.registry.client import Entry
+from kcluster.registry.client import SchemaEntry
 from kcluster.registry.formats.schema import SchemaType
 from kcluster.wire.records.batches import Record
 from tests.support.copy.masking import Read, masked
@@ -116,8 +116,8 @@ def encoded(registry: Direct, kind: SchemaType | None, value: Any) -> bytes:
         text = json.dumps(avro_type(value, itertools.count()))
     elif kind is SchemaType.PROTOBUF:
         text = f'syntax = "proto3"; message A {{ {proto_body(value)} }}'
-    entry = registry.register(f"type{len(registry.subjects())}", Entry(text, kind))
-    return values.encode(registry.parsed(entry)[0], entry.id or 0, value)
+    entry = registry.register(f"type{len(registry.subjects())}", SchemaEntry(text, kind))
+    return values.encode(registry.parse_with_references(entry)[0], entry.id or 0, value)
 
 
 @pytest.mark.extended

@@ -15,20 +15,22 @@ import pytest
 
 from kcluster.errors import UsageError
 from kcluster.registry import values
-from kcluster.registry.client import Entry
+from kcluster.registry.client import SchemaEntry
 from kcluster.registry.formats.schema import SchemaType
-from kcluster.tools.copy.masks.pseudonyms import SECRET_VARIABLE, Pseudonyms, read_secret
+from kcluster.tools.copy.masks.pseudonyms import SECRET_VARIABLE, Pseudonymizer, read_secret
 from kcluster.wire.records.batches import Record
 from tests.support.copy.masking import ANN, SECRET, Read, in_json, masked
 from tests.support.registry.direct import Direct
 from tests.support.registry.served import record
 
-of = Pseudonyms(SECRET.encode()).of
+of = Pseudonymizer(SECRET.encode()).pseudonym_of
 
 
 def in_schema(read: Read, kind: SchemaType, text: str, rules: str, value: object) -> Any:
     registry = Direct()
-    schema, _ = registry.parsed(registry.register("t-value", Entry(text, kind)))
+    schema, _ = registry.parse_with_references(
+        registry.register("t-value", SchemaEntry(text, kind))
+    )
     result = masked(read(f"[t]\n{rules}", registry), Record(values.encode(schema, 1, value)))
     assert result.value is not None
     return schema.decode(result.value[5:])
@@ -142,7 +144,7 @@ def test_protobuf_is_masked_under_both_spellings_of_a_name(read: Read) -> None:
 
 def test_what_the_decoder_skips_does_not_reach_the_target(read: Read) -> None:
     registry = Direct()
-    registry.register("t-value", Entry(PROTO, SchemaType.PROTOBUF))
+    registry.register("t-value", SchemaEntry(PROTO, SchemaType.PROTOBUF))
     masks = read('[t]\nvalue.a = "null"', registry)
     assert masked(masks, Record(b"\0\0\0\0\1\0" + b"\x4a\x03ann")).value == b"\0\0\0\0\1\0"
     assert masked(masks, Record(b'{"b": "ann", "b": 1}')).value == b'{"b":1}'
@@ -177,7 +179,7 @@ def test_a_record_that_cannot_be_masked_is_an_error_that_does_not_quote_it(
 ) -> None:
     registry = Direct()
     registry.add("map", {"type": "map", "values": "string"})
-    registry.register("json", Entry(JSON_SCHEMA, SchemaType.JSON))
+    registry.register("json", SchemaEntry(JSON_SCHEMA, SchemaType.JSON))
     masks = read('[t]\nvalue.a = "date"\nvalue.c.d = "text"', registry if has_registry else None)
     with pytest.raises(UsageError, match="the value at offset 9 of t cannot be masked") as caught:
         masked(masks, Record(value, offset=9))
@@ -297,7 +299,7 @@ def test_a_rule_for_the_new_state_in_a_change_event_also_masks_the_other_states(
 
 def test_the_label_of_a_released_copy_stays_so_that_it_can_go_on(read: Read) -> None:
     masks = read('[t]\nvalue.first_name = "name"\nheader."a.b" = "null"\nkey = "digits"')
-    assert masks.label("t") == "mask 5c4ddd81fa35"
+    assert masks.rules_fingerprint("t") == "mask 5c4ddd81fa35"
 
 
 def test_the_rule_of_a_topic_overrides_that_of_a_pattern(read: Read) -> None:
@@ -327,7 +329,7 @@ def test_a_wrong_file_is_refused(read: Read, text: str, error: str) -> None:
 def test_the_secret_is_made_once_is_private_and_changes_the_label(
     read: Read, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    labels = [read(f'[t]\nkey = "{kind}"').label("t") for kind in ("text", "name")]
+    labels = [read(f'[t]\nkey = "{kind}"').rules_fingerprint("t") for kind in ("text", "name")]
     monkeypatch.setenv(SECRET_VARIABLE, "")
     with pytest.raises(UsageError, match="too short"):
         read_secret()
@@ -336,7 +338,7 @@ def test_the_secret_is_made_once_is_private_and_changes_the_label(
     assert read_secret() == read_secret()
     [file] = (tmp_path / "new").iterdir()
     assert file.stat().st_mode & 0o777 == 0o600
-    assert len({*labels, read('[t]\nkey = "text"').label("t")}) == 3
+    assert len({*labels, read('[t]\nkey = "text"').rules_fingerprint("t")}) == 3
 
 
 def test_a_rule_that_leads_into_an_undecoded_any_refuses_the_record(read: Read) -> None:

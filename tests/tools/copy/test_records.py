@@ -13,12 +13,18 @@ import pytest
 from kcluster.client_core import partition_apis as apis
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.tools.copy import comparison, packing
-from kcluster.tools.copy.checkpoints import PAIRS_MAX, Origin, Pairs
+from kcluster.tools.copy.checkpoints import PAIRS_MAX, CopyFingerprint, OffsetCheckpoints
 from kcluster.tools.copy.partition import TRANSACTION_WAIT_MS
 from kcluster.tools.copy.records import TURNS
-from kcluster.tools.copy.task import Selection, TopicTask
+from kcluster.tools.copy.task import RecordSelection, TopicCopyTask
 from kcluster.wire.messages.produce import PartitionProduceResponse
-from kcluster.wire.records.batches import HEADER_BYTES, Record, build_batch, read_header, stamp
+from kcluster.wire.records.batches import (
+    HEADER_BYTES,
+    Record,
+    build_batch,
+    read_header,
+    set_max_timestamp,
+)
 from kcluster.wire.records.compression import Compression
 from tests.support.copy.logs import Log, Process
 
@@ -97,7 +103,7 @@ def test_a_header_name_that_is_not_utf_8_keeps_its_bytes_and_is_compared() -> No
 
 def test_records_keep_the_time_at_which_the_source_has_appended_them() -> None:
     source, target, batch = Log(), Log(), build_batch(some(3))
-    stamp(batch, 0, 77, is_log_append_time=True)
+    set_max_timestamp(batch, 0, 77, is_log_append_time=True)
     source.append(batch)
     Process([source], [target]).run()
     assert [each.timestamp for each in target.records()] == [77] * 3
@@ -225,7 +231,9 @@ def test_a_target_with_other_records_is_refused() -> None:
     assert "knows of no copy" in Process([source], [plain(1)]).run()[0]
     Process([source], [target]).run()
     assert "another source" in Process([plain(3)], [target]).run()[0]
-    assert "another selection" in Process([source], [target], TopicTask("t", label="x")).run()[0]
+    assert (
+        "another selection" in Process([source], [target], TopicCopyTask("t", label="x")).run()[0]
+    )
     target.write(some(1))
     source.write(some(1))
     assert Process([source], [target]).run() == [
@@ -253,11 +261,16 @@ def test_a_topic_that_was_created_again_is_not_said_to_have_lost_records() -> No
 
 
 def test_the_saved_pairs_stay_small() -> None:
-    pairs = Pairs(Origin("a" * 16, "b" * 16, "c" * 16), [1 << 62], [1 << 62], 1 << 41, 1 << 62)
+    pairs = OffsetCheckpoints(
+        CopyFingerprint("a" * 16, "b" * 16, "c" * 16), [1 << 62], [1 << 62], 1 << 41, 1 << 62
+    )
     for _ in range(500):
         pairs.advance(pairs.source + 3, pairs.target + 2)
-    assert len(pairs.sources) == PAIRS_MAX and len(pairs.text()) < 1500
-    assert Pairs.parse(pairs.text()) == pairs and Pairs.parse("of a consumer") is None
+    assert len(pairs.sources) == PAIRS_MAX and len(pairs.to_json()) < 1500
+    assert (
+        OffsetCheckpoints.parse(pairs.to_json()) == pairs
+        and OffsetCheckpoints.parse("of a consumer") is None
+    )
 
 
 # --- selections
@@ -273,7 +286,7 @@ def test_last_takes_the_newest_records_of_the_whole_topic(
         log = chance.choice((sources[0], sources[0], sources[0], sources[2]))
         log.transaction(some(chance.randrange(1, 9)), commits=chance.random() < 0.7)
     sources[0].remove(lambda _: chance.random() < 0.3)
-    Process(sources, targets, TopicTask("t", Selection(last=last, keys=keys))).run()
+    Process(sources, targets, TopicCopyTask("t", RecordSelection(last=last, keys=keys))).run()
     wanted = [one for log in sources for one in log.records() if not keys or one.key in keys]
     copied = [one for log in targets for one in log.records()]
     assert sorted(content(copied)) == sorted(content(wanted))[-last:]
@@ -282,11 +295,13 @@ def test_last_takes_the_newest_records_of_the_whole_topic(
 def test_a_selection_stays_as_it_was_in_the_first_run() -> None:
     source, by_count, by_time = plain(3), Log(), Log()
     since_ms = source.records()[25].timestamp
-    Process([source], [by_count], TopicTask("t", Selection(last=5))).until_it_writes()
-    Process([source], [by_time], TopicTask("t", Selection(since_ms=since_ms))).until_it_writes()
+    Process([source], [by_count], TopicCopyTask("t", RecordSelection(last=5))).until_it_writes()
+    Process(
+        [source], [by_time], TopicCopyTask("t", RecordSelection(since_ms=since_ms))
+    ).until_it_writes()
     source.write(some(10))
-    Process([source], [by_count], TopicTask("t", Selection(last=5))).run()
-    Process([source], [by_time], TopicTask("t", Selection(since_ms=since_ms + 9))).run()
+    Process([source], [by_count], TopicCopyTask("t", RecordSelection(last=5))).run()
+    Process([source], [by_time], TopicCopyTask("t", RecordSelection(since_ms=since_ms + 9))).run()
     assert content(by_count.records()) == content(source.records()[25:])
     assert content(by_time.records()) == content(source.records()[25:])
 
@@ -294,14 +309,14 @@ def test_a_selection_stays_as_it_was_in_the_first_run() -> None:
 def test_since_leaves_out_older_records_between_newer_ones() -> None:
     source, target = Log(), Log()
     source.write(Record(b"", timestamp=each) for each in (1, 5, 2, 6))
-    Process([source], [target], TopicTask("t", Selection(since_ms=5))).run()
+    Process([source], [target], TopicCopyTask("t", RecordSelection(since_ms=5))).run()
     assert [each.timestamp for each in target.records()] == [5, 6]
 
 
 def test_a_sample_has_all_records_of_a_share_of_the_keys() -> None:
     source, target = Log(), Log()
     source.write(Record(b"", b"%d" % (each % 500), (), 1) for each in range(1000))
-    Process([source], [target], TopicTask("t", Selection(sample=0.2))).run()
+    Process([source], [target], TopicCopyTask("t", RecordSelection(sample=0.2))).run()
     keys = {each.key for each in target.records()}
     assert 70 < len(keys) < 130 and target.end == 2 * len(keys)
 
@@ -313,7 +328,7 @@ def test_a_record_that_cannot_be_masked_is_named_and_not_copied() -> None:
         return Record(b"masked", record.key, (), record.timestamp)
 
     source, target = plain(2), Log()
-    [why] = Process([source], [target], TopicTask("t", change=change)).run()
+    [why] = Process([source], [target], TopicCopyTask("t", change=change)).run()
     assert why == "offset 13 cannot be masked: it is no JSON"
     assert content(target.records()) == content(list(map(change, source.records()[:13])))
 
@@ -385,7 +400,7 @@ def test_the_comparison_finds_deleted_and_added_records_but_allows_compaction() 
 
 def test_only_reads_are_sent_to_the_source() -> None:
     source, kinds = plain(3), set()
-    process = Process([source], [Log()], TopicTask("t", Selection(last=5)))
+    process = Process([source], [Log()], TopicCopyTask("t", RecordSelection(last=5)))
     while not process.whole.is_done:
         kinds |= {kind for log, kind, _, _ in process.asked if log is source}
         process.step()

@@ -10,8 +10,8 @@ from collections.abc import Callable
 import pytest
 
 from kcluster.errors import UsageError
-from kcluster.registry.client import Entry, Reference
-from kcluster.registry.records import Version, entry_of
+from kcluster.registry.client import SchemaEntry, SchemaReference
+from kcluster.registry.records import SchemaVersion, encode_record
 from kcluster.tools.copy.schemas import SchemaCopy
 from tests.support.registry.direct import Direct
 from tests.support.registry.served import record
@@ -24,7 +24,7 @@ def source() -> Direct:
     registry.request("PUT", "/config/orders-value", {"compatibility": "NONE"})
     registry.add("orders-value", record("Order", item="string"))
     registry.add("z/address", record("Address", city="string"))
-    address = Reference("shop.Address", "z/address", 1)
+    address = SchemaReference("shop.Address", "z/address", 1)
     registry.add("orders-value", record("Order", to="shop.Address"), address)
     registry.add("orders-key", "string")
     registry.add("orders-shop.Refund", record("Refund", to="shop.Address"), address)
@@ -65,7 +65,7 @@ def test_a_topic_brings_its_subjects_or_else_those_of_record_types(
     target = Direct()
     copy = SchemaCopy(source, target, [topic])
     assert not target.store.log
-    assert ("named after record types" in "".join(copy.lines())) == (topic == "clicks")
+    assert ("named after record types" in "".join(copy.plan_lines())) == (topic == "clicks")
     copy.carry_out()
     assert target.store("GET /subjects?deleted=true") == subjects
 
@@ -83,7 +83,7 @@ def test_ids_that_differ_are_reported_before_anything_is_written(
 ) -> None:
     target = Direct()
     target.request("PUT", "/mode", {"mode": "IMPORT"})
-    target.request("POST", f"/subjects/{subject}/versions", Entry(json.dumps(schema), id=id))
+    target.request("POST", f"/subjects/{subject}/versions", SchemaEntry(json.dumps(schema), id=id))
     target.request("DELETE", f"/subjects/{subject}")
     target.writes_left = 0
     copy = SchemaCopy(source, target, None)
@@ -97,7 +97,7 @@ def test_a_schema_in_another_layout_is_no_conflict_but_a_read_only_subject_is() 
     source, target = Direct(), Direct()
     source.add("a", record("A", a="int"))
     target.request("PUT", "/mode", {"mode": "IMPORT"})
-    target.register("b", Entry(json.dumps(record("A", a="int"), indent=2), id=1))
+    target.register("b", SchemaEntry(json.dumps(record("A", a="int"), indent=2), id=1))
     assert not SchemaCopy(source, target, None).conflicts
     target.request("PUT", "/mode/a", {"mode": "READONLY"})
     assert SchemaCopy(source, target, None).conflicts == ["The target has a in the mode READONLY."]
@@ -128,7 +128,7 @@ def test_the_level_of_the_source_becomes_that_of_the_copied_subjects(source: Dir
     source.request("PUT", "/config", {"compatibility": "FULL"})
     target = Direct()
     SchemaCopy(source, target, ["orders"]).carry_out()
-    levels = [target.level(name) for name in ("orders-key", "orders-value", "other")]
+    levels = [target.compatibility_level(name) for name in ("orders-key", "orders-value", "other")]
     assert levels == ["FULL", "NONE", "BACKWARD"]
 
 
@@ -136,16 +136,16 @@ def test_a_user_who_may_not_read_everything_is_told_what_is_left_out(source: Dir
     source.refuses, target = "/config", Direct()
     copy = SchemaCopy(source, target, ["orders"])
     copy.carry_out()
-    assert "does not let this user read" in copy.lines()[1]
+    assert "does not let this user read" in copy.plan_lines()[1]
     assert target.version("orders-value").id == 4
     source.refuses = "/subjects"
-    assert "No schema is copied" in SchemaCopy(source, target, None).lines()[-1]
+    assert "No schema is copied" in SchemaCopy(source, target, None).plan_lines()[-1]
 
 
 def test_an_old_schema_with_a_flaw_is_copied(source: Direct) -> None:
     old = record("Old") | {"fields": [{"name": "a", "type": "string", "default": None}]}
-    version = Version(subject="old", version=1, id=50, schema=json.dumps(old), deleted=False)
-    source.store.append([entry_of(version)])
+    version = SchemaVersion(subject="old", version=1, id=50, schema=json.dumps(old), deleted=False)
+    source.store.append([encode_record(version)])
     target = Direct()
     SchemaCopy(source, target, None).carry_out()
     assert target.state() == source.state()
@@ -234,7 +234,10 @@ def test_the_last_comparison_sees_changed_levels_and_deletions(source: Direct) -
         source.request("DELETE", f"/subjects/orders-eu-value{query}")
     copy.catch_up()
     copy.carry_out()
-    assert [target.level(name) for name in ("orders-key", "orders-value")] == ["FULL", "BACKWARD"]
+    assert [target.compatibility_level(name) for name in ("orders-key", "orders-value")] == [
+        "FULL",
+        "BACKWARD",
+    ]
     assert "shop.Click" not in target.subjects()
     assert copy.later_notes() == [
         "The source no longer shows orders-eu-value. The target keeps it."
@@ -273,7 +276,7 @@ def test_a_subject_that_cannot_be_read_is_in_the_plan_or_fails_the_copy(source: 
     source.add("a/b", "int")
     source.proxy = lambda line: re.sub(r"(?<=[ac])%2F", "/", line)
     copy, target = following(source)
-    assert "a/b is left out" in copy.lines()[-1]
+    assert "a/b is left out" in copy.plan_lines()[-1]
     source.store("POST /subjects/c%2Fd/versions", {"schema": '"int"'})
     source.add("e", "int")
     with pytest.raises(UsageError, match="c/d is left out"):
@@ -290,5 +293,5 @@ def test_a_version_that_the_target_accepts_and_drops_fails_the_copy(source: Dire
 
 
 def test_the_plan_says_when_subjects_are_left_out_or_none_is_shown(source: Direct) -> None:
-    assert "use them: shop.Click." in SchemaCopy(source, Direct(), ["orders"]).lines()[-1]
-    assert "has no subject" in SchemaCopy(Direct(), Direct(), None).lines()[-1]
+    assert "use them: shop.Click." in SchemaCopy(source, Direct(), ["orders"]).plan_lines()[-1]
+    assert "has no subject" in SchemaCopy(Direct(), Direct(), None).plan_lines()[-1]

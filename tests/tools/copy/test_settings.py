@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcluster.client_core.results import Config
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.tools.copy import settings
-from kcluster.tools.copy.topics import _refused
+from kcluster.tools.copy.topics import _try_settings
 
 DEFAULTS = settings.OPEN | {
     "retention.ms": "604800000",
@@ -29,8 +29,11 @@ def test_a_default_of_the_source_is_copied_if_programs_depend_on_it_and_the_targ
         config("segment.ms", "5", "topic"),
         config("leader.replication.throttled.replicas", "0:1", "topic"),
     ]
-    assert settings.final(source, DEFAULTS, {}) == {"retention.ms": "1000", "segment.ms": "5"}
-    assert settings.final(source, DEFAULTS, {"retention.ms": "-1"})["retention.ms"] == "-1"
+    assert settings.final_settings(source, DEFAULTS, {}) == {
+        "retention.ms": "1000",
+        "segment.ms": "5",
+    }
+    assert settings.final_settings(source, DEFAULTS, {"retention.ms": "-1"})["retention.ms"] == "-1"
 
 
 def test_during_a_copy_a_topic_takes_and_keeps_every_record() -> None:
@@ -41,7 +44,7 @@ def test_during_a_copy_a_topic_takes_and_keeps_every_record() -> None:
         "max.message.bytes": "100",
         "segment.ms": "5",
     }
-    in_effect = DEFAULTS | settings.during(last, DEFAULTS, {})
+    in_effect = DEFAULTS | settings.settings_during_copy(last, DEFAULTS, {})
     assert in_effect == DEFAULTS | settings.OPEN | {"segment.ms": "5"}
 
 
@@ -53,8 +56,8 @@ def test_only_the_settings_that_a_target_refuses_are_left_out() -> None:
         if "unknown" in values:
             raise ApiError(ErrorCode.POLICY_VIOLATION, "not here")
 
-    assert list(_refused({"a": "1", "unknown": "2", "b": "3"}, attempt)) == ["unknown"]
+    assert list(_try_settings({"a": "1", "unknown": "2", "b": "3"}, attempt)) == ["unknown"]
     assert attempts[-1] == {"a": "1", "b": "3"}
     attempts.clear()
-    assert _refused({"a": "1", "b": "3"}, attempt) == {}
+    assert _try_settings({"a": "1", "b": "3"}, attempt) == {}
     assert len(attempts) == 1

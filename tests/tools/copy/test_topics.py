@@ -11,8 +11,8 @@ from kcluster.client_core.admin import Pause
 from kcluster.client_core.results import Config, Offset, Partition, Topic
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.tools.copy import settings
-from kcluster.tools.copy.request import Request
-from kcluster.tools.copy.topics import Topics
+from kcluster.tools.copy.request import CopyRequest
+from kcluster.tools.copy.topics import TargetTopics
 from kcluster.wire.messages import create_topics as ct
 from kcluster.wire.messages import describe_configs as dc
 from kcluster.wire.messages import incremental_alter_configs as ac
@@ -26,7 +26,7 @@ YEAR = "31536000000"
 
 
 class Cluster:
-    """The part of `Admin` that `Topics` uses, for a cluster with at most one topic."""
+    """The part of `Admin` that `TargetTopics` uses, for a cluster with at most one topic."""
 
     def __init__(self, own: dict[str, str] | None = None, **given: Any) -> None:
         self.own, self.defaults = own, DEFAULTS | given.get("limits", NEW_LIMITS)
@@ -92,11 +92,11 @@ class Cluster:
 
 def copied(source: Any, target: Any) -> str:
     """Plan, open and close the topic, and return the difference."""
-    topics = Topics(source, target, Request())
-    plan = topics.plan(TOPIC, None if target.own is None else TOPIC)
+    topics = TargetTopics(source, target, CopyRequest())
+    plan = topics.plan_topic(TOPIC, None if target.own is None else TOPIC)
     assert not plan.refusal
-    topics.open(plan)
-    return topics.close(plan)[1]
+    topics.prepare_topic(plan)
+    return topics.finalize_topic(plan)[1]
 
 
 def ever_deletes(target: Cluster) -> bool:
@@ -173,12 +173,14 @@ def test_a_quota_that_outlasts_the_retries_is_not_taken_for_a_refused_setting() 
 @pytest.mark.parametrize("newer", [{}, NEW_LIMITS], ids=["before 3.6", "before 4.0"])
 def test_the_old_limit_for_timestamps_is_lifted_during_the_copy(newer: dict[str, str]) -> None:
     target = Cluster(limits={DIFFERENCE: "1000"} | newer)
-    topics = Topics(Cluster({}), target, Request())
-    topics.open(plan := topics.plan(TOPIC, None))
+    topics = TargetTopics(Cluster({}), target, CopyRequest())
+    topics.prepare_topic(plan := topics.plan_topic(TOPIC, None))
     assert (target.own[DIFFERENCE], plan.notes) == (settings.UNLIMITED, [])
-    assert (topics.close(plan), target.own) == (([], ""), {})
+    assert (topics.finalize_topic(plan), target.own) == (([], ""), {})
 
 
 def test_a_topic_in_the_old_message_format_does_not_end_the_plan() -> None:
-    plan = Topics(Cluster({}, has_old_format=True), Cluster(), Request()).plan(TOPIC, None)
+    plan = TargetTopics(Cluster({}, has_old_format=True), Cluster(), CopyRequest()).plan_topic(
+        TOPIC, None
+    )
     assert (plan.refusal, "message format" in plan.notes[0]) == ("", True)

@@ -9,34 +9,34 @@ import time
 import pytest
 
 from kcluster.tools.learn import commands as c
-from kcluster.tools.learn.commands import Commands
-from kcluster.tools.learn.conditions import Ended, Printed
-from kcluster.tools.trials.plan import read_input
+from kcluster.tools.learn.commands import CommandRunner
+from kcluster.tools.learn.conditions import CommandExited, CommandOutput
+from kcluster.tools.trials.plan import read_input_file
 
 WAIT_S = 30
 
 
-def news_until_idle(commands: Commands) -> list[Printed | Ended]:
+def news_until_idle(commands: CommandRunner) -> list[CommandOutput | CommandExited]:
     found = []
     deadline = time.monotonic() + WAIT_S
     while commands.is_busy:
         assert time.monotonic() < deadline
-        found += commands.news()
-    return found + commands.news()
+        found += commands.take_events()
+    return found + commands.take_events()
 
 
 def test_commands_run_in_their_order_until_one_fails() -> None:
-    commands = Commands("no-such-cluster")
+    commands = CommandRunner("no-such-cluster")
     missing = "kill -9 consume learn-first"
     commands.prepare(["version"])
     first = news_until_idle(commands)
-    assert first[-1] == Ended("version", 0)
-    assert isinstance(first[0], Printed) and not first[0].is_note
+    assert first[-1] == CommandExited("version", 0)
+    assert isinstance(first[0], CommandOutput) and not first[0].is_note
     assert commands.run([missing, "version"])
     [said, ended] = news_until_idle(commands)
-    assert isinstance(said, Printed) and said.is_note
-    assert ended == Ended(missing, 1)
-    assert commands.shown(missing) == "kill -9 PID"
+    assert isinstance(said, CommandOutput) and said.is_note
+    assert ended == CommandExited(missing, 1)
+    assert commands.to_shell_command(missing) == "kill -9 PID"
     commands.close()
     assert not commands.run(["version"])
 
@@ -44,21 +44,23 @@ def test_commands_run_in_their_order_until_one_fails() -> None:
 @pytest.mark.extended
 def test_a_command_that_prints_too_fast_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(c, "NEWS_MAX", 2)
-    commands = Commands("no-such-cluster")
+    commands = CommandRunner("no-such-cluster")
     assert commands.run(["--help"])
     deadline = time.monotonic() + WAIT_S
     found = 0
     while commands.is_busy:
-        new = commands.news()
+        new = commands.take_events()
         assert len(new) <= 4
         found += len(new)
         assert time.monotonic() < deadline
-    assert found + len(commands.news()) > 20
+    assert found + len(commands.take_events()) > 20
     commands.close()
 
 
 def test_a_command_with_the_program_of_the_course_is_shown_as_it_can_be_typed() -> None:
-    shown = Commands("dev").shown("test-app -i orders=$ORDERS -- $BILLING write-first")
+    shown = CommandRunner("dev").to_shell_command(
+        "test-app -i orders=$ORDERS -- $BILLING write-first"
+    )
     program = [sys.executable, "-m", "kcluster.tools.learn.billing", "write-first"]
     assert shlex.split(shown)[-7:] == ["-i", f"orders={c.ORDERS}", "--", *program]
-    assert len(read_input("orders", c.ORDERS).records) == 30
+    assert len(read_input_file("orders", c.ORDERS).records) == 30

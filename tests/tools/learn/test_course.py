@@ -18,10 +18,10 @@ from kcluster.observe.snapshot import (
     ReplicaStatus,
     SupervisorStatus,
 )
-from kcluster.tools.learn.conditions import Did, Ended, Printed
-from kcluster.tools.learn.course import Course, Noticed
-from kcluster.tools.learn.files import read
-from kcluster.tools.learn.progress import Progress
+from kcluster.tools.learn.conditions import CommandExited, CommandOutput, LearnerAction
+from kcluster.tools.learn.course import LessonCourse, StepCompleted
+from kcluster.tools.learn.files import read_lesson
+from kcluster.tools.learn.progress import CourseProgress
 from kcluster.wire.bus.events import ClusterEvent
 
 TOPIC = "learn-first"
@@ -39,16 +39,16 @@ end = {{ why = "Because.", untrue = "No.", question = "?", answer = "." }}
 """
 
 
-def course(tmp_path: Path, *steps: str) -> Course:
+def course(tmp_path: Path, *steps: str) -> LessonCourse:
     """A course with one lesson, of which the guess is made at 1 ms."""
     path = tmp_path / "lesson.toml"
     path.write_text(
         LESSON.format(steps="\n".join(f'[[steps]]\ndo = "."\n{each}' for each in steps))
     )
-    made = Course([read(path)], Progress())
+    made = LessonCourse([read_lesson(path)], CourseProgress())
     made.update(snapshot(), (), 0)
-    made.begin("lesson")
-    made.guess(1, 1 * MS)
+    made.begin_lesson("lesson")
+    made.submit_guess(1, 1 * MS)
     return made
 
 
@@ -86,7 +86,7 @@ def group(lag: int, *, members: int = 1, idle: int = 0) -> Group:
     )  # fmt: skip
 
 
-def text(noticed: Noticed | None) -> str:
+def text(noticed: StepCompleted | None) -> str:
     assert noticed is not None
     return noticed.text
 
@@ -139,15 +139,15 @@ def test_commands_of_a_step_run_once_until_they_fail(tmp_path: Path) -> None:
         ran.extend(commands)
         return len(ran) > 1
 
-    assert "not ready" in made.start(run, 2 * MS)
-    assert made.start(run, 3 * MS) == ""
-    assert "started already" in made.start(run, 4 * MS)
-    made.happened(Ended("kill-broker 1", 0), 5 * MS)
-    assert "started already" in made.start(run, 6 * MS), "its effect was not seen yet"
-    made.happened(Ended("kill-broker 1", 1), 7 * MS)
-    assert made.start(run, 8 * MS) == ""
+    assert "not ready" in made.start_commands(run, 2 * MS)
+    assert made.start_commands(run, 3 * MS) == ""
+    assert "started already" in made.start_commands(run, 4 * MS)
+    made.on_event(CommandExited("kill-broker 1", 0), 5 * MS)
+    assert "started already" in made.start_commands(run, 6 * MS), "its effect was not seen yet"
+    made.on_event(CommandExited("kill-broker 1", 1), 7 * MS)
+    assert made.start_commands(run, 8 * MS) == ""
     made.update(snapshot(), [event("Elected", 9)], 10 * MS)
-    assert made.start(run, 11 * MS) == "", "the next step has commands of its own"
+    assert made.start_commands(run, 11 * MS) == "", "the next step has commands of its own"
     assert len(ran) == 4
 
 
@@ -155,7 +155,7 @@ def test_a_step_that_takes_too_long_names_the_brokers_that_are_down(tmp_path: Pa
     made = course(tmp_path, 'run = "topic list"\nuntil = [{ event = "Elected" }]')
     made.update(snapshot(states="running paused killed"), (), 2 * MS)
     assert made.advice(60_000 * MS) == "", "nothing was started"
-    made.start(lambda commands: True, 3 * MS)
+    made.start_commands(lambda commands: True, 3 * MS)
     assert made.advice(10_000 * MS) == ""
     assert "broker 2, 3" in made.advice(30_000 * MS)
 
@@ -165,8 +165,8 @@ def test_a_state_counts_only_after_it_was_different(tmp_path: Path) -> None:
     made = course(tmp_path, step, "until = [{ brokers_down = 0, also_before = true }]")
     assert made.update(snapshot(), (), 2 * MS) is None
     assert made.update(snapshot(states="running paused killed"), (), 3 * MS) is None
-    assert made.update(snapshot(), (), 4 * MS) == Noticed(1, "")
-    assert made.update(snapshot(), (), 5 * MS) == Noticed(2, "")
+    assert made.update(snapshot(), (), 4 * MS) == StepCompleted(1, "")
+    assert made.update(snapshot(), (), 5 * MS) == StepCompleted(2, "")
 
 
 def test_states_of_topics(tmp_path: Path) -> None:
@@ -177,11 +177,11 @@ def test_states_of_topics(tmp_path: Path) -> None:
         f'until = [{{ topic = "{TOPIC}", unconfirmed = 1 }}]\n'
         f'then = "{{high_watermark {TOPIC}-0}}"',
     )
-    assert made.update(snapshot([0, 0]), (), 2 * MS) == Noticed(1, "")
+    assert made.update(snapshot([0, 0]), (), 2 * MS) == StepCompleted(1, "")
     assert made.update(snapshot([0, 0], isr=[1, 2]), (), 3 * MS) is None
-    assert made.update(snapshot([0, 0], isr=[1]), (), 3 * MS) == Noticed(2, "")
+    assert made.update(snapshot([0, 0], isr=[1]), (), 3 * MS) == StepCompleted(2, "")
     assert made.update(snapshot([9, 9]), (), 3 * MS) is None
-    assert made.update(snapshot([9, 9], above=1), (), 3 * MS) == Noticed(3, "8")
+    assert made.update(snapshot([9, 9], above=1), (), 3 * MS) == StepCompleted(3, "8")
 
 
 def test_states_of_groups_count_when_they_are_known(tmp_path: Path) -> None:
@@ -195,9 +195,9 @@ def test_states_of_groups_count_when_they_are_known(tmp_path: Path) -> None:
     without_offsets = msgspec.structs.replace(group(0), partitions=[])
     assert made.update_groups([without_offsets], 2 * MS) is None, "it has no lag"
     assert made.update_groups([group(3_000)], 3 * MS) is None
-    assert made.update_groups([group(7)], 4 * MS) == Noticed(1, "lag 7")
+    assert made.update_groups([group(7)], 4 * MS) == StepCompleted(1, "lag 7")
     assert made.update_groups([group(7, members=3)], 5 * MS) is None
-    assert made.update_groups([group(7, members=3, idle=1)], 6 * MS) == Noticed(2, "")
+    assert made.update_groups([group(7, members=3, idle=1)], 6 * MS) == StepCompleted(2, "")
 
 
 def test_commands_count_by_their_first_words_and_their_output(tmp_path: Path) -> None:
@@ -207,28 +207,34 @@ def test_commands_count_by_their_first_words_and_their_output(tmp_path: Path) ->
         'until = [{ ran = "load", says = "lost {lost} " }]\n'
         'then = "{lost} lost, {repeated load} line repeated"',
     )
-    assert made.happened(Ended("consume learn-first-other", 0), 2 * MS) is None
-    assert made.happened(Ended("consume learn-first -e", 1), 2 * MS) is None, "it has failed"
-    assert made.happened(Ended("consume learn-first -e", 0), 3 * MS) == Noticed(1, "")
+    assert made.on_event(CommandExited("consume learn-first-other", 0), 2 * MS) is None
+    assert made.on_event(CommandExited("consume learn-first -e", 1), 2 * MS) is None, (
+        "it has failed"
+    )
+    assert made.on_event(CommandExited("consume learn-first -e", 0), 3 * MS) == StepCompleted(1, "")
     for line in ("lost? not yet", "a", "a"):
-        assert made.happened(Printed("load -t x", line), 4 * MS) is None
-    assert made.happened(Printed("load -t x", "a", is_note=True), 4 * MS) is None
-    found = made.happened(Printed("load -t x", "lost 132  duplicated 0"), 5 * MS)
-    assert found == Noticed(2, "132 lost, 1 line repeated")
+        assert made.on_event(CommandOutput("load -t x", line), 4 * MS) is None
+    assert made.on_event(CommandOutput("load -t x", "a", is_note=True), 4 * MS) is None
+    found = made.on_event(CommandOutput("load -t x", "lost 132  duplicated 0"), 5 * MS)
+    assert found == StepCompleted(2, "132 lost, 1 line repeated")
 
 
 def test_a_load_counts_by_its_verdict_whatever_its_exit_code(tmp_path: Path) -> None:
     made = course(tmp_path, 'until = [{ ran = "load", lost_as = "gone" }]\nthen = "{gone} lost"')
-    assert made.happened(Printed("load -t x", "lost 7  duplicated 0"), 2 * MS) is None
-    assert made.happened(Ended("load -t x", 0), 3 * MS) is None, "it has no verdict"
-    assert made.happened(Ended("load -t x", 11, lost=132), 4 * MS) == Noticed(1, "132 lost")
+    assert made.on_event(CommandOutput("load -t x", "lost 7  duplicated 0"), 2 * MS) is None
+    assert made.on_event(CommandExited("load -t x", 0), 3 * MS) is None, "it has no verdict"
+    assert made.on_event(CommandExited("load -t x", 11, lost=132), 4 * MS) == StepCompleted(
+        1, "132 lost"
+    )
 
 
 def test_what_is_done_on_the_screen_counts(tmp_path: Path) -> None:
     made = course(tmp_path, 'until = [{ did = "page", about = "Groups" }]')
-    assert made.happened(Did("page", "Overview", "Topics"), 2 * MS) is None
-    assert made.happened(Did("kill", "Overview", "Groups"), 2 * MS) is None
-    assert made.happened(Did("page", "Overview", "Groups"), 2 * MS) == Noticed(1, "")
+    assert made.on_event(LearnerAction("page", "Overview", "Topics"), 2 * MS) is None
+    assert made.on_event(LearnerAction("kill", "Overview", "Groups"), 2 * MS) is None
+    assert made.on_event(LearnerAction("page", "Overview", "Groups"), 2 * MS) == StepCompleted(
+        1, ""
+    )
 
 
 # --- the way through a lesson ---------------------------------------------------------------
@@ -239,38 +245,38 @@ def test_the_course_goes_on_after_skipping_and_going_back(tmp_path: Path) -> Non
     made = course(tmp_path, step, step)
     lesson = made.open
     assert lesson is not None
-    made.forward(2 * MS)
-    assert made.update(snapshot([1]), (), 3 * MS) == Noticed(2, "1")
+    made.go_forward(2 * MS)
+    assert made.update(snapshot([1]), (), 3 * MS) == StepCompleted(2, "1")
     assert lesson.place == lesson.end
     assert not lesson.is_complete
-    made.back(4 * MS)
-    made.back(4 * MS)
+    made.go_back(4 * MS)
+    made.go_back(4 * MS)
     assert made.update(snapshot([1]), (), 5 * MS) is None, "it was written before"
-    assert made.update(snapshot([2]), (), 5 * MS) == Noticed(1, "1")
+    assert made.update(snapshot([2]), (), 5 * MS) == StepCompleted(1, "1")
     assert (lesson.place, lesson.waiting) == (2, None), "the second step is still done"
-    made.forward(6 * MS)
-    made.forward(6 * MS)
+    made.go_forward(6 * MS)
+    made.go_forward(6 * MS)
     assert made.open is None
     assert made.progress.done == ["lesson"]
 
 
 def test_a_lesson_with_a_skipped_step_is_not_finished(tmp_path: Path) -> None:
     made = course(tmp_path, "until = [{ brokers_down = 1 }]")
-    made.forward(2 * MS)
-    made.forward(2 * MS)
+    made.go_forward(2 * MS)
+    made.go_forward(2 * MS)
     assert made.open is None
-    assert made.progress == Progress([], "lesson")
+    assert made.progress == CourseProgress([], "lesson")
 
 
 def test_nothing_is_noticed_before_the_guess_and_without_a_lesson(tmp_path: Path) -> None:
     made = course(tmp_path, "until = [{ brokers_down = 1 }]")
-    made.back(2 * MS)
+    made.go_back(2 * MS)
     down = snapshot(states="killed running running")
     assert made.update(down, (), 3 * MS) is None
-    made.leave()
+    made.leave_lesson()
     assert made.update(down, (), 3 * MS) is None
     assert made.commands() == []
-    assert made.task() == ""
+    assert made.current_task() == ""
 
 
 @pytest.mark.parametrize(
@@ -286,7 +292,7 @@ def test_a_lesson_begins_with_a_whole_cluster_and_new_topics(
 ) -> None:
     made = course(tmp_path, "until = [{ brokers_down = 1 }]")
     made.update(snapshot(states=states), (), 2 * MS)
-    assert made.begin("lesson") == [
+    assert made.begin_lesson("lesson") == [
         *commands, "topic delete learn-first", "topic create learn-first",
     ]  # fmt: skip
 

@@ -12,8 +12,8 @@ from kcluster.errors import UsageError
 from kcluster.tools.learn.commands import HOLD, KILL
 from kcluster.tools.learn.conditions import KINDS
 from kcluster.tools.learn.figures import OF_COMMAND, OF_GROUP, OF_PARTITION
-from kcluster.tools.learn.files import SHIPPED, read, read_all, shipped
-from kcluster.tools.learn.lesson import CheckedLesson, Lesson, Step
+from kcluster.tools.learn.files import SHIPPED, builtin_lessons_dir, read_lesson, read_lessons
+from kcluster.tools.learn.lesson import CheckedLesson, Lesson, LessonStep
 from tests.support.cli.parsing import parse
 from tests.support.pages import DOCS, blocks
 
@@ -43,14 +43,14 @@ answer = "Retention."
 """
 
 LANGUAGES = sorted(path for path in SHIPPED.iterdir() if path.is_dir())
-LESSONS = [each for language in LANGUAGES for each in read_all(language)]
+LESSONS = [each for language in LANGUAGES for each in read_lessons(language)]
 
 
 def mistake(tmp_path: Path, text: str) -> str:
     path = tmp_path / "lesson.toml"
     path.write_text(text)
     with pytest.raises(UsageError) as found:
-        read(path)
+        read_lesson(path)
     assert str(path) in found.value.what
     return found.value.why
 
@@ -58,7 +58,7 @@ def mistake(tmp_path: Path, text: str) -> str:
 def test_a_good_file_is_read(tmp_path: Path) -> None:
     path = tmp_path / "lesson.toml"
     path.write_text(GOOD)
-    assert read(path).lesson.title == "Reading"
+    assert read_lesson(path).lesson.title == "Reading"
 
 
 @pytest.mark.parametrize(
@@ -101,8 +101,8 @@ def test_the_page_for_teachers_has_a_valid_example_and_all_names(tmp_path: Path)
     page = DOCS / "internals/lessons.md"
     path = tmp_path / "lesson.toml"
     path.write_text(next(each.text for each in blocks(page) if each.language == "toml"))
-    assert read(path).lesson.title == "Leader and ISR"
-    names = {*Lesson.__struct_fields__, *Step.__struct_fields__, *OF_PARTITION, *OF_GROUP}
+    assert read_lesson(path).lesson.title == "Leader and ISR"
+    names = {*Lesson.__struct_fields__, *LessonStep.__struct_fields__, *OF_PARTITION, *OF_GROUP}
     names |= {*OF_COMMAND, *(field for kind in KINDS.values() for field in kind.__struct_fields__)}
     prose = re.sub(r"^```.*?^```", "", page.read_text("utf-8"), flags=re.MULTILINE | re.DOTALL)
     named = set(re.findall(r"\w+", " ".join(re.findall(r"`([^`]+)`", prose))))
@@ -113,19 +113,19 @@ def test_files_that_are_no_text_are_named(tmp_path: Path) -> None:
     path = tmp_path / "lesson.toml"
     path.write_bytes(b"\xff\xfe\x00")
     with pytest.raises(UsageError, match="is not a lesson"):
-        read(path)
+        read_lesson(path)
     with pytest.raises(UsageError, match="has 0 lessons"):
-        read_all(tmp_path / "missing")
+        read_lessons(tmp_path / "missing")
 
 
 def test_the_language_is_that_of_the_user_or_english(monkeypatch: pytest.MonkeyPatch) -> None:
     for name, language in (("en_GB.UTF-8", "en"), ("C.UTF-8", "en"), ("", "en"), ("../x", "en")):
         monkeypatch.setenv("LC_ALL", name)
-        assert shipped() == SHIPPED / language
+        assert builtin_lessons_dir() == SHIPPED / language
 
 
 def test_translations_have_the_same_lessons() -> None:
-    names = [[each.name for each in read_all(language)] for language in LANGUAGES]
+    names = [[each.name for each in read_lessons(language)] for language in LANGUAGES]
     assert all(each == names[0] for each in names)
 
 

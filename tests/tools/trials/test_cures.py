@@ -5,16 +5,16 @@ from __future__ import annotations
 import pytest
 
 from kcluster.tools.trials import causes
-from kcluster.tools.trials.causes import SPRING, Cause, Usage
+from kcluster.tools.trials.causes import SPRING, ClientUsage, FindingCause
 from kcluster.wire.bus.monitoring import ClientConnection
 
 JAVA = "apache-kafka-java"
 SPRING_LINE = "INFO [ntainer#0-0-C-1] o.s.k.l.KafkaMessageListenerContainer : partitions assigned"
-CAUSES = [each for each in vars(causes).values() if isinstance(each, Cause)]
+CAUSES = [each for each in vars(causes).values() if isinstance(each, FindingCause)]
 
 
-def usage(library: str, acks: int = -1) -> Usage:
-    return Usage(library, library, acks, False, False, "read_uncommitted")
+def usage(library: str, acks: int = -1) -> ClientUsage:
+    return ClientUsage(library, library, acks, False, False, "read_uncommitted")
 
 
 @pytest.mark.parametrize(
@@ -35,7 +35,7 @@ def usage(library: str, acks: int = -1) -> Usage:
 )
 def test_a_library_is_recognised(client_id: str, software: str, name: str, library: str) -> None:
     client = ClientConnection(1, "127.0.0.1", client_id, software)
-    assert Usage.of(client, [name]).library == library
+    assert ClientUsage.from_connection(client, [name]).library == library
 
 
 @pytest.mark.parametrize("cause", [causes.NO_IDEMPOTENCE, causes.REPLAY])
@@ -44,22 +44,22 @@ def test_a_library_is_recognised(client_id: str, software: str, name: str, libra
     [("librdkafka", "acks=all"), ("aiokafka", 'acks="all"'), ("Sarama", "WaitForAll")],
 )
 def test_a_cure_with_idempotence_names_acks_where_they_are_weak(
-    cause: Cause, library: str, words: str
+    cause: FindingCause, library: str, words: str
 ) -> None:
-    assert words in cause.cure_for([usage(library, 0)])
-    assert words in cause.cure_for([usage(library), usage(library, 1)])
-    assert words not in cause.cure_for([usage(library)])
+    assert words in cause.fix_for([usage(library, 0)])
+    assert words in cause.fix_for([usage(library), usage(library, 1)])
+    assert words not in cause.fix_for([usage(library)])
 
 
 @pytest.mark.parametrize("cause", [each for each in CAUSES if "Java" in each.cures])
-def test_a_cure_for_java_also_has_that_for_spring(cause: Cause) -> None:
-    assert cause.cure_for([usage("Java")]).startswith(cause.cures["Java"])
-    assert cause.cure_for([usage("Java")]).endswith(cause.cures[SPRING])
+def test_a_cure_for_java_also_has_that_for_spring(cause: FindingCause) -> None:
+    assert cause.fix_for([usage("Java")]).startswith(cause.cures["Java"])
+    assert cause.fix_for([usage("Java")]).endswith(cause.cures[SPRING])
 
 
 def test_spring_gets_its_own_cure_although_it_was_first_seen_as_java() -> None:
     cause = causes.IGNORED_ERROR
-    assert cause.cure_for([usage("Java"), usage(SPRING)]) == cause.cures[SPRING]
+    assert cause.fix_for([usage("Java"), usage(SPRING)]) == cause.cures[SPRING]
 
 
 def test_each_cure_belongs_to_a_library_that_can_be_recognised() -> None:

@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.observe.files.jsonl import Input
-from kcluster.tools.trials.dead_letters import sources
+from kcluster.observe.files.jsonl import InputRecord
+from kcluster.tools.trials.dead_letters import match_dead_letters
 from kcluster.tools.trials.plan import InputFile
-from kcluster.tools.trials.results import Result
+from kcluster.tools.trials.results import ResultRecord
 
 ORDERS = [
     {"id": number, "user": f"usér {number % 3}", "amount": 100 + number} for number in range(9)
 ]
 FILE = InputFile(
-    "in", Path("in"), [Input(order["id"], json.dumps(order).encode()) for order in ORDERS]
+    "in", Path("in"), [InputRecord(order["id"], json.dumps(order).encode()) for order in ORDERS]
 )
 ORDER = ORDERS[4]
 LETTERS = {
@@ -32,12 +32,14 @@ LETTERS = {
 
 @pytest.mark.parametrize("form", LETTERS)
 def test_a_record_is_found_in_its_dead_letter(form: str) -> None:
-    found = sources([Result.of(0, None, LETTERS[form], {"error": "refused"})], [FILE])
+    found = match_dead_letters(
+        [ResultRecord.parse(0, None, LETTERS[form], {"error": "refused"})], [FILE]
+    )
     assert (found.inputs, found.others) == ({("in", 4)}, [])
 
 
 @pytest.mark.parametrize("value", ["order 4 has failed", '{"id": 4}', None])
 def test_a_report_of_an_error_is_no_dead_letter(value: str | None) -> None:
-    letter = Result.of(0, "usér 1", value, {})
-    found = sources([letter], [FILE])
+    letter = ResultRecord.parse(0, "usér 1", value, {})
+    found = match_dead_letters([letter], [FILE])
     assert (found.inputs, found.others) == (set(), [letter])

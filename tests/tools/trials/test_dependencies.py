@@ -9,11 +9,11 @@ import pytest
 
 from kcluster.errors import InvalidInput
 from kcluster.tools.trials import causes, engine
-from kcluster.tools.trials.dependencies import REGISTRY, Dependencies, Route
-from kcluster.tools.trials.stage import NotProvoked
+from kcluster.tools.trials.dependencies import REGISTRY, DependencyAccess, DependencyRelays
+from kcluster.tools.trials.stage import NotTriggered
 from tests.support.trials import COUNT, Scripted, results, setup_of
 
-MISSED = NotProvoked("no request has gone through the relay")
+MISSED = NotTriggered("no request has gone through the relay")
 
 
 @pytest.fixture(autouse=True)
@@ -27,14 +27,18 @@ def variables(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("name", "route", "trials"),
     [
-        ("$DB", Route.TCP, "hold-one refuse refusetimeout lost-answer deploy deploySIGTERM"),
+        (
+            "$DB",
+            DependencyAccess.TCP,
+            "hold-one refuse refusetimeout lost-answer deploy deploySIGTERM",
+        ),
         (
             "$API",
-            Route.HTTP,
+            DependencyAccess.HTTP,
             "hold-one refuse refuse503 refusetimeout lost-answer deploy deploySIGTERM",
         ),
-        (REGISTRY, Route.HTTP, "hold-one refuse refuse503 refusetimeout lost-answer"),
-        ("--break", Route.COMMANDS, "hold-one refuse deploySIGTERM"),
+        (REGISTRY, DependencyAccess.HTTP, "hold-one refuse refuse503 refusetimeout lost-answer"),
+        ("--break", DependencyAccess.COMMANDS, "hold-one refuse deploySIGTERM"),
     ],
 )
 def test_each_dependency_has_its_trials(app: Scripted, name, route, trials) -> None:
@@ -46,7 +50,7 @@ def test_each_dependency_has_its_trials(app: Scripted, name, route, trials) -> N
 
 @pytest.mark.parametrize(("name", "code"), [("$DB", 10), (REGISTRY, 0)])
 def test_a_dependency_has_to_fail_if_the_user_has_named_it(app: Scripted, name, code) -> None:
-    app.dependencies = {name: Route.TCP}
+    app.dependencies = {name: DependencyAccess.TCP}
     app.raises(f"refuse ({name})", MISSED)
     found, printed, _ = app.command()
     assert (found, f"refuse ({name}) could not be tried" in printed) == (code, True)
@@ -54,7 +58,7 @@ def test_a_dependency_has_to_fail_if_the_user_has_named_it(app: Scripted, name, 
 
 @pytest.mark.parametrize(("count", "code"), [(COUNT, 10), (COUNT - 1, 0)])
 def test_a_failure_that_has_held_up_no_result_proves_nothing(app: Scripted, count, code) -> None:
-    app.dependencies = {"$DB": Route.TCP}
+    app.dependencies = {"$DB": DependencyAccess.TCP}
     app.leaves("refuse ($DB)", results(), results_under_fault={"out": results(range(count))})
     assert app.command()[0] == code
 
@@ -70,14 +74,14 @@ def test_a_failure_that_has_held_up_no_result_proves_nothing(app: Scripted, coun
     ],
 )
 def test_a_loss_has_the_cause_of_its_trial_and_not_that_of_the_producer(app, title, cause) -> None:
-    app.dependencies, app.acks = {"$API": Route.HTTP}, 0
+    app.dependencies, app.acks = {"$API": DependencyAccess.HTTP}, 0
     app.leaves(title, results(range(1, COUNT)))
     code, printed, _ = app.command()
     assert (code, cause.text in printed, "; made $API fail" in printed) == (11, True, True)
 
 
 def test_a_fallback_value_is_shown_beside_the_right_one_and_is_not_called_a_replay(app) -> None:
-    app.dependencies, app.references = {"$DB": Route.TCP}, [results(price=5)] * 3
+    app.dependencies, app.references = {"$DB": DependencyAccess.TCP}, [results(price=5)] * 3
     app.leaves("refuse ($DB)", results(reversed(range(COUNT)), price=None))
     printed = app.command()[1]
     assert "k0: value.price=None in place of value.price=5" in printed
@@ -98,15 +102,18 @@ def test_a_fallback_value_is_shown_beside_the_right_one_and_is_not_called_a_repl
 )
 def test_runs_are_parallel_only_with_databases_of_their_own(options, is_parallel, monkeypatch):
     monkeypatch.setattr(engine, "CLUSTER_BYTES", 1)
-    assert (engine._jobs(setup_of(**options)) > 1) is is_parallel
+    assert (engine._max_parallel_runs(setup_of(**options)) > 1) is is_parallel
 
 
 def test_a_run_has_the_lowest_free_number_in_its_address_and_its_commands() -> None:
     setup = setup_of(dependencies=["OWN"], reset="createdb shop_{run} ${run}")
-    with setup.run_number() as first:
-        with setup.run_number() as second:
+    with setup.reserve_run_number() as first:
+        with setup.reserve_run_number() as second:
             assert (first, second) == (1, 2)
-        with setup.run_number() as number, Dependencies(setup.dependencies, number, "") as own:
+        with (
+            setup.reserve_run_number() as number,
+            DependencyRelays(setup.dependencies, number, "") as own,
+        ):
             assert own.variables == {"OWN": "redis://localhost/2"}
             assert setup.plan.for_run(number).reset == "createdb shop_2 ${run}"
 
@@ -115,9 +122,9 @@ def test_instances_share_a_fixed_port_which_has_to_be_free() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         setup = setup_of(dependencies=[f"OWN:{port}", "SHARED"])
-        with Dependencies(setup.dependencies, 1, "") as own, pytest.raises(InvalidInput):
+        with DependencyRelays(setup.dependencies, 1, "") as own, pytest.raises(InvalidInput):
             own.add_relays()
-    with Dependencies(setup.dependencies, 1, "") as own:
+    with DependencyRelays(setup.dependencies, 1, "") as own:
         first, second = own.add_relays(), own.add_relays()
     assert first["OWN"] == second["OWN"] == f"redis://localhost:{port}/1"
     assert first["SHARED"] != second["SHARED"]

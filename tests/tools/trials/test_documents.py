@@ -10,8 +10,8 @@ import pytest
 
 import kcluster
 from kcluster.errors import Unhealthy, UsageError
-from kcluster.tools.trials.results import Difference, Kind, Result
-from kcluster.tools.trials.stage import NotProvoked
+from kcluster.tools.trials.results import Difference, FindingKind, ResultRecord
+from kcluster.tools.trials.stage import NotTriggered
 from tests.support.trials import COUNT, Scripted, results
 
 MARKUP = '<script>&"]]>'
@@ -22,17 +22,19 @@ ODD = f"{MARKUP}\x1b[2J\x07\0\r\n\x9b\u202e\uffff"
 def with_each_outcome(app: Scripted) -> None:
     app.leaves("hold-one", results(range(2, COUNT)))
     app.leaves("no-commit", results([0, *range(COUNT)]))
-    app.raises("overtake", NotProvoked("it wrote nothing"))
-    app.raises("leader", NotProvoked("it wrote nothing"))
+    app.raises("overtake", NotTriggered("it wrote nothing"))
+    app.raises("leader", NotTriggered("it wrote nothing"))
 
 
 def with_odd_text(app: Scripted, place: str) -> None:
     """Let the program have `ODD` in its records and field names, or in what it prints."""
     if place == "records":
-        app.references = [[Result.of(0, ODD, ODD, {ODD: run}), *results()] for run in "abc"]
+        app.references = [
+            [ResultRecord.parse(0, ODD, ODD, {ODD: run}), *results()] for run in "abc"
+        ]
         app.leaves("hold-one", results())
     elif place == "crash":
-        app.leaves("garbage", [], unfinished=Difference(Kind.CRASH_LOOP, "", 0, [ODD]))
+        app.leaves("garbage", [], unfinished=Difference(FindingKind.CRASH_LOOP, "", 0, [ODD]))
     else:
         app.references = [Unhealthy("the program does not read", f"it printed:\n{ODD}")] * 2
 

@@ -10,33 +10,37 @@ import pytest
 import kcluster
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY, CheckFailed, InvalidInput, Unhealthy
 from kcluster.tools.trials import engine
-from kcluster.tools.trials.reference import Observed
-from kcluster.tools.trials.results import Difference, Kind, Result
-from kcluster.tools.trials.run import ProgramEnded
-from kcluster.tools.trials.stage import NotProvoked
+from kcluster.tools.trials.reference import ReferenceRun
+from kcluster.tools.trials.results import Difference, FindingKind, ResultRecord
+from kcluster.tools.trials.run import ProgramExited
+from kcluster.tools.trials.stage import NotTriggered
 from kcluster.tools.trials.trials import NAMES
 from tests.support.trials import COUNT, Scripted, results, setup_of
 
 ALL = range(COUNT)
 OPTIONAL = ("deploy", "outage", "evict")
-MISSED = NotProvoked("the program wrote nothing in time")
-STUCK = Difference(Kind.STUCK, "", 0, [])
+MISSED = NotTriggered("the program wrote nothing in time")
+STUCK = Difference(FindingKind.STUCK, "", 0, [])
 
-FINDINGS: dict[Kind, tuple[str, list[int], dict[str, Any]]] = {
-    Kind.LOST: ("hold-one", [*ALL[1:]], {}),
-    Kind.ABORTED: ("aborted", [0, *ALL], {}),
-    Kind.WRONG_TOTALS: ("no-commit", [400, *ALL[1:]], {}),
-    Kind.DUPLICATES: ("no-commit", [0, *ALL], {}),
-    Kind.REORDERED: ("overtake", [4, 0, 1, 2, 3, *ALL[5:]], {}),
-    Kind.STALE: ("zombie", [*ALL, 0], {}),
-    Kind.DEAD_LETTERS: ("refuse", [*ALL[2:]], {"diverted": results(ALL[:2])}),
-    Kind.STUCK: ("refuse", [*ALL], {"stall": STUCK}),
-    Kind.CRASH_LOOP: ("garbage", [], {"unfinished": Difference(Kind.CRASH_LOOP, "", 0, [])}),
+FINDINGS: dict[FindingKind, tuple[str, list[int], dict[str, Any]]] = {
+    FindingKind.LOST: ("hold-one", [*ALL[1:]], {}),
+    FindingKind.ABORTED: ("aborted", [0, *ALL], {}),
+    FindingKind.WRONG_TOTALS: ("no-commit", [400, *ALL[1:]], {}),
+    FindingKind.DUPLICATES: ("no-commit", [0, *ALL], {}),
+    FindingKind.REORDERED: ("overtake", [4, 0, 1, 2, 3, *ALL[5:]], {}),
+    FindingKind.STALE: ("zombie", [*ALL, 0], {}),
+    FindingKind.DEAD_LETTERS: ("refuse", [*ALL[2:]], {"diverted": results(ALL[:2])}),
+    FindingKind.STUCK: ("refuse", [*ALL], {"stall": STUCK}),
+    FindingKind.CRASH_LOOP: (
+        "garbage",
+        [],
+        {"unfinished": Difference(FindingKind.CRASH_LOOP, "", 0, [])},
+    ),
 }
 """For each kind: a trial that finds it, the results that it leaves, and other fields of `Tried`."""
 
 
-def finds(app: Scripted, kind: Kind) -> str:
+def finds(app: Scripted, kind: FindingKind) -> str:
     trial, numbers, fields = FINDINGS[kind]
     app.leaves(trial, results(numbers), **fields)
     return trial
@@ -61,15 +65,23 @@ def test_a_program_with_the_same_results_passes_all_trials(app: Scripted) -> Non
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("kind", Kind)
-def test_each_expectation_is_broken_by_its_own_findings(app: Scripted, kind: Kind) -> None:
-    exactly_once = (Kind.LOST, Kind.DUPLICATES, Kind.WRONG_TOTALS, Kind.ABORTED)
+@pytest.mark.parametrize("kind", FindingKind)
+def test_each_expectation_is_broken_by_its_own_findings(app: Scripted, kind: FindingKind) -> None:
+    exactly_once = (
+        FindingKind.LOST,
+        FindingKind.DUPLICATES,
+        FindingKind.WRONG_TOTALS,
+        FindingKind.ABORTED,
+    )
     for options, fails in (
-        ((), kind is Kind.LOST),
+        ((), kind is FindingKind.LOST),
         (("--expect", "exactly-once"), kind in exactly_once),
         (("--strict",), True),
         (("--fail-on", kind), True),
-        (("--fail-on", "Stuck, stale"), kind in (Kind.LOST, Kind.STUCK, Kind.STALE)),
+        (
+            ("--fail-on", "Stuck, stale"),
+            kind in (FindingKind.LOST, FindingKind.STUCK, FindingKind.STALE),
+        ),
     ):
         trial = finds(app, kind)
         code, report = app.report(*options)
@@ -115,7 +127,7 @@ def test_a_trial_has_a_second_try(app: Scripted) -> None:
 
 
 def test_a_program_that_ends_before_the_fault_has_not_passed_the_trial(app: Scripted) -> None:
-    app.raises("refuse", ProgramEnded("the program ended with exit code 1 without a fault"))
+    app.raises("refuse", ProgramExited("the program ended with exit code 1 without a fault"))
     code, report = app.report()
     assert (code, of_trial(report, "refuse")["outcome"]) == (10, "not-provoked")
 
@@ -128,9 +140,11 @@ def test_the_verdict_does_without_leader_if_the_program_has_acks_all(app: Script
     assert app.command("--trial", "leader")[0] == 10
 
 
-@pytest.mark.parametrize(("kind", "code"), [(Kind.DUPLICATES, 0), (Kind.REORDERED, 10)])
+@pytest.mark.parametrize(
+    ("kind", "code"), [(FindingKind.DUPLICATES, 0), (FindingKind.REORDERED, 10)]
+)
 def test_the_verdict_does_without_a_trial_whose_finding_another_one_has(
-    app: Scripted, kind: Kind, code: int
+    app: Scripted, kind: FindingKind, code: int
 ) -> None:
     finds(app, kind)
     app.raises("lost-answer", MISSED)
@@ -145,7 +159,7 @@ def test_the_verdict_always_needs_two_trials(app: Scripted, name: str) -> None:
 
 
 def test_a_loss_counts_although_another_trial_was_not_provoked(app: Scripted) -> None:
-    finds(app, Kind.LOST)
+    finds(app, FindingKind.LOST)
     app.raises("no-commit", MISSED)
     assert app.command()[0] == EXIT_CHECK_FAILED == 11
 
@@ -169,10 +183,10 @@ def test_input_that_is_not_json_gets_only_the_tombstone(app: Scripted) -> None:
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("kind", [Kind.STUCK, Kind.CRASH_LOOP])
+@pytest.mark.parametrize("kind", [FindingKind.STUCK, FindingKind.CRASH_LOOP])
 @pytest.mark.parametrize("name", NAMES)
 def test_only_the_malformed_record_may_keep_a_program_from_finishing(
-    app: Scripted, name: str, kind: Kind
+    app: Scripted, name: str, kind: FindingKind
 ) -> None:
     app.leaves(name, [], unfinished=Difference(kind, "", 0, []))
     code, printed, _ = app.command()
@@ -204,7 +218,7 @@ def test_the_single_record_is_the_last_one_that_has_a_result(
         singles.extend([portions.under] * portions.is_single)
         return app.run_trial(experiment, trial, portions, tried, **more)
 
-    monkeypatch.setattr(engine, "_run_trial", run_trial)
+    monkeypatch.setattr(engine, "_run_on_cluster", run_trial)
     assert app.command("--trial", "hold-one")[0] == 0
     assert singles == [[("in", count)]]
 
@@ -218,7 +232,7 @@ def test_few_trials_get_later_input_if_that_could_hide_a_loss(
         followed.update([trial.name] * bool(portions.after))
         return app.run_trial(experiment, trial, portions, tried, **more)
 
-    monkeypatch.setattr(engine, "_run_trial", run_trial)
+    monkeypatch.setattr(engine, "_run_on_cluster", run_trial)
     assert (app.command()[0], followed) == (0, {"zombie", "aborted", "outage"})
 
 
@@ -238,7 +252,7 @@ def test_duplicates_of_confirmed_input_are_not_called_a_replay(app: Scripted) ->
 
 
 def test_records_in_another_topic_that_are_no_dead_letters_give_no_verdict(app: Scripted) -> None:
-    errors = [Result.of(0, None, "a write has failed", {})] * 2
+    errors = [ResultRecord.parse(0, None, "a write has failed", {})] * 2
     app.leaves("refuse", results(ALL[2:]), diverted=errors)
     code, report = app.report()
     assert (code, of_trial(report, "refuse")["outcome"]) == (10, "inconclusive")
@@ -250,10 +264,10 @@ def test_records_in_another_topic_that_are_no_dead_letters_give_no_verdict(app: 
 def test_fewer_runs_are_at_once_if_the_program_needs_much_processor_time(
     seconds: float, jobs: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(engine.platform, "processors", lambda: 2)
+    monkeypatch.setattr(engine.platform, "usable_cpu_count", lambda: 2)
     monkeypatch.setattr(engine, "CLUSTER_BYTES", 1)
-    observed = Observed({}, {}, [], False, 1, set(), 0, processor_s=seconds)
-    assert engine._jobs(setup_of(), observed) == jobs
+    observed = ReferenceRun({}, {}, [], False, 1, set(), 0, processor_s=seconds)
+    assert engine._max_parallel_runs(setup_of(), observed) == jobs
 
 
 # --- what is no finding ---------------------------------------------------------------------
@@ -267,7 +281,7 @@ def test_the_malformed_record_may_have_one_result_and_must_take_no_other(app: Sc
 
 
 def test_the_dead_letter_of_the_malformed_record_excuses_no_loss(app: Scripted) -> None:
-    app.leaves("garbage", results(ALL[1:]), diverted=[Result.of(0, None, "no JSON", {})])
+    app.leaves("garbage", results(ALL[1:]), diverted=[ResultRecord.parse(0, None, "no JSON", {})])
     app.leaves("refuse", results(ALL[3:]), diverted=results(ALL[:2]))
     _, report = app.report()
     assert kinds(report, "garbage") == kinds(report, "refuse") == {"lost": True}
@@ -364,17 +378,17 @@ def test_a_wrong_option_starts_nothing(app: Scripted, options: list[str], said: 
 
 def test_options_can_stand_in_kcluster_toml_and_typed_ones_win(app: Scripted) -> None:
     Path("kcluster.toml").write_text('[test-app]\nexpect = "exactly-once"\ntrial = ["no-commit"]')
-    finds(app, Kind.DUPLICATES)
+    finds(app, FindingKind.DUPLICATES)
     code, report = app.report()
     assert (code, [each["name"] for each in report["trials"]]) == (11, ["no-commit"])
-    finds(app, Kind.DUPLICATES)
+    finds(app, FindingKind.DUPLICATES)
     assert app.command("--expect", "at-least-once")[0] == 0
 
 
 def test_run_trials_returns_only_if_the_expectation_has_held(app: Scripted) -> None:
     arguments = (["app"], {"in": "in.jsonl"})
     assert len(kcluster.run_trials(*arguments, trials=["refuse", "refuse"]).trials) == 1
-    finds(app, Kind.LOST)
+    finds(app, FindingKind.LOST)
     with pytest.raises(CheckFailed, match="at-least-once failed in hold-one: lost") as error:
         kcluster.run_trials(*arguments)
     assert 'k0: {"id": 0}' in error.value.why and "enable.auto.commit=false" in error.value.why

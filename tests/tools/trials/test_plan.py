@@ -14,8 +14,8 @@ from kcluster.observe.files.record_file import FILE_BYTES_MAX, RECORDS_MAX
 from kcluster.tools.trials.plan import (
     RECORDS_MIN,
     InputFile,
-    Plan,
-    read_input,
+    TrialPlan,
+    read_input_file,
 )
 
 VALUES = [f'{{"id":{n},"city":"Köln"}}' for n in range(RECORDS_MIN)]
@@ -25,7 +25,7 @@ RECORDS = [f'{{"key":"k{n}","value":{value}}}' for n, value in enumerate(VALUES)
 def read(directory: Path, content: bytes | list[str], least: int = RECORDS_MIN) -> InputFile:
     path = directory / "orders.jsonl"
     path.write_bytes(content if isinstance(content, bytes) else "\n".join(content).encode())
-    return read_input("in", path, least)
+    return read_input_file("in", path, least)
 
 
 def refusal(directory: Path, content: bytes | list[str]) -> str:
@@ -110,12 +110,12 @@ def test_the_size_of_a_file_has_a_bound(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("name", "why"), [("missing", "No such file"), (".", "directory")])
 def test_a_file_that_cannot_be_read_is_named(tmp_path: Path, name: str, why: str) -> None:
     with pytest.raises(InvalidInput, match="cannot read") as error:
-        read_input("in", tmp_path / name)
+        read_input_file("in", tmp_path / name)
     assert why in error.value.why
 
 
-def plan(**options: Any) -> Plan:
-    return Plan(**{"program": ["app"], "inputs": {"in": "orders.jsonl"}} | options)
+def plan(**options: Any) -> TrialPlan:
+    return TrialPlan(**{"program": ["app"], "inputs": {"in": "orders.jsonl"}} | options)
 
 
 @pytest.mark.parametrize(

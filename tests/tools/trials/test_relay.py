@@ -13,7 +13,7 @@ import pytest
 from kcluster.tools.trials import addresses, http_sink
 from kcluster.tools.trials import relay as relay_module
 from kcluster.tools.trials.http_sink import HttpSink
-from kcluster.tools.trials.relay import Failure, Relay
+from kcluster.tools.trials.relay import RelayFailure, TcpRelay
 from tests.support.waiting import wait_until
 
 
@@ -24,13 +24,13 @@ def sink() -> Iterator[HttpSink]:
 
 
 @pytest.fixture
-def relay(sink: HttpSink) -> Iterator[Relay]:
-    with contextlib.closing(Relay(addresses.parse(sink.url))) as relay:
+def relay(sink: HttpSink) -> Iterator[TcpRelay]:
+    with contextlib.closing(TcpRelay(addresses.parse_address(sink.url))) as relay:
         yield relay
 
 
 @pytest.fixture
-def send(relay: Relay) -> Iterator[Callable[..., http.client.HTTPConnection]]:
+def send(relay: TcpRelay) -> Iterator[Callable[..., http.client.HTTPConnection]]:
     """Sends a request on a new connection, or on the one that is given."""
     with contextlib.ExitStack() as stack:
 
@@ -54,7 +54,7 @@ def bodies(sink: HttpSink) -> list[str]:
 
 
 def test_held_requests_are_forwarded_at_the_end_or_dropped(relay, sink, send) -> None:
-    with relay.failing(Failure.HOLD):
+    with relay.inject_failure(RelayFailure.HOLD):
         first = send("1")
         wait_until(lambda: relay.struck == 1)
         second = send("2")
@@ -71,7 +71,7 @@ def test_held_requests_are_forwarded_at_the_end_or_dropped(relay, sink, send) ->
 def test_a_refusal_resets_old_connections_and_then_refuses_new_ones(relay, sink, send) -> None:
     old = send("1")
     assert status(old) == 200
-    with relay.failing(Failure.RESET):
+    with relay.inject_failure(RelayFailure.RESET):
         with pytest.raises(ConnectionError):
             status(send("2", on=old))
         with pytest.raises(OSError, match=r"refused|timed out"):  # macOS does not respond.
@@ -81,13 +81,13 @@ def test_a_refusal_resets_old_connections_and_then_refuses_new_ones(relay, sink,
 
 
 def test_a_large_request_gets_its_503(relay, sink, send) -> None:
-    with relay.failing(Failure.UNAVAILABLE):
+    with relay.inject_failure(RelayFailure.UNAVAILABLE):
         assert status(send("1" * 10_000_000)) == 503
     assert (relay.struck, sink.results) == (1, [])
 
 
 def test_the_response_that_is_lost_is_the_first_that_is_due(relay, sink, send) -> None:
-    with relay.failing(Failure.LOSE_RESPONSE, lambda: len(sink.results) > 1):
+    with relay.inject_failure(RelayFailure.LOSE_RESPONSE, lambda: len(sink.results) > 1):
         assert status(send("1")) == 200
         with pytest.raises(ConnectionError):
             status(send("2"))
@@ -105,9 +105,9 @@ def test_a_connection_above_the_limit_is_reset(send, monkeypatch) -> None:
 def test_a_relay_says_when_no_server_listens() -> None:
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
-        address = addresses.parse(f"127.0.0.1:{unused.getsockname()[1]}")
+        address = addresses.parse_address(f"127.0.0.1:{unused.getsockname()[1]}")
     with (
-        contextlib.closing(Relay(address)) as relay,
+        contextlib.closing(TcpRelay(address)) as relay,
         socket.create_connection(("127.0.0.1", relay.port)) as client,
     ):
         assert (client.recv(1), relay.error) == (b"", "no server listens there")

@@ -13,44 +13,46 @@ from kcluster.observe.files.record_file import RECORDS_MAX
 from kcluster.tools.trials.results import (
     EXAMPLE_CHARACTERS,
     EXAMPLES_MAX,
-    Kind,
-    Output,
-    Result,
-    compare,
+    ExpectedOutput,
+    FindingKind,
+    ResultRecord,
+    compare_results,
     has_new_values,
-    learn,
+    learn_output,
     with_history,
 )
 
 COUNT, KEYS = 40, 4
 
 
-def result(key: str | None, value: object, partition: int = 0, **headers: str) -> Result:
+def result(key: str | None, value: object, partition: int = 0, **headers: str) -> ResultRecord:
     """A value that is no text and no tombstone is written as JSON."""
     text = value if value is None or isinstance(value, str) else json.dumps(value)
-    return Result.of(partition, key, text, headers)
+    return ResultRecord.parse(partition, key, text, headers)
 
 
-def orders(numbers: Iterable[int] = range(COUNT), **more: object) -> list[Result]:
+def orders(numbers: Iterable[int] = range(COUNT), **more: object) -> list[ResultRecord]:
     return [result(f"k{n % KEYS}", {"id": n, **more}, n % 2) for n in numbers]
 
 
-def totals(steps: Iterable[int], **more: object) -> list[Result]:
+def totals(steps: Iterable[int], **more: object) -> list[ResultRecord]:
     """What an aggregation writes when it has counted so many inputs of each key."""
     return [result(f"k{key}", {"total": n + key, **more}) for n in steps for key in range(KEYS)]
 
 
-def learned(*runs: list[Result], by_last_value: bool = False, has_order: bool = True) -> Output:
-    return learn("out", runs, by_last_value=by_last_value, may_have_order=has_order)
+def learned(
+    *runs: list[ResultRecord], by_last_value: bool = False, has_order: bool = True
+) -> ExpectedOutput:
+    return learn_output("out", runs, by_last_value=by_last_value, may_have_order=has_order)
 
 
 def found(
-    output: Output, results: list[Result], demanded: list[Result] | None = None
-) -> dict[Kind, int]:
-    return {each.kind: each.count for each in compare(output, results, demanded)}
+    output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None = None
+) -> dict[FindingKind, int]:
+    return {each.kind: each.count for each in compare_results(output, results, demanded)}
 
 
-def no_verdict(*runs: list[Result], by_last_value: bool = False) -> Unhealthy:
+def no_verdict(*runs: list[ResultRecord], by_last_value: bool = False) -> Unhealthy:
     with pytest.raises(Unhealthy) as error:
         learned(*runs, by_last_value=by_last_value)
     return error.value
@@ -61,7 +63,7 @@ PLAIN = learned(orders(), orders())
 
 # --- fields that vary -----------------------------------------------------------------------
 
-VARYING: dict[str, Callable[[int, str], Result]] = {
+VARYING: dict[str, Callable[[int, str], ResultRecord]] = {
     "value.at": lambda n, own: result("k", {"id": n, "at": own}),
     "value.meta.trace.id": lambda n, own: result("k", {"meta": {"n": n, "trace": {"id": own}}}),
     "value.items[1].uuid": lambda n, own: result("k", {"items": [{"id": n}, {"uuid": own}]}),
@@ -81,8 +83,8 @@ def test_a_field_that_varies_is_left_out_and_hides_no_loss_or_duplicate(field: s
     assert (output.varying, output.by_last_value) == ([field], False)
     assert found(output, third) == {}
     assert not has_new_values(output, third)
-    assert found(output, third[2:]) == {Kind.LOST: 2}
-    assert found(output, [first[0], *third]) == {Kind.DUPLICATES: 1}
+    assert found(output, third[2:]) == {FindingKind.LOST: 2}
+    assert found(output, [first[0], *third]) == {FindingKind.DUPLICATES: 1}
 
 
 def test_a_field_that_only_one_reference_has_varies() -> None:
@@ -92,10 +94,10 @@ def test_a_field_that_only_one_reference_has_varies() -> None:
 
 
 def test_a_header_that_does_not_vary_is_compared() -> None:
-    def run(source: str) -> list[Result]:
+    def run(source: str) -> list[ResultRecord]:
         return [result(f"k{n}", {"id": n}, source=source) for n in range(COUNT)]
 
-    assert found(learned(run("web"), run("web")), run("app")) == {Kind.WRONG_TOTALS: COUNT}
+    assert found(learned(run("web"), run("web")), run("app")) == {FindingKind.WRONG_TOTALS: COUNT}
 
 
 def test_spaces_and_the_order_of_the_fields_in_json_do_not_count() -> None:
@@ -125,7 +127,7 @@ def test_an_odd_value_is_a_result_like_any_other(value: str | None) -> None:
     run = [*orders(), result("odd", value)]
     output = learned(run, [*orders(), result("odd", value)])
     assert found(output, run) == {}
-    assert found(output, orders()) == {Kind.LOST: 1}
+    assert found(output, orders()) == {FindingKind.LOST: 1}
 
 
 def test_a_third_reference_shows_that_a_slow_clock_varies() -> None:
@@ -138,7 +140,7 @@ def test_a_third_reference_shows_that_a_slow_clock_varies() -> None:
 def test_an_offset_that_is_copied_to_the_results_is_no_loss() -> None:
     """The second reference begins at other offsets, and some trials insert records."""
 
-    def run(first: int) -> list[Result]:
+    def run(first: int) -> list[ResultRecord]:
         return [result(f"k{n % KEYS}", {"id": n, "offset": first + n}) for n in range(COUNT)]
 
     output = learned(run(0), run(7))
@@ -155,43 +157,49 @@ def test_results_of_different_keys_may_come_in_any_order() -> None:
 
 
 def test_without_results_all_are_lost_and_a_few_are_shown() -> None:
-    [lost] = compare(PLAIN, [])
-    assert (lost.kind, lost.output, lost.count) == (Kind.LOST, "out", COUNT)
+    [lost] = compare_results(PLAIN, [])
+    assert (lost.kind, lost.output, lost.count) == (FindingKind.LOST, "out", COUNT)
     assert lost.examples == [f'k{n}: {{"id": {n}}}' for n in range(EXAMPLES_MAX)]
 
 
 def test_a_duplicate_does_not_make_up_for_a_loss() -> None:
-    assert found(PLAIN, orders([1, *range(1, COUNT)])) == {Kind.LOST: 1, Kind.DUPLICATES: 1}
+    assert found(PLAIN, orders([1, *range(1, COUNT)])) == {
+        FindingKind.LOST: 1,
+        FindingKind.DUPLICATES: 1,
+    }
 
 
 def test_equal_results_are_counted() -> None:
     run = [result(None, "paid")] * COUNT
     output = learned(run, run)
     assert PLAIN.is_distinct and not output.is_distinct
-    assert found(output, run[1:]) == {Kind.LOST: 1}
-    assert found(output, run + run) == {Kind.DUPLICATES: COUNT}
+    assert found(output, run[1:]) == {FindingKind.LOST: 1}
+    assert found(output, run + run) == {FindingKind.DUPLICATES: COUNT}
 
 
 def test_another_value_of_the_same_key_is_wrong_and_not_lost() -> None:
-    [wrong] = compare(PLAIN, orders([400, *range(1, COUNT)]))
-    assert wrong.kind is Kind.WRONG_TOTALS
+    [wrong] = compare_results(PLAIN, orders([400, *range(1, COUNT)]))
+    assert wrong.kind is FindingKind.WRONG_TOTALS
     assert wrong.examples == ["k0: value.id=400 in place of value.id=0"]
 
 
 def test_a_new_value_of_another_key_does_not_make_up_for_a_loss() -> None:
-    assert found(PLAIN, orders([401, *range(1, COUNT)])) == {Kind.LOST: 1, Kind.DUPLICATES: 1}
+    assert found(PLAIN, orders([401, *range(1, COUNT)])) == {
+        FindingKind.LOST: 1,
+        FindingKind.DUPLICATES: 1,
+    }
 
 
 def test_a_long_example_is_cut() -> None:
     run = orders(text="x" * 10_000)
-    [lost] = compare(learned(run, run), run[1:])
+    [lost] = compare_results(learned(run, run), run[1:])
     assert len(lost.examples[0]) == EXAMPLE_CHARACTERS + len("...")
 
 
 def test_only_the_results_of_acknowledged_inputs_are_demanded() -> None:
     demanded = orders(range(10, COUNT))
     assert found(PLAIN, demanded, demanded) == found(PLAIN, orders(), demanded) == {}
-    assert found(PLAIN, orders(range(11, COUNT)), demanded) == {Kind.LOST: 1}
+    assert found(PLAIN, orders(range(11, COUNT)), demanded) == {FindingKind.LOST: 1}
     assert found(PLAIN, [], []) == {}
 
 
@@ -199,24 +207,29 @@ def test_only_the_results_of_acknowledged_inputs_are_demanded() -> None:
 
 
 def test_a_result_that_overtakes_one_of_its_key_is_reordered() -> None:
-    [reordered] = compare(PLAIN, orders([4, 0, 1, 2, 3, *range(5, COUNT)]))
-    assert (reordered.kind, reordered.count) == (Kind.REORDERED, 1)
+    [reordered] = compare_results(PLAIN, orders([4, 0, 1, 2, 3, *range(5, COUNT)]))
+    assert (reordered.kind, reordered.count) == (FindingKind.REORDERED, 1)
     assert reordered.examples == ["k0: value.id=4 came before value.id=0"]
 
 
 def test_later_results_first_and_then_all_again_are_in_order() -> None:
     """A right program does this after a refused batch."""
     results = orders([*range(10), *range(20, 30), *range(10, COUNT)])
-    assert found(PLAIN, results) == {Kind.DUPLICATES: 10}
+    assert found(PLAIN, results) == {FindingKind.DUPLICATES: 10}
 
 
 def test_an_old_result_that_comes_last_is_stale() -> None:
-    _, stale = compare(PLAIN, orders([*range(COUNT), 4]))
-    assert (stale.kind, stale.examples) == (Kind.STALE, ["k0: value.id=4 came after value.id=36"])
+    _, stale = compare_results(PLAIN, orders([*range(COUNT), 4]))
+    assert (stale.kind, stale.examples) == (
+        FindingKind.STALE,
+        ["k0: value.id=4 came after value.id=36"],
+    )
 
 
 def test_a_key_that_has_lost_results_is_not_also_reordered_or_stale() -> None:
-    assert found(PLAIN, orders(n for n in range(COUNT) if n not in (4, 36))) == {Kind.LOST: 2}
+    assert found(PLAIN, orders(n for n in range(COUNT) if n not in (4, 36))) == {
+        FindingKind.LOST: 2
+    }
 
 
 @pytest.mark.parametrize(
@@ -228,7 +241,7 @@ def test_a_key_that_has_lost_results_is_not_also_reordered_or_stale() -> None:
     ],
     ids=["no keys", "a key in two partitions", "one result without a key"],
 )
-def test_results_without_one_partition_for_each_key_have_no_order(run: list[Result]) -> None:
+def test_results_without_one_partition_for_each_key_have_no_order(run: list[ResultRecord]) -> None:
     assert found(learned(run, run), run[::-1]) == {}
 
 
@@ -253,12 +266,12 @@ def test_an_aggregation_is_compared_by_the_last_value_of_each_key(second: tuple[
     assert (output.by_last_value, output.varying) == (True, ["value.at"])
     assert found(output, totals([5, 90, 5, 100], at=3)) == {}
     assert not has_new_values(output, totals([5, 100], at=3))
-    assert found(output, totals([20, 120], at=3)) == {Kind.WRONG_TOTALS: KEYS}
-    assert found(output, totals([100], at=3)[1:]) == {Kind.LOST: 1}
+    assert found(output, totals([20, 120], at=3)) == {FindingKind.WRONG_TOTALS: KEYS}
+    assert found(output, totals([100], at=3)[1:]) == {FindingKind.LOST: 1}
 
 
 def test_a_wrong_total_is_shown_beside_the_right_one() -> None:
-    [wrong] = compare(learned(totals([20, 100]), totals([100])), totals([100, 80]))
+    [wrong] = compare_results(learned(totals([20, 100]), totals([100])), totals([100, 80]))
     assert wrong.examples[0] == "k0: value.total=80 in place of value.total=100"
 
 
@@ -276,13 +289,13 @@ def test_last_values_need_keys() -> None:
 def test_a_total_may_count_inputs_that_were_not_acknowledged() -> None:
     output = learned(totals([20, 100]), totals([100]))
     assert found(output, totals([90]), totals([80])) == {}
-    assert found(output, totals([90])[1:], totals([80])) == {Kind.LOST: 1}
+    assert found(output, totals([90])[1:], totals([80])) == {FindingKind.LOST: 1}
 
 
 def test_a_counter_of_the_process_does_not_hide_a_loss() -> None:
     """The program numbers its results, and gets the partitions in another order in each run."""
 
-    def run(numbers: Iterable[int]) -> list[Result]:
+    def run(numbers: Iterable[int]) -> list[ResultRecord]:
         return [
             result(f"k{n % KEYS}", {"id": n, "number": place}, n % 2)
             for place, n in enumerate(numbers)
@@ -292,70 +305,73 @@ def test_a_counter_of_the_process_does_not_hide_a_loss() -> None:
         output = learned(run(range(COUNT)), run(n ^ 1 for n in range(COUNT)))
     except Unhealthy:
         return
-    assert Kind.LOST in found(output, run([*range(10), *range(20, COUNT)]))
+    assert FindingKind.LOST in found(output, run([*range(10), *range(20, COUNT)]))
 
 
 # --- rows that are behind -------------------------------------------------------------------
 
 
-def rows(*values: object) -> list[Result]:
+def rows(*values: object) -> list[ResultRecord]:
     """The rows of a database, with a number as their id."""
     return [result(None, f"{number}|{value}") for number, value in enumerate(values)]
 
 
-def of_rows(*history: list[Result]) -> Output:
+def of_rows(*history: list[ResultRecord]) -> ExpectedOutput:
     return with_history(learned(history[-1], history[-1]), history[:-1])
 
 
 def test_a_total_that_is_too_low_is_a_loss_unless_the_right_one_came_before_it() -> None:
     run = totals([20, 100])
     output = with_history(learned(run, run, by_last_value=True), [run])
-    assert found(output, totals([20, 90])) == {Kind.LOST: KEYS}
-    assert found(output, totals([20, 110])) == {Kind.WRONG_TOTALS: KEYS}
-    assert found(output, totals([100, 20])) == {Kind.WRONG_TOTALS: KEYS}
+    assert found(output, totals([20, 90])) == {FindingKind.LOST: KEYS}
+    assert found(output, totals([20, 110])) == {FindingKind.WRONG_TOTALS: KEYS}
+    assert found(output, totals([100, 20])) == {FindingKind.WRONG_TOTALS: KEYS}
 
 
 @pytest.mark.parametrize("sign", [1, -1])
 def test_a_row_that_is_ahead_does_not_hide_one_that_is_behind(sign: int) -> None:
     output = of_rows(rows(sign, 2 * sign), rows(10 * sign, 20 * sign))
-    assert found(output, rows(9 * sign, 25 * sign)) == {Kind.LOST: 1, Kind.WRONG_TOTALS: 1}
+    assert found(output, rows(9 * sign, 25 * sign)) == {
+        FindingKind.LOST: 1,
+        FindingKind.WRONG_TOTALS: 1,
+    }
 
 
 def test_a_balance_that_also_shrinks_is_behind_only_if_it_lacks_the_single_record() -> None:
     output = of_rows(rows(5, 5), rows(9, 3), rows(10, 8))
-    assert found(output, rows(9, 8)) == {Kind.WRONG_TOTALS: 1}
-    output = output.following(rows(13, 5))  # a transfer between the two
-    assert found(output, rows(13, 5)) == {Kind.LOST: 2}
-    assert found(output, rows(7, 11)) == {Kind.WRONG_TOTALS: 2}
+    assert found(output, rows(9, 8)) == {FindingKind.WRONG_TOTALS: 1}
+    output = output.after_single_record(rows(13, 5))  # a transfer between the two
+    assert found(output, rows(13, 5)) == {FindingKind.LOST: 2}
+    assert found(output, rows(7, 11)) == {FindingKind.WRONG_TOTALS: 2}
 
 
 def test_a_balance_that_has_only_the_single_record_has_forgotten_the_others() -> None:
-    output = of_rows(rows(-7)).following(rows(-10))
-    assert found(output, rows(3)) == {Kind.LOST: 1}
-    assert found(output, rows(-4)) == {Kind.WRONG_TOTALS: 1}
+    output = of_rows(rows(-7)).after_single_record(rows(-10))
+    assert found(output, rows(3)) == {FindingKind.LOST: 1}
+    assert found(output, rows(-4)) == {FindingKind.WRONG_TOTALS: 1}
 
 
 def test_references_that_differ_only_in_repetitions_are_compared_by_last_values() -> None:
     run = [result(f"k{n}", {"id": n}) for n in range(COUNT)]
     output = learned(run, [*run, run[3]])
     assert output.by_last_value
-    assert found(output, run[1:]) == {Kind.LOST: 1}
+    assert found(output, run[1:]) == {FindingKind.LOST: 1}
 
 
 def test_a_text_is_behind_if_the_row_had_it_earlier() -> None:
     output = of_rows(rows("new", "new"), rows("paid", "sent"))
-    assert found(output, rows("new", "other")) == {Kind.LOST: 1, Kind.WRONG_TOTALS: 1}
+    assert found(output, rows("new", "other")) == {FindingKind.LOST: 1, FindingKind.WRONG_TOTALS: 1}
 
 
 def test_a_row_that_the_single_record_should_have_deleted_is_a_loss() -> None:
-    output = of_rows(rows("a")).following(rows("a", "b"))
-    assert found(output, rows("a", "b")) == {Kind.LOST: 1}
+    output = of_rows(rows("a")).after_single_record(rows("a", "b"))
+    assert found(output, rows("a", "b")) == {FindingKind.LOST: 1}
 
 
 def test_a_row_may_have_more_input_than_is_demanded_but_not_less() -> None:
     output = of_rows(rows(1, 2), rows(10, 20))
     assert found(output, rows(10, 19), rows(8, 18)) == {}
-    assert found(output, rows(7, 20), rows(8, 18)) == {Kind.LOST: 1}
+    assert found(output, rows(7, 20), rows(8, 18)) == {FindingKind.LOST: 1}
 
 
 # --- results that differ without a fault ----------------------------------------------------
@@ -406,8 +422,8 @@ def test_the_work_grows_with_the_results_and_not_with_their_square(keys: int, co
         wrong = [result(f"k{n % keys}", f"{n},open") for n in range(size)]
         with cProfile.Profile() as profile:
             output = learned(run, run)
-            assert found(output, wrong) == {Kind.WRONG_TOTALS: size}
-            assert found(output, run[::-1] + run) == {Kind.DUPLICATES: size}
+            assert found(output, wrong) == {FindingKind.WRONG_TOTALS: size}
+            assert found(output, run[::-1] + run) == {FindingKind.DUPLICATES: size}
         return sum(entry.callcount for entry in profile.getstats())
 
     # Twenty times the results would need 400 times as many calls.

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from kcluster.tui.app import Top
 from kcluster.tui.pages.clients import Clients
-from kcluster.tui.widgets.lines import plain
+from kcluster.tui.widgets.lines import plain_text
 from kcluster.wire.bus.monitoring import ClientConnection
 from tests.support.tui import examples
 from tests.support.tui.picturing import text_of
@@ -27,7 +27,7 @@ def test_each_client_has_one_row_with_its_user(width: int, monkeypatch: pytest.M
         async with app.run_test(size=(width, 24)) as pilot:
             await pilot.press("u")
             assert isinstance(app.page, Clients)
-            app.page.fetched({1: [ALICE, OTHER], 3: [ALICE, ALICE]})
+            app.page.apply_fetched({1: [ALICE, OTHER], 3: [ALICE, ALICE]})
             app.draw()
             await pilot.pause()
             return text_of(app)
@@ -43,8 +43,8 @@ def test_each_client_has_one_row_with_its_user(width: int, monkeypatch: pytest.M
 def test_a_long_client_id_is_cut_only_where_the_line_has_no_room(width: int) -> None:
     id = "billing-5d2c1f0a-77aa-4c0e-StreamThread-1-restore-consumer"
     page = Clients(Top(examples.view_after_a_kill()))
-    page.fetched({1: [ClientConnection(1, "127.0.0.1", id, "librdkafka", "2.8.0", "alice")]})
-    row = plain(page.draw(width, 10)[2])
+    page.apply_fetched({1: [ClientConnection(1, "127.0.0.1", id, "librdkafka", "2.8.0", "alice")]})
+    row = plain_text(page.draw(width, 10)[2])
     assert (id if width == 160 else id[:35]) in row
     assert row.split()[-4:-1] == ["127.0.0.1", "1", "1"]
 
@@ -54,7 +54,7 @@ def test_the_row_of_a_client_has_the_settings_of_all_its_connections(width: int)
     writer = replace(ALICE, acks=1, writes_to=["out"])
     reader = replace(ALICE, isolation_level="read_committed", reads_from=["in"])
     page = Clients(Top(examples.view_after_a_kill()))
-    page.fetched({1: [ALICE, writer], 2: [reader]})
-    row = plain(page.draw(width, 10)[2])
+    page.apply_fetched({1: [ALICE, writer], 2: [reader]})
+    row = plain_text(page.draw(width, 10)[2])
     assert "acks=1 not-idempotent read_co" in row and row.split()[-3:-1] == ["3", "1,2"]
     assert ("reads in writes out" in row) == (width == 160)

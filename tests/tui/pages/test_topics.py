@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from kcluster.tui.topics.actions import _warning_of_subject
+from kcluster.tui.topics.actions import _missing_schema_warning
 from kcluster.wire.records.batches import Record
 from tests.support.registry import served
 from tests.support.tui.examples import NOON_MS
@@ -155,7 +155,7 @@ def test_a_topic_shows_its_subjects_and_their_latest_schemas(screen: Screen) -> 
 
 def test_writing_a_plain_record_to_a_topic_with_a_schema_gives_a_warning(screen: Screen) -> None:
     def warning(topic: str, key: str | None, value: str | None) -> str:
-        return _warning_of_subject(mock.Mock(view=screen.view), topic, key, value)
+        return _missing_schema_warning(mock.Mock(view=screen.view), topic, key, value)
 
     assert warning("made", None, "{}") == ""
     with served.running() as registry:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.broker.coordinator_topic import CREATED_MS
 from kcluster.core.broker.transactional_requests import TransactionalRequest
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.add_offsets_to_txn import (
     AddOffsetsToTxnRequest,
@@ -38,28 +38,32 @@ def handle(
     id, group_id = request.transactional_id, request.group_id
     if not id:
         return AddOffsetsToTxnResponse(error_code=ErrorCode.INVALID_REQUEST)
-    producer = Producer(request.producer_id, request.producer_epoch)
+    producer = ProducerIdAndEpoch(request.producer_id, request.producer_epoch)
 
-    def respond(later: Turn, error: ErrorCode, _: Producer | None = None) -> None:
+    def respond(later: Turn, error: ErrorCode, _: ProducerIdAndEpoch | None = None) -> None:
         call.respond(later, AddOffsetsToTxnResponse(error_code=error))
 
-    def add(later: Turn) -> None:
+    def add_offsets_partition(later: Turn) -> None:
         partition = broker.groups.partition_of(group_id)
         if partition is None:
             respond(later, ErrorCode.COORDINATOR_NOT_AVAILABLE)
             return
         partitions = {TopicPartition(OFFSETS_TOPIC, partition)}
 
-        def act(now: Turn, shard: TransactionShard, waiting: TransactionalRequest) -> None:
-            shard.add_partitions(now, id, producer, partitions, waiting.done)
+        def add_to_transaction(
+            now: Turn, shard: TransactionShard, waiting: TransactionalRequest
+        ) -> None:
+            shard.add_partitions(now, id, producer, partitions, waiting.on_result)
 
-        broker.transactional_requests.serve(call, later, id, FENCED_VERSION, act, respond)
+        broker.transactional_requests.serve(
+            call, later, id, FENCED_VERSION, add_to_transaction, respond
+        )
 
-    if broker.groups.partitions():
-        add(turn)
+    if broker.groups.partition_count():
+        add_offsets_partition(turn)
     else:
         broker.groups.create(turn)
         broker.delayed_responses.add(
-            turn, CREATED_MS, lambda: bool(broker.groups.partitions()), add
+            turn, CREATED_MS, lambda: bool(broker.groups.partition_count()), add_offsets_partition
         )
     return None

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from kcluster.basics.model import TopicPartition
 from kcluster.core.broker.combined_response import CombinedResponse
 from kcluster.core.broker.transactional_requests import TransactionalRequest
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.log.producers import EPOCH_FOR_EACH
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import ErrorCode
@@ -58,7 +58,7 @@ def handle(
             ),
         )
         for index, transaction in enumerate(request.transactions):
-            _serve(broker, call, transaction, turn, combined.part(index))
+            _add_or_verify(broker, call, transaction, turn, combined.part_callback(index))
         return None
     transaction = AddPartitionsToTxnTransaction(
         transactional_id=request.v3_and_below_transactional_id,
@@ -72,11 +72,11 @@ def handle(
             later, AddPartitionsToTxnResponse(results_by_topic_v3_and_below=result.topic_results)
         )
 
-    _serve(broker, call, transaction, turn, respond)
+    _add_or_verify(broker, call, transaction, turn, respond)
     return None
 
 
-def _serve(
+def _add_or_verify(
     broker: BrokerContext,
     call: Call,
     transaction: AddPartitionsToTxnTransaction,
@@ -85,7 +85,7 @@ def _serve(
 ) -> None:
     """Add partitions to one transaction, or verify that they are in it."""
     id = transaction.transactional_id
-    producer = Producer(transaction.producer_id, transaction.producer_epoch)
+    producer = ProducerIdAndEpoch(transaction.producer_id, transaction.producer_epoch)
     partitions = {
         TopicPartition(topic.name, index)
         for topic in transaction.topics
@@ -93,29 +93,31 @@ def _serve(
     }
 
     def respond(later: Turn, error_of: ErrorOf) -> None:
-        results = _results(transaction.topics, error_of)
+        results = _topic_results(transaction.topics, error_of)
         reply(later, AddPartitionsToTxnResult(transactional_id=id, topic_results=results))
 
     if not id:
         respond(turn, lambda tp: ErrorCode.INVALID_REQUEST)
         return
     is_from_client = call.header.api_version < BROKER_VERSION
-    refused = {tp: error for tp in partitions if (error := _refusal(broker, tp, is_from_client))}
+    refused = {
+        tp: error for tp in partitions if (error := _partition_error(broker, tp, is_from_client))
+    }
     if refused:
         respond(turn, lambda tp: refused.get(tp, ErrorCode.OPERATION_NOT_ATTEMPTED))
         return
     added: Set[TopicPartition] = partitions
 
-    def act(later: Turn, shard: TransactionShard, waiting: TransactionalRequest) -> None:
+    def run_on_shard(later: Turn, shard: TransactionShard, waiting: TransactionalRequest) -> None:
         nonlocal added
         if transaction.verify_only:
             added = shard.partitions_of(id, producer)
-            waiting.done(later, ErrorCode.NONE)
+            waiting.on_result(later, ErrorCode.NONE)
         else:
             version = 0 if is_from_client else EPOCH_FOR_EACH
-            shard.add_partitions(later, id, producer, partitions, waiting.done, version)
+            shard.add_partitions(later, id, producer, partitions, waiting.on_result, version)
 
-    def done(later: Turn, error: ErrorCode, _: Producer | None) -> None:
+    def on_shard_result(later: Turn, error: ErrorCode, _: ProducerIdAndEpoch | None) -> None:
         missing = (
             ErrorCode.TRANSACTION_ABORTABLE
             if call.header.api_version > BROKER_VERSION
@@ -124,11 +126,11 @@ def _serve(
         respond(later, lambda tp: error or (ErrorCode.NONE if tp in added else missing))
 
     broker.transactional_requests.serve(
-        call, turn, id, FENCED_VERSION, act, done, is_from_client=is_from_client
+        call, turn, id, FENCED_VERSION, run_on_shard, on_shard_result, is_from_client=is_from_client
     )
 
 
-def _refusal(broker: BrokerContext, tp: TopicPartition, is_from_client: bool) -> ErrorCode:
+def _partition_error(broker: BrokerContext, tp: TopicPartition, is_from_client: bool) -> ErrorCode:
     if is_from_client and tp.topic in INTERNAL_TOPICS:
         return ErrorCode.TOPIC_AUTHORIZATION_FAILED
     if broker.state.image.partition(tp) is None:
@@ -136,7 +138,7 @@ def _refusal(broker: BrokerContext, tp: TopicPartition, is_from_client: bool) ->
     return ErrorCode.NONE
 
 
-def _results(
+def _topic_results(
     topics: list[AddPartitionsToTxnTopic], error_of: ErrorOf
 ) -> list[AddPartitionsToTxnTopicResult]:
     return [

@@ -44,7 +44,7 @@ def handle(
             result.partitions += [
                 AlterReplicaLogDirPartitionResult(
                     partition_index=index,
-                    error_code=_error(broker, TopicPartition(topic.name, index))
+                    error_code=_replica_error(broker, TopicPartition(topic.name, index))
                     if is_here
                     else ErrorCode.LOG_DIR_NOT_FOUND,
                 )
@@ -53,7 +53,7 @@ def handle(
     return AlterReplicaLogDirsResponse(results=list(results.values()))
 
 
-def _error(broker: BrokerContext, tp: TopicPartition) -> ErrorCode:
+def _replica_error(broker: BrokerContext, tp: TopicPartition) -> ErrorCode:
     replica = broker.state.replicas.get(tp)
     if replica is not None:
         return ErrorCode.KAFKA_STORAGE_ERROR if replica.offline else ErrorCode.NONE

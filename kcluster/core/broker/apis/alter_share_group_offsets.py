@@ -51,20 +51,20 @@ def handle(
             else:
                 starts[topic_result.topic_id, partition.partition_index] = partition.start_offset
 
-    def done(later: Turn, error: ErrorCode, message: str | None = None) -> None:
+    def respond(later: Turn, error: ErrorCode, message: str | None = None) -> None:
         refusal = AlterShareGroupOffsetsResponse(error_code=error, error_message=message)
         call.respond(later, refusal if error else response)
 
-    def alter(later: Turn, shard: GroupShard) -> None:
+    def alter_offsets(later: Turn, shard: GroupShard) -> None:
         table = shard.share_table()
         try:
             broker.shares.check_enabled()
-            group = offsets.find_idle(table, request.group_id, creates=True)
+            group = offsets.find_idle_group(table, request.group_id, creates=True)
             if starts:
-                offsets.reset(table, group, starts, later, done)
+                offsets.reset_offsets(table, group, starts, later, respond)
             else:
-                done(later, ErrorCode.NONE)
+                respond(later, ErrorCode.NONE)
         except ApiError as error:
-            done(later, error.code, error.message)
+            respond(later, error.code, error.message)
 
-    broker.groups.serve_named(turn, request.group_id, alter, done)
+    broker.groups.serve_nonempty_id(turn, request.group_id, alter_offsets, respond)

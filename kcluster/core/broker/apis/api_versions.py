@@ -18,7 +18,7 @@ import re
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from kcluster.core.metadata.features import supported
+from kcluster.core.metadata.features import supported_features
 from kcluster.errors import ErrorCode
 from kcluster.wire.apis import API_VERSIONS, Api
 from kcluster.wire.messages.api_versions import (
@@ -41,8 +41,8 @@ def handle(
     broker: BrokerContext, call: Call, request: ApiVersionsRequest, turn: Turn
 ) -> ApiVersionsResponse:
     version, state = call.header.api_version, broker.state
-    if not state.apis[API_VERSIONS].serves(version):
-        ranges = _advertised([state.apis[API_VERSIONS]])
+    if not state.apis[API_VERSIONS].supports_version(version):
+        ranges = _version_ranges([state.apis[API_VERSIONS]])
         return ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=ranges)
     if version >= 3 and not (
         _SOFTWARE.match(request.client_software_name)
@@ -55,12 +55,14 @@ def handle(
         request.cluster_id != state.image.cluster_id or request.node_id != state.broker_id
     ):
         return ApiVersionsResponse(error_code=ErrorCode.REBOOTSTRAP_REQUIRED)
-    call.connection.introduce(request.client_software_name, request.client_software_version)
+    call.connection.set_client_software(
+        request.client_software_name, request.client_software_version
+    )
     return ApiVersionsResponse(
-        api_keys=_advertised(state.apis.values()),
+        api_keys=_version_ranges(state.apis.values()),
         supported_features=[
             SupportedFeatureKey(name=name, min_version=low, max_version=high)
-            for name, (low, high) in sorted(supported(state.settings.like_kafka).items())
+            for name, (low, high) in sorted(supported_features(state.settings.like_kafka).items())
             if low > 0 or version > 3
         ],
         # This epoch must never fall. The end of the metadata log has that property.
@@ -73,7 +75,7 @@ def handle(
     )
 
 
-def _advertised(apis: Iterable[Api]) -> list[ApiVersion]:
+def _version_ranges(apis: Iterable[Api]) -> list[ApiVersion]:
     return [
         ApiVersion(api_key=api.key, min_version=api.advertised.low, max_version=api.advertised.high)
         for api in apis

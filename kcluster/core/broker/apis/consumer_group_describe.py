@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from kcluster.core.broker import permitted_operations
-from kcluster.core.coordinators.groups.consumer.records import by_topic
+from kcluster.core.coordinators.groups.consumer.records import partitions_by_topic
 from kcluster.core.metadata.features import GROUP_VERSION
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.consumer_group_describe import (
@@ -44,35 +44,35 @@ def handle(
         group = shard.find_consumer(id)
         if group is None:
             shard.report_missing(
-                later, id, "consumer", lambda at, *why: reply(at, _refusal(id, *why))
+                later, id, "consumer", lambda at, *why: reply(at, _group_error(id, *why))
             )
             return
         assignor = group.preferred_assignor(shard.settings.consumer_assignors)
-        described = _describe(group, assignor, broker.state.image)
+        described = _describe_group(group, assignor, broker.state.image)
         described.authorized_operations = permitted_operations.group_operations(
             request.include_authorized_operations
         )
 
-        def committed(when: Turn, error: ErrorCode) -> None:
-            reply(when, _refusal(id, error) if error else described)
+        def on_committed(when: Turn, error: ErrorCode) -> None:
+            reply(when, _group_error(id, error) if error else described)
 
-        shard.when_committed(later, group.written_end, committed)
+        shard.when_committed(later, group.written_end, on_committed)
 
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
         call.respond(later, ConsumerGroupDescribeResponse(groups=described))
 
     ids = request.group_ids
     if GROUP_VERSION in broker.state.features:
-        broker.groups.serve_each(turn, ids, describe, _refusal, respond, needs_id=True)
+        broker.groups.serve_each(turn, ids, describe, _group_error, respond, needs_id=True)
     else:  # as Kafka 3.8 and 3.9 respond by default
-        respond(turn, [_refusal(id, ErrorCode.UNSUPPORTED_VERSION) for id in ids])
+        respond(turn, [_group_error(id, ErrorCode.UNSUPPORTED_VERSION) for id in ids])
 
 
-def _refusal(id: str, error: ErrorCode, message: str | None = None) -> DescribedGroup:
+def _group_error(id: str, error: ErrorCode, message: str | None = None) -> DescribedGroup:
     return DescribedGroup(group_id=id, error_code=error, error_message=message)
 
 
-def _describe(group: ConsumerGroup, assignor: str, image: ClusterImage) -> DescribedGroup:
+def _describe_group(group: ConsumerGroup, assignor: str, image: ClusterImage) -> DescribedGroup:
     return DescribedGroup(
         group_id=group.id,
         group_state=group.state.value,
@@ -104,7 +104,7 @@ def named_assignment(parts: Iterable[Part], image: ClusterImage) -> Assignment:
     return Assignment(
         [
             TopicPartitions(topic, image.topic_names[topic], indexes)
-            for topic, indexes in by_topic(parts)
+            for topic, indexes in partitions_by_topic(parts)
             if topic in image.topic_names
         ]
     )

@@ -34,9 +34,9 @@ def handle(
     def refuse(later: Turn, error: ErrorCode, message: str | None = None) -> None:
         call.respond(later, ConsumerGroupHeartbeatResponse(error_code=error, error_message=message))
 
-    def beat(later: Turn, shard: GroupShard) -> None:
+    def run_heartbeat(later: Turn, shard: GroupShard) -> None:
         try:
-            heartbeat.heartbeat(
+            heartbeat.handle_heartbeat(
                 shard,
                 request,
                 call.header.api_version,
@@ -44,7 +44,7 @@ def handle(
                 call.client_host,
                 later,
                 call.respond,
-                broker.sees(call.connection),
+                broker.describe_filter(call.connection),
             )
         except ApiError as error:
             refuse(later, error.code, error.message)
@@ -52,6 +52,6 @@ def handle(
     if GROUP_VERSION not in broker.state.features:
         refuse(turn, ErrorCode.UNSUPPORTED_VERSION)
     elif request.group_id:
-        broker.groups.serve(turn, request.group_id, beat, refuse)
+        broker.groups.serve(turn, request.group_id, run_heartbeat, refuse)
     else:
         refuse(turn, ErrorCode.INVALID_REQUEST, "GroupId can't be empty.")

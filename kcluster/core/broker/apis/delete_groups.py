@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kcluster.core.coordinators.groups.group import Group
+from kcluster.core.coordinators.groups.group import ClassicGroup
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.delete_groups import (
     DeletableGroupResult,
@@ -35,21 +35,21 @@ def handle(broker: BrokerContext, call: Call, request: DeleteGroupsRequest, turn
         ]
         call.respond(later, DeleteGroupsResponse(results=results))
 
-    broker.groups.serve_each(turn, names, _delete, lambda _, error: error, respond)
+    broker.groups.serve_each(turn, names, _delete_group, lambda _, error: error, respond)
 
 
-def _delete(turn: Turn, shard: GroupShard, group_id: str, done: Done) -> None:
+def _delete_group(turn: Turn, shard: GroupShard, group_id: str, done: Done) -> None:
     if shard.is_share_group(group_id):
         from kcluster.core.coordinators.groups.share import offsets  # noqa: PLC0415 - rarely needed
 
-        shared = offsets.find_idle(shard.share_table(), group_id)
-        offsets.delete(
+        shared = offsets.find_idle_group(shard.share_table(), group_id)
+        offsets.delete_offsets(
             shard.share_table(), shared, shared.states.topics, turn, done, ends_group=True
         )
         return
     group = shard.find_any(group_id)
     if group is None:
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
-    if not group.is_empty or (isinstance(group, Group) and group.pending):
+    if not group.is_empty or (isinstance(group, ClassicGroup) and group.pending):
         raise ApiError(ErrorCode.NON_EMPTY_GROUP)
     shard.delete_group(turn, group, done)

@@ -53,13 +53,13 @@ class DelayedDeletion(DelayedResults):
     replicas: list[Replica]
     """The replica of each result, by its index in the queues."""
 
-    def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
+    def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
         replica = self.replicas[index]
         if index in self.open and replica.leader is not None and not error:
             self.open[index].low_watermark = replica.leader.low_watermark(
                 replica.log.log_start_offset, self.state.image.is_alive
             )
-        super().reached(turn, index, error)
+        super().on_wait_ended(turn, index, error)
 
 
 def handle(broker: BrokerContext, call: Call, request: DeleteRecordsRequest, turn: Turn) -> None:
@@ -74,13 +74,13 @@ def handle(broker: BrokerContext, call: Call, request: DeleteRecordsRequest, tur
             )
             result.partitions.append(part)
             try:
-                _delete(broker, topic.name, wanted, part, delayed, turn)
+                _delete_records(broker, topic.name, wanted, part, delayed, turn)
             except ApiError as error:
                 part.error_code = error.code
     delayed.wait(turn, request.timeout_ms)
 
 
-def _delete(
+def _delete_records(
     broker: BrokerContext,
     topic: str,
     wanted: DeleteRecordsPartition,
@@ -91,9 +91,11 @@ def _delete(
     """Move the log start, and wait in the partition's queue until the followers have done so."""
     if topic in INTERNAL_TOPICS:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION)
-    replica, leader = leadership.lead(broker.state, topic, wanted.partition_index, NO_EPOCH)
+    replica, leader = leadership.require_leader(
+        broker.state, topic, wanted.partition_index, NO_EPOCH
+    )
     policy = broker.state.settings.topic_text(
-        "cleanup.policy", broker.state.image.overrides(TOPIC_RESOURCE, topic)
+        "cleanup.policy", broker.state.image.config_overrides(TOPIC_RESOURCE, topic)
     )
     if "delete" not in policy and "compact" in policy:
         raise ApiError(ErrorCode.POLICY_VIOLATION)

@@ -29,28 +29,28 @@ def handle(
 ) -> None:
     response = DeleteShareGroupOffsetsResponse()
 
-    def done(later: Turn, error: ErrorCode, message: str | None = None) -> None:
+    def respond(later: Turn, error: ErrorCode, message: str | None = None) -> None:
         refusal = DeleteShareGroupOffsetsResponse(error_code=error, error_message=message)
         call.respond(later, refusal if error else response)
 
-    def delete(later: Turn, shard: GroupShard) -> None:
+    def delete_offsets(later: Turn, shard: GroupShard) -> None:
         table = shard.share_table()
         try:
             broker.shares.check_enabled()
-            group = offsets.find_idle(table, request.group_id)
+            group = offsets.find_idle_group(table, request.group_id)
             stored_topics = group.states.topics
             response.responses = [
-                _result(broker, topic.topic_name, stored_topics) for topic in request.topics
+                _topic_result(broker, topic.topic_name, stored_topics) for topic in request.topics
             ]
             topics = {topic.topic_id for topic in response.responses if not topic.error_code}
-            offsets.delete(table, group, topics, later, done)
+            offsets.delete_offsets(table, group, topics, later, respond)
         except ApiError as error:
-            done(later, error.code, error.message)
+            respond(later, error.code, error.message)
 
-    broker.groups.serve_named(turn, request.group_id, delete, done)
+    broker.groups.serve_nonempty_id(turn, request.group_id, delete_offsets, respond)
 
 
-def _result(
+def _topic_result(
     broker: BrokerContext, name: str, stored_topics: set[TopicId]
 ) -> DeleteShareGroupOffsetsResponseTopic:
     """The response for one topic. `stored_topics` are the topics of which the group has offsets."""

@@ -10,7 +10,7 @@ import itertools
 from typing import TYPE_CHECKING, Final
 
 from kcluster.errors import ErrorCode
-from kcluster.wire.acl import filter_of
+from kcluster.wire.acl import filter_from_request
 from kcluster.wire.messages.describe_acls import (
     AclDescription,
     DescribeAclsRequest,
@@ -33,11 +33,11 @@ def handle(
     broker: BrokerContext, call: Call, request: DescribeAclsRequest, turn: Turn
 ) -> DescribeAclsResponse:
     if not broker.state.security.has_acls:
-        return _refused(ErrorCode.SECURITY_DISABLED, NO_ACLS)
+        return _error_response(ErrorCode.SECURITY_DISABLED, NO_ACLS)
     try:
-        matching = broker.state.image.acls.matching(filter_of(request))
+        matching = broker.state.image.acls.matching(filter_from_request(request))
     except ValueError as error:
-        return _refused(ErrorCode.INVALID_REQUEST, f"The filter is invalid: {error}.")
+        return _error_response(ErrorCode.INVALID_REQUEST, f"The filter is invalid: {error}.")
     return DescribeAclsResponse(
         error_message=None,
         resources=[
@@ -62,5 +62,5 @@ def handle(
     )
 
 
-def _refused(error: ErrorCode, why: str) -> DescribeAclsResponse:
+def _error_response(error: ErrorCode, why: str) -> DescribeAclsResponse:
     return DescribeAclsResponse(error_code=error, error_message=why, resources=[])

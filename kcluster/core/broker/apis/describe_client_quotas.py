@@ -36,7 +36,7 @@ def handle(
     broker: BrokerContext, call: Call, request: DescribeClientQuotasRequest, turn: Turn
 ) -> DescribeClientQuotasResponse:
     try:
-        _check(request.components)
+        _check_filter(request.components)
     except ApiError as error:
         return DescribeClientQuotasResponse(
             error_code=error.code, error_message=error.message, entries=None
@@ -49,12 +49,12 @@ def handle(
                 values=[ValueData(key=key, value=value) for key, value in sorted(quotas.items())],
             )
             for entity, quotas in broker.state.image.quotas.items()
-            if _matches(entity, request)
+            if _matches_filter(entity, request)
         ],
     )
 
 
-def _check(components: Sequence[ComponentData]) -> None:
+def _check_filter(components: Sequence[ComponentData]) -> None:
     """Raises ApiError when the filter is invalid. The messages are Kafka's."""
     kinds = [component.entity_type for component in components]
     for component in components:
@@ -89,7 +89,7 @@ def _check(components: Sequence[ComponentData]) -> None:
         )
 
 
-def _matches(entity: Entity, request: DescribeClientQuotasRequest) -> bool:
+def _matches_filter(entity: Entity, request: DescribeClientQuotasRequest) -> bool:
     names = dict(entity)
     components = request.components
     if request.strict and len(components) != len(names):

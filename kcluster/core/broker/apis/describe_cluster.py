@@ -32,13 +32,13 @@ def handle(
 ) -> DescribeClusterResponse:
     image = broker.state.image
     if request.endpoint_type == CONTROLLERS:
-        return _refused(
+        return _error_response(
             request,
             ErrorCode.MISMATCHED_ENDPOINT_TYPE,
             "this is a broker's listener; the controller does not accept Kafka clients",
         )
     if request.endpoint_type != BROKERS:
-        return _refused(
+        return _error_response(
             request,
             ErrorCode.UNSUPPORTED_ENDPOINT_TYPE,
             f"endpoint type {request.endpoint_type} is unknown",
@@ -47,7 +47,7 @@ def handle(
         cluster_id=image.cluster_id,
         controller_id=advertised_controller(broker.state),
         brokers=[
-            _described(call, member)
+            _describe_broker(call, member)
             for _, member in sorted(image.brokers.items())
             if not member.is_fenced or request.include_fenced_brokers
         ],
@@ -57,14 +57,14 @@ def handle(
     )
 
 
-def _described(call: Call, broker: BrokerImage) -> DescribeClusterBroker:
+def _describe_broker(call: Call, broker: BrokerImage) -> DescribeClusterBroker:
     host, port = address_for(call.connection.origin, broker)
     return DescribeClusterBroker(
         broker_id=broker.id, host=host, port=port, rack=broker.rack, is_fenced=broker.is_fenced
     )
 
 
-def _refused(
+def _error_response(
     request: DescribeClusterRequest, code: ErrorCode, message: str
 ) -> DescribeClusterResponse:
     return DescribeClusterResponse(

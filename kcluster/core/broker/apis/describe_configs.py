@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kcluster.config import BROKER_SETTINGS, Definition, Kind
-from kcluster.config.altering import described_definition
+from kcluster.config.altering import definition_to_describe
 from kcluster.config.brokers import synonyms_of
 from kcluster.config.groups import CLIENT_METRICS_SETTINGS
 from kcluster.config.releases import STORES_MIN_ISR, is_since
@@ -57,7 +57,7 @@ Synonym = tuple[str, str, int]
 """(name, value, source): one level at which a value for a setting is set."""
 
 
-class Described(NamedTuple):
+class SettingEntry(NamedTuple):
     """A setting and its current value."""
 
     definition: Definition
@@ -74,19 +74,21 @@ def handle(
     # resource would cause a huge response.
     resources = {(entry.resource_type, entry.resource_name): entry for entry in request.resources}
     return DescribeConfigsResponse(
-        results=[_result(broker, request, resource) for resource in resources.values()]
+        results=[_describe_resource(broker, request, resource) for resource in resources.values()]
     )
 
 
-def _result(
+def _describe_resource(
     broker: BrokerContext, request: DescribeConfigsRequest, resource: DescribeConfigsResource
 ) -> DescribeConfigsResult:
     try:
         # An empty list of keys means all keys, like null. Some clients send it.
         wanted = set(resource.configuration_keys or ())
         configs = [
-            _described(request, entry)
-            for entry in sorted(_entries(broker, resource), key=lambda entry: entry.definition.name)
+            _describe_setting(request, entry)
+            for entry in sorted(
+                _resource_entries(broker, resource), key=lambda entry: entry.definition.name
+            )
             if not wanted or entry.definition.name in wanted
         ]
         code, message = ErrorCode.NONE, None
@@ -101,30 +103,32 @@ def _result(
     )
 
 
-def _entries(broker: BrokerContext, resource: DescribeConfigsResource) -> Iterable[Described]:
+def _resource_entries(
+    broker: BrokerContext, resource: DescribeConfigsResource
+) -> Iterable[SettingEntry]:
     kind, name = resource.resource_type, resource.resource_name
     if kind == TOPIC_RESOURCE:
         _check_topic(broker, name)
-        return _of_topic(broker, name)
+        return _topic_entries(broker, name)
     if kind == BROKER_RESOURCE and not name:
-        return _of_cluster(broker)
+        return _cluster_entries(broker)
     if kind == BROKER_RESOURCE:
         _check_broker(broker, name)
-        return _of_broker(broker)
+        return _broker_entries(broker)
     if kind == BROKER_LOGGER_RESOURCE:
         _check_broker(broker, name)
         return ()
     if kind == GROUP_RESOURCE and broker.state.settings.definitions.groups:
         if not name:
             raise ApiError(ErrorCode.INVALID_REQUEST, "Group name must not be empty")
-        return _of_group(broker, name)
+        return _group_entries(broker, name)
     if kind == CLIENT_METRICS_RESOURCE:
         if not name:
             raise ApiError(
                 ErrorCode.INVALID_REQUEST, "Client metrics subscription name must not be empty"
             )
         return [
-            Described(definition, [], definition.default)
+            SettingEntry(definition, [], definition.default)
             for definition in CLIENT_METRICS_SETTINGS.values()
         ]
     raise ApiError(ErrorCode.INVALID_REQUEST, f"Unsupported resource type: {kind}")
@@ -152,21 +156,21 @@ def _check_broker(broker: BrokerContext, name: str) -> None:
         )
 
 
-def _of_topic(broker: BrokerContext, topic: str) -> Iterator[Described]:
-    overrides = broker.state.image.overrides(TOPIC_RESOURCE, topic)
+def _topic_entries(broker: BrokerContext, topic: str) -> Iterator[SettingEntry]:
+    overrides = broker.state.image.config_overrides(TOPIC_RESOURCE, topic)
     for name, definition in broker.state.settings.definitions.topics.items():
         synonyms = broker_synonyms(broker, definition.synonym) if definition.synonym else []
         value: str | None = broker.state.settings.topic_text(name, overrides)
         if name in overrides:
-            value = _shown(definition, overrides[name])
+            value = _normalize_value(definition, overrides[name])
             synonyms.insert(0, (name, value, TOPIC_OVERRIDE))
         elif not definition.is_listed:
             continue
-        yield Described(definition, synonyms, value)
+        yield SettingEntry(definition, synonyms, value)
 
 
-def _of_group(broker: BrokerContext, group: str) -> Iterator[Described]:
-    overrides = broker.state.image.overrides(GROUP_RESOURCE, group)
+def _group_entries(broker: BrokerContext, group: str) -> Iterator[SettingEntry]:
+    overrides = broker.state.image.config_overrides(GROUP_RESOURCE, group)
     for name, definition in broker.state.settings.definitions.groups.items():
         default = definition.default or ""
         synonyms = [(name, default, DEFAULT)]
@@ -178,36 +182,38 @@ def _of_group(broker: BrokerContext, group: str) -> Iterator[Described]:
             synonyms.insert(0, (name, value, GROUP_OVERRIDE))
         elif not definition.is_listed:
             continue
-        yield Described(definition, synonyms, value)
+        yield SettingEntry(definition, synonyms, value)
 
 
-def _of_cluster(broker: BrokerContext) -> Iterator[Described]:
+def _cluster_entries(broker: BrokerContext) -> Iterator[SettingEntry]:
     for name, value in _cluster_layer(broker).items():
-        definition = described_definition(name)
-        yield Described(
+        definition = definition_to_describe(name)
+        yield SettingEntry(
             definition, [(name, value, CLUSTER_OVERRIDE)], value, not definition.is_dynamic
         )
 
 
-def _of_broker(broker: BrokerContext) -> Iterator[Described]:
-    layers = [layer for layer, _ in _layers(broker)]
+def _broker_entries(broker: BrokerContext) -> Iterator[SettingEntry]:
+    layers = [layer for layer, _ in _config_layers(broker)]
     names = [name for name, definition in BROKER_SETTINGS.items() if definition.is_listed]
     for name in dict.fromkeys([*names, *(name for layer in layers for name in layer)]):
-        definition = described_definition(name)
+        definition = definition_to_describe(name)
         synonyms = broker_synonyms(broker, name)
-        value = next((_shown(definition, text) for key, text, _ in synonyms if key == name), None)
-        yield Described(
+        value = next(
+            (_normalize_value(definition, text) for key, text, _ in synonyms if key == name), None
+        )
+        yield SettingEntry(
             definition, synonyms, value, not definition.is_dynamic or bool(definition.refused)
         )
 
 
-def _layers(broker: BrokerContext) -> tuple[tuple[Mapping[str, str], int], ...]:
+def _config_layers(broker: BrokerContext) -> tuple[tuple[Mapping[str, str], int], ...]:
     """Return (settings, source) for each level at which this broker's settings can be set. A value
     in an earlier level takes precedence."""
     state = broker.state
     identity = {name: value for name, value in state.settings.identity.items() if value}
     return (
-        (state.image.overrides(BROKER_RESOURCE, str(state.broker_id)), BROKER_OVERRIDE),
+        (state.image.config_overrides(BROKER_RESOURCE, str(state.broker_id)), BROKER_OVERRIDE),
         (_cluster_layer(broker), CLUSTER_OVERRIDE),
         ({**state.settings.static, **identity}, STATIC),
     )
@@ -215,7 +221,10 @@ def _layers(broker: BrokerContext) -> tuple[tuple[Mapping[str, str], int], ...]:
 
 def _cluster_layer(broker: BrokerContext) -> Mapping[str, str]:
     """The settings for all brokers."""
-    settings, overrides = broker.state.settings, broker.state.image.overrides(BROKER_RESOURCE, "")
+    settings, overrides = (
+        broker.state.settings,
+        broker.state.image.config_overrides(BROKER_RESOURCE, ""),
+    )
     if not is_since(settings.like_kafka, STORES_MIN_ISR):
         return overrides
     return {MIN_ISR: settings.static.get(MIN_ISR) or settings.text(MIN_ISR), **overrides}
@@ -230,7 +239,7 @@ def broker_synonyms(broker: BrokerContext, name: str) -> list[Synonym]:
     names = synonyms_of(name)
     synonyms = [
         (synonym, layer[synonym], source)
-        for layer, source in _layers(broker)
+        for layer, source in _config_layers(broker)
         for synonym in names
         if synonym in layer
     ]
@@ -244,7 +253,7 @@ def broker_synonyms(broker: BrokerContext, name: str) -> list[Synonym]:
     return synonyms
 
 
-def _shown(definition: Definition, text: str) -> str:
+def _normalize_value(definition: Definition, text: str) -> str:
     """Return the value in Kafka's notation. A value that is no longer valid, because an older
     version of kcluster accepted it, is returned unchanged."""
     try:
@@ -253,7 +262,9 @@ def _shown(definition: Definition, text: str) -> str:
         return text
 
 
-def _described(request: DescribeConfigsRequest, entry: Described) -> DescribeConfigsResourceResult:
+def _describe_setting(
+    request: DescribeConfigsRequest, entry: SettingEntry
+) -> DescribeConfigsResourceResult:
     definition, synonyms, value, is_read_only = entry
     is_sensitive = definition.kind in (Kind.UNKNOWN, Kind.PASSWORD)
     return DescribeConfigsResourceResult(

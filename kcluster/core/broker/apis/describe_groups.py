@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.broker import permitted_operations
-from kcluster.core.coordinators.groups.group import Group, GroupState
+from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicGroupState
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.describe_groups import (
     DescribedGroup,
@@ -33,28 +33,28 @@ NOT_FOUND_VERSION = 6
 
 def handle(broker: BrokerContext, call: Call, request: DescribeGroupsRequest, turn: Turn) -> None:
     def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
-        group = shard.find(id)
+        group = shard.find_classic(id)
         if group is None:
-            described = _not_found(id, call.header.api_version, shard.exists(id))
+            described = _describe_missing(id, call.header.api_version, shard.exists(id))
         else:
-            described = _describe(group)
+            described = _describe_group(group)
         if not described.error_code:
             described.authorized_operations = permitted_operations.group_operations(
                 request.include_authorized_operations
             )
         reply(later, described)
 
-    def refusal(id: str, error: ErrorCode) -> DescribedGroup:
+    def group_error(id: str, error: ErrorCode) -> DescribedGroup:
         return DescribedGroup(group_id=id, error_code=error)
 
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
         call.respond(later, DescribeGroupsResponse(groups=described))
 
-    broker.groups.serve_each(turn, request.groups, describe, refusal, respond)
+    broker.groups.serve_each(turn, request.groups, describe, group_error, respond)
 
 
-def _not_found(group_id: str, version: int, is_another_kind: bool) -> DescribedGroup:
-    described = DescribedGroup(group_id=group_id, group_state=GroupState.DEAD.value)
+def _describe_missing(group_id: str, version: int, is_another_kind: bool) -> DescribedGroup:
+    described = DescribedGroup(group_id=group_id, group_state=ClassicGroupState.DEAD.value)
     if version >= NOT_FOUND_VERSION:
         described.error_code = ErrorCode.GROUP_ID_NOT_FOUND
         what = "is not a classic group" if is_another_kind else "not found"
@@ -62,7 +62,7 @@ def _not_found(group_id: str, version: int, is_another_kind: bool) -> DescribedG
     return described
 
 
-def _describe(group: Group) -> DescribedGroup:
+def _describe_group(group: ClassicGroup) -> DescribedGroup:
     return DescribedGroup(
         group_id=group.id,
         group_state=group.state.value,

@@ -39,7 +39,7 @@ def handle(
         results=[
             DescribeLogDirsResult(
                 log_dir=volume.path,
-                topics=_topics(_asked(broker, request)),
+                topics=_describe_replicas(_requested_replicas(broker, request)),
                 total_bytes=volume.total_bytes,
                 usable_bytes=volume.usable_bytes,
             )
@@ -47,7 +47,7 @@ def handle(
     )
 
 
-def _asked(broker: BrokerContext, request: DescribeLogDirsRequest) -> list[Replica]:
+def _requested_replicas(broker: BrokerContext, request: DescribeLogDirsRequest) -> list[Replica]:
     if request.topics is None:
         return sorted(broker.state.replicas.values(), key=lambda replica: replica.tp)
     tps = {(topic.topic, index) for topic in request.topics for index in topic.partitions}
@@ -55,7 +55,7 @@ def _asked(broker: BrokerContext, request: DescribeLogDirsRequest) -> list[Repli
     return sorted(replicas, key=lambda replica: replica.tp)
 
 
-def _topics(replicas: Iterable[Replica]) -> list[DescribeLogDirsTopic]:
+def _describe_replicas(replicas: Iterable[Replica]) -> list[DescribeLogDirsTopic]:
     topics: dict[str, DescribeLogDirsTopic] = {}
     for replica in replicas:
         name, index = replica.tp
@@ -64,12 +64,12 @@ def _topics(replicas: Iterable[Replica]) -> list[DescribeLogDirsTopic]:
             DescribeLogDirsPartition(
                 partition_index=index,
                 partition_size=replica.log.size_bytes,
-                offset_lag=_lag(replica),
+                offset_lag=_offset_lag(replica),
             )
         )
     return list(topics.values())
 
 
-def _lag(replica: Replica) -> int:
+def _offset_lag(replica: Replica) -> int:
     leaders = replica.follower.leader_high_watermark if replica.follower is not None else -1
     return max(max(leaders, replica.log.high_watermark) - replica.log.log_end_offset, 0)

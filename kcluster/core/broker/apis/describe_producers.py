@@ -35,7 +35,7 @@ def handle(
             TopicResponse(
                 name=topic.name,
                 partitions=[
-                    _partition(broker, TopicPartition(topic.name, index))
+                    _describe_partition(broker, TopicPartition(topic.name, index))
                     for index in topic.partition_indexes
                 ],
             )
@@ -44,22 +44,22 @@ def handle(
     )
 
 
-def _partition(broker: BrokerContext, tp: TopicPartition) -> PartitionResponse:
+def _describe_partition(broker: BrokerContext, tp: TopicPartition) -> PartitionResponse:
     part = PartitionResponse(partition_index=tp.partition, active_producers=[])
     try:
-        part.active_producers = _producers(broker, tp)
+        part.active_producers = _active_producers(broker, tp)
     except ApiError as error:
         part.error_code, part.error_message = error.code, error.message
     return part
 
 
-def _producers(broker: BrokerContext, tp: TopicPartition) -> list[ProducerState]:
+def _active_producers(broker: BrokerContext, tp: TopicPartition) -> list[ProducerState]:
     problem = topic_name_problem(tp.topic)
     if problem is not None:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, problem)
     replica = broker.state.replicas.get(tp)
     if replica is None:
-        raise ApiError(leadership.why_not_here(broker.state, tp.topic, tp.partition))
+        raise ApiError(leadership.missing_replica_error(broker.state, tp.topic, tp.partition))
     if replica.offline:
         raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, replica.offline)
     producers = replica.log.producers

@@ -18,7 +18,7 @@ from kcluster.core.broker import leadership
 from kcluster.core.broker.apis.list_offsets import LATEST
 from kcluster.core.broker.combined_response import CombinedResponse
 from kcluster.errors import ErrorCode
-from kcluster.wire.bus.share_commands import Describe, Result, ShareKey
+from kcluster.wire.bus.share_commands import Describe, ShareCommandResult, ShareKey
 from kcluster.wire.messages.describe_share_group_offsets import (
     DescribeShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequestGroup,
@@ -57,22 +57,22 @@ def handle(
         reply: Respond[Described],
     ) -> None:
         broker.shares.check_enabled()
-        _describe(broker, shard, asked, later, reply)
+        _describe_group(broker, shard, asked, later, reply)
 
     def respond(later: Turn, groups: list[Described]) -> None:
         call.respond(later, DescribeShareGroupOffsetsResponse(groups=groups))
 
     broker.groups.serve_each(
-        turn, request.groups, describe, _refusal, respond,
+        turn, request.groups, describe, _group_error, respond,
         id_of=lambda asked: asked.group_id, needs_id=True,
     )  # fmt: skip
 
 
-def _refusal(id: str, error: ErrorCode) -> Described:
+def _group_error(id: str, error: ErrorCode) -> Described:
     return Described(group_id=id, error_code=error)
 
 
-def _describe(
+def _describe_group(
     broker: BrokerContext,
     shard: GroupShard,
     asked: DescribeShareGroupOffsetsRequestGroup,
@@ -100,9 +100,9 @@ def _describe(
     stored = [tp for tp in rows if tp in keys]
     complete: dict[TopicPartition, int] = {}
 
-    def with_states(later: Turn, results: list[Result]) -> None:
+    def on_states(later: Turn, results: list[ShareCommandResult]) -> None:
         if any(result.error not in _FINAL_RESULTS for result in results):
-            respond(later, _refusal(id, ErrorCode.COORDINATOR_NOT_AVAILABLE))
+            respond(later, _group_error(id, ErrorCode.COORDINATOR_NOT_AVAILABLE))
             return
         for tp, result in zip(stored, results, strict=True):
             state = result.snapshot
@@ -110,17 +110,17 @@ def _describe(
                 rows[tp].start_offset = state.start_offset
                 rows[tp].leader_epoch = max(state.leader_epoch, 0)
                 complete[tp] = max(state.delivery_complete_count, 0)
-        _ask_for_ends(broker, list(complete), later, with_ends)
+        _request_high_watermarks(broker, list(complete), later, on_high_watermarks)
 
-    def with_ends(later: Turn, ends: dict[TopicPartition, int]) -> None:
+    def on_high_watermarks(later: Turn, ends: dict[TopicPartition, int]) -> None:
         for tp, end in ends.items():
             rows[tp].lag = max(end - rows[tp].start_offset - complete[tp], 0)
         respond(later, Described(group_id=id, topics=list(topics.values())))
 
-    broker.shares.ask_all(turn, [Describe(keys[tp]) for tp in stored], with_states)
+    broker.shares.send_commands(turn, [Describe(keys[tp]) for tp in stored], on_states)
 
 
-def _ask_for_ends(
+def _request_high_watermarks(
     broker: BrokerContext,
     partitions: list[TopicPartition],
     turn: Turn,
@@ -129,12 +129,12 @@ def _ask_for_ends(
     """Ask the leaders for the high watermarks. `done` gets those that the leaders have returned."""
     by_leader: dict[int, dict[str, list[ListOffsetsPartition]]] = {}
     for name, index in partitions:
-        leader, _ = leadership.current(broker.state, broker.peers, name, index)
+        leader, _ = leadership.current_leader(broker.state, broker.peers, name, index)
         wanted = ListOffsetsPartition(partition_index=index, timestamp=LATEST)
         by_leader.setdefault(leader, {}).setdefault(name, []).append(wanted)
     by_leader.pop(NO_LEADER, None)
 
-    def with_responses(later: Turn, responses: list[ListOffsetsResponse | None]) -> None:
+    def on_responses(later: Turn, responses: list[ListOffsetsResponse | None]) -> None:
         ends = {
             TopicPartition(topic.name, partition.partition_index): partition.offset
             for response in filter(None, responses)
@@ -144,10 +144,10 @@ def _ask_for_ends(
         }
         done(later, ends)
 
-    combined = CombinedResponse(turn, len(by_leader), with_responses)
+    combined = CombinedResponse(turn, len(by_leader), on_responses)
     for number, (leader, topics) in enumerate(by_leader.items()):
         listed = [
             ListOffsetsTopic(name=name, partitions=queries) for name, queries in topics.items()
         ]
         request = ListOffsetsRequest(replica_id=-1, topics=listed)
-        broker.bus_requests.send(turn, leader, request, combined.part(number))
+        broker.bus_requests.send(turn, leader, request, combined.part_callback(number))

@@ -32,7 +32,7 @@ def handle(
     cursor = request.cursor
     if cursor is not None and cursor.partition_index < 0:
         return wire.DescribeTopicPartitionsResponse(
-            topics=[_refused(name, ErrorCode.INVALID_REQUEST) for name in sorted(asked)]
+            topics=[_topic_with_error(name, ErrorCode.INVALID_REQUEST) for name in sorted(asked)]
         )
     names = sorted(asked or image.topics)
     first_name, first_partition = "", 0
@@ -49,7 +49,7 @@ def handle(
     for name in names:
         topic = image.topics.get(name)
         if topic is None:
-            response.topics.append(_refused(name, _why_unknown(name)))
+            response.topics.append(_topic_with_error(name, _unknown_topic_error(name)))
             continue
         start = first_partition if name == first_name else 0
         if room == 0:
@@ -58,7 +58,7 @@ def handle(
         states = [
             state for _, state in sorted(topic.partitions.items()) if state.partition >= start
         ]
-        response.topics.append(_described(image, topic, states[:room]))
+        response.topics.append(_describe_topic(image, topic, states[:room]))
         if len(states) > room:
             response.next_cursor = wire.Cursor(
                 topic_name=name, partition_index=states[room].partition
@@ -68,13 +68,13 @@ def handle(
     return response
 
 
-def _why_unknown(name: str) -> ErrorCode:
+def _unknown_topic_error(name: str) -> ErrorCode:
     if topic_name_problem(name) is not None:
         return ErrorCode.INVALID_TOPIC_EXCEPTION
     return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-def _refused(name: str, code: ErrorCode) -> wire.DescribeTopicPartitionsResponseTopic:
+def _topic_with_error(name: str, code: ErrorCode) -> wire.DescribeTopicPartitionsResponseTopic:
     return wire.DescribeTopicPartitionsResponseTopic(
         error_code=code,
         name=name,
@@ -85,19 +85,19 @@ def _refused(name: str, code: ErrorCode) -> wire.DescribeTopicPartitionsResponse
     )
 
 
-def _described(
+def _describe_topic(
     image: ClusterImage, topic: TopicImage, states: list[PartitionChanged]
 ) -> wire.DescribeTopicPartitionsResponseTopic:
     return wire.DescribeTopicPartitionsResponseTopic(
         name=topic.name,
         topic_id=TopicId(topic.id),
         is_internal=topic.name in INTERNAL_TOPICS,
-        partitions=[_partition(image, state) for state in states],
+        partitions=[_describe_partition(image, state) for state in states],
         topic_authorized_operations=permitted_operations.topic_operations(True),
     )
 
 
-def _partition(
+def _describe_partition(
     image: ClusterImage, state: PartitionChanged
 ) -> wire.DescribeTopicPartitionsResponsePartition:
     return wire.DescribeTopicPartitionsResponsePartition(

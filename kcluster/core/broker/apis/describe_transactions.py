@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kcluster.basics.model import by_topic
+from kcluster.basics.model import partitions_by_topic
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.describe_transactions import (
     DescribeTransactionsRequest,
@@ -26,11 +26,13 @@ def handle(
     broker: BrokerContext, call: Call, request: DescribeTransactionsRequest, turn: Turn
 ) -> DescribeTransactionsResponse:
     return DescribeTransactionsResponse(
-        transaction_states=[_describe(broker, id, turn) for id in request.transactional_ids]
+        transaction_states=[
+            _describe_transaction(broker, id, turn) for id in request.transactional_ids
+        ]
     )
 
 
-def _describe(broker: BrokerContext, id: str, turn: Turn) -> TransactionState:
+def _describe_transaction(broker: BrokerContext, id: str, turn: Turn) -> TransactionState:
     if not id:
         return TransactionState(error_code=ErrorCode.INVALID_REQUEST)
     try:
@@ -53,6 +55,6 @@ def _describe(broker: BrokerContext, id: str, turn: Turn) -> TransactionState:
         producer_epoch=transaction.producer.epoch,
         topics=[
             TopicData(topic=topic, partitions=indexes)
-            for topic, indexes in by_topic(transaction.partitions).items()
+            for topic, indexes in partitions_by_topic(transaction.partitions).items()
         ],
     )

@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.broker.transactional_requests import TransactionalRequest
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.end_txn import EndTxnRequest, EndTxnResponse
 
@@ -35,18 +35,22 @@ def handle(
     if not id:
         return EndTxnResponse(error_code=ErrorCode.INVALID_REQUEST)
 
-    def act(later: Turn, shard: TransactionShard, waiting: TransactionalRequest) -> None:
-        producer = Producer(request.producer_id, request.producer_epoch)
+    def end_transaction(
+        later: Turn, shard: TransactionShard, waiting: TransactionalRequest
+    ) -> None:
+        producer = ProducerIdAndEpoch(request.producer_id, request.producer_epoch)
         if call.header.api_version >= RAISING_VERSION:
-            shard.end_2(later, id, producer, waiting.done, commits=request.committed)
+            shard.end_transaction_v2(
+                later, id, producer, waiting.on_result, commits=request.committed
+            )
         else:
-            shard.end(later, id, producer, waiting.done, commits=request.committed)
+            shard.end_transaction(later, id, producer, waiting.on_result, commits=request.committed)
 
-    def respond(later: Turn, error: ErrorCode, successor: Producer | None) -> None:
+    def respond(later: Turn, error: ErrorCode, successor: ProducerIdAndEpoch | None) -> None:
         response = EndTxnResponse(error_code=error)
         if successor is not None and not error:
             response.producer_id, response.producer_epoch = successor
         call.respond(later, response)
 
-    broker.transactional_requests.serve(call, turn, id, FENCED_VERSION, act, respond)
+    broker.transactional_requests.serve(call, turn, id, FENCED_VERSION, end_transaction, respond)
     return None

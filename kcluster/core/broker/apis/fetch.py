@@ -41,7 +41,7 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import NO_EPOCH, NO_LEADER, READ_COMMITTED, ZERO_TOPIC_ID, TopicPartition
 from kcluster.config import RACK_AWARE_SELECTOR
 from kcluster.core.broker import leadership
-from kcluster.core.broker.addresses import endpoints
+from kcluster.core.broker.addresses import build_endpoints
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.messages.fetch import (
@@ -98,19 +98,19 @@ class DelayedFetch(Waiter):
 
     def __post_init__(self) -> None:
         request, settings = self.request, self.broker.state.settings
-        self.max_bytes = self.call.fetch_bytes(request.max_bytes, settings)
+        self.max_bytes = self.call.limit_fetch_bytes(request.max_bytes, settings)
         if request.rack_id and settings.text("replica.selector.class") == RACK_AWARE_SELECTOR:
             self.rack = request.rack_id
         if self.session is not None:
-            self._take_over(self.session)
+            self._attach_to_session(self.session)
         names = self.broker.state.image.topic_names
         by_id = self.call.header.api_version >= FIRST_WITH_TOPIC_IDS
         self.targets = [
             (names.get(topic.topic_id) if by_id else topic.topic, topic) for topic in request.topics
         ]
-        _drop_repetitions(request)
+        _drop_duplicate_partitions(request)
 
-    def _take_over(self, session: FetchSession) -> None:
+    def _attach_to_session(self, session: FetchSession) -> None:
         """Make this the current fetch of the session, which already holds the partitions of the
         request."""
         self.request.topics = []
@@ -124,7 +124,7 @@ class DelayedFetch(Waiter):
             session.wake_all()
         session.fetch = self
 
-    def leaders_at_end(self) -> list[LeaderState]:
+    def leaders_if_caught_up(self) -> list[LeaderState]:
         """Return the leader states of all requested partitions if this broker leads them and the
         client has all their records, so that there is nothing to read yet. Otherwise return an
         empty list: a `FetchAttempt` has to decide."""
@@ -155,13 +155,13 @@ class DelayedFetch(Waiter):
     def retry(self, turn: Turn) -> None:
         if self.is_done:
             return
-        reading = Reading(self, turn, is_last=self.is_late)
-        if self.is_late or reading.is_enough:
+        reading = FetchAttempt(self, turn, is_last=self.is_late)
+        if self.is_late or reading.can_respond:
             self.broker.deadlines.remove(self)
             self.respond(turn, reading)
 
     def expire(self, turn: Turn) -> None:
-        self.respond(turn, Reading(self, turn, is_last=True))
+        self.respond(turn, FetchAttempt(self, turn, is_last=True))
 
     def wait(self, turn: Turn, roles: Sequence[LeaderState | FollowerState]) -> None:
         self.roles = roles
@@ -169,7 +169,7 @@ class DelayedFetch(Waiter):
             role.fetches[self] = None
         self.broker.deadlines.add(turn, self.request.max_wait_ms, self)
 
-    def respond(self, turn: Turn, reading: Reading) -> None:
+    def respond(self, turn: Turn, reading: FetchAttempt) -> None:
         """Respond now. If the response has records and an earlier request of the connection has
         no response yet, read again when that is done: the files may change meanwhile."""
         for role in self.roles:
@@ -184,13 +184,13 @@ class DelayedFetch(Waiter):
             self.session.fetch = None
         self.call.respond(turn, reading.response)
         if not self.call.is_withheld:
-            reading.sent()
+            reading.on_sent()
         elif not self.request.is_incremental:
             # The client has not learned the id of its new session.
             self.broker.fetch_sessions.close(self.session)
 
 
-def _drop_repetitions(request: FetchRequest) -> None:
+def _drop_duplicate_partitions(request: FetchRequest) -> None:
     """Keep only the last mention of each partition, as Kafka does; otherwise a small request could
     cause many reads. Also clear fields that are not needed while the request waits."""
     request.forgotten_topics_data = []
@@ -214,7 +214,7 @@ def _drop_repetitions(request: FetchRequest) -> None:
         ]
 
 
-class Reading:
+class FetchAttempt:
     """One attempt to read what a fetch asks for, and the response that it would give."""
 
     __slots__ = (
@@ -237,36 +237,38 @@ class Reading:
         self.roles: list[LeaderState | FollowerState] = []
         self._included: list[tuple[CachedPartition, PartitionData]] = []
         uses_session = fetch.request.uses_session
-        self._may_read = self._broker.may_read(fetch.call, turn) if uses_session else None
-        """None when `Authorization.begin` has checked the topics."""
+        self._may_read = self._broker.read_filter(fetch.call, turn) if uses_session else None
+        """None when `Authorization.authorize` has checked the topics."""
         topics: list[FetchableTopicResponse] = []
         moved: set[int] = set()
         for name, topic in fetch.targets:
             id = topic.topic_id
-            parts = [self._partition(name, id, wanted, moved) for wanted in topic.partitions]
+            parts = [self._fetch_partition(name, id, wanted, moved) for wanted in topic.partitions]
             topics.append(FetchableTopicResponse(topic=topic.topic, topic_id=id, partitions=parts))
         self.response = FetchResponse(responses=topics)
         if fetch.session is not None:
             self._read_session(fetch.session, moved)
         if moved:
-            brokers = leadership.registered(self._broker.state, moved)
-            self.response.node_endpoints = endpoints(
+            brokers = leadership.registered_brokers(self._broker.state, moved)
+            self.response.node_endpoints = build_endpoints(
                 fetch.call.connection.origin, brokers, NodeEndpoint
             )
 
     @property
-    def is_enough(self) -> bool:
+    def can_respond(self) -> bool:
         """Whether the fetch gets a response without waiting."""
         return self.has_news or self.size >= self._fetch.request.min_bytes
 
-    def sent(self) -> None:
+    def on_sent(self) -> None:
         """Count the bytes of the response and update the fetch session. Call this when the response
         is sent."""
         for topic, size in self._found:
-            self._broker.traffic.read(topic, size)
+            self._broker.traffic.count_read(topic, size)
         for cached, part in self._included:
             reported = None if part.error_code else (part.high_watermark, part.log_start_offset)
-            cached.sent(reported, rotates=bool(part.records) and self._fetch.request.is_incremental)
+            cached.on_sent(
+                reported, rotates=bool(part.records) and self._fetch.request.is_incremental
+            )
 
     def _read_session(self, session: FetchSession, moved: set[int]) -> None:
         """Read the partitions of a session that are not idle, and add those that have something new
@@ -281,16 +283,16 @@ class Reading:
         for cached in sorted(session.changed, key=attrgetter("place")):
             if cached.name is None:
                 cached.name = self._broker.state.image.topic_names.get(cached.topic_id)
-            part = self._partition(cached.name, cached.topic_id, cached.wanted, moved)
+            part = self._fetch_partition(cached.name, cached.topic_id, cached.wanted, moved)
             name = cached.name or ""
             replica = self._broker.state.replicas.get(TopicPartition(name, part.partition_index))
-            if cached.note(part, replica):
+            if cached.record_read(part, replica):
                 self._included.append((cached, part))
                 if not topics or (topics[-1].topic, topics[-1].topic_id) != (name, cached.topic_id):
                     topics.append(FetchableTopicResponse(topic=name, topic_id=cached.topic_id))
                 topics[-1].partitions.append(part)
 
-    def _partition(
+    def _fetch_partition(
         self, name: str | None, topic_id: bytes, wanted: FetchPartition, moved: set[int]
     ) -> PartitionData:
         isolation = self._fetch.request.isolation_level
@@ -306,8 +308,8 @@ class Reading:
             if self._may_read is not None and not self._may_read(name):
                 raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
             if self._fetch.session is not None:
-                self._check_cached(name, topic_id, wanted.partition)
-            self._read(name, wanted, part)
+                self._check_session_partition(name, topic_id, wanted.partition)
+            self._read_replica(name, wanted, part)
         except ApiError as error:
             self.has_news = True
             part.error_code = error.code
@@ -316,7 +318,7 @@ class Reading:
                 part.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
             part.aborted_transactions = [] if error.code in _NOT_HERE else None
             if error.code in leadership.MOVED and name is not None:
-                leader, epoch = leadership.current(
+                leader, epoch = leadership.current_leader(
                     self._broker.state, self._broker.peers, name, wanted.partition
                 )
                 if leader >= 0:
@@ -324,7 +326,7 @@ class Reading:
                     moved.add(leader)
         return part
 
-    def _check_cached(self, name: str, topic_id: bytes, partition: int) -> None:
+    def _check_session_partition(self, name: str, topic_id: bytes, partition: int) -> None:
         """Raise the errors that only a partition of a session gets here. Errors from injected
         faults are among them, because the session has to know which partitions have failed."""
         faulty = self._fetch.call.faulty_response
@@ -334,34 +336,34 @@ class Reading:
         if replica is not None and topic_id not in (ZERO_TOPIC_ID, replica.topic_id):
             raise ApiError(ErrorCode.INCONSISTENT_TOPIC_ID)
 
-    def _read(self, name: str, wanted: FetchPartition, part: PartitionData) -> None:
-        replica = leadership.held(
+    def _read_replica(self, name: str, wanted: FetchPartition, part: PartitionData) -> None:
+        replica = leadership.require_replica(
             self._broker.state, name, wanted.partition, wanted.current_leader_epoch
         )
         leader = replica.leader
         if leader is None:
-            self._read_following(name, replica, wanted, part)
+            self._read_as_follower(name, replica, wanted, part)
             return
         log = replica.log
         offset = wanted.fetch_offset
         part.high_watermark = log.high_watermark
         part.last_stable_offset = log.last_stable_offset
         part.log_start_offset = log.log_start_offset
-        if wanted.last_fetched_epoch >= 0 and self._diverges(replica, wanted, part):
+        if wanted.last_fetched_epoch >= 0 and self._detect_divergence(replica, wanted, part):
             return
         if not log.log_start_offset <= offset <= log.log_end_offset:
             part.high_watermark = part.last_stable_offset = part.log_start_offset = -1
             raise ApiError(ErrorCode.OFFSET_OUT_OF_RANGE)
         if self._fetch.rack:
-            preferred = self._preferred(leader, offset)
+            preferred = self._preferred_read_replica(leader, offset)
             if preferred != NO_LEADER:
                 part.preferred_read_replica = preferred
                 self.has_news = True
                 return
         self.roles.append(leader)
-        self._take(name, replica, wanted, part)
+        self._read_records(name, replica, wanted, part)
 
-    def _read_following(
+    def _read_as_follower(
         self, name: str, replica: Replica, wanted: FetchPartition, part: PartitionData
     ) -> None:
         """Read as a follower: below the high watermark that it knows, its log equals the
@@ -385,11 +387,11 @@ class Reading:
         self.roles.append(follower)
         if offset >= high_watermark:
             return
-        if wanted.last_fetched_epoch >= 0 and self._diverges(replica, wanted, part):
+        if wanted.last_fetched_epoch >= 0 and self._detect_divergence(replica, wanted, part):
             return
-        self._take(name, replica, wanted, part)
+        self._read_records(name, replica, wanted, part)
 
-    def _preferred(self, leader: LeaderState, offset: int) -> int:
+    def _preferred_read_replica(self, leader: LeaderState, offset: int) -> int:
         """The follower in the fetch's rack that the consumer should read from, or -1 for this
         leader. Of several followers it is the one with the longest log, as in Kafka's
         RackAwareReplicaSelector."""
@@ -411,7 +413,7 @@ class Reading:
                 best, furthest = id, progress.log_end
         return best
 
-    def _take(
+    def _read_records(
         self, name: str, replica: Replica, wanted: FetchPartition, part: PartitionData
     ) -> None:
         """Read the records that the consumer may have."""
@@ -432,7 +434,7 @@ class Reading:
                 skips_empty=True,
             )
         except CorruptLogError as error:
-            raise self._broker.pending_work.damaged(replica, error) from None
+            raise self._broker.pending_work.fail_corrupt_log(replica, error) from None
         if result.size:
             part.records = result.spans
             if is_committed:
@@ -443,7 +445,9 @@ class Reading:
             self.size += result.size
             self._found.append((name, result.size))
 
-    def _diverges(self, replica: Replica, wanted: FetchPartition, part: PartitionData) -> bool:
+    def _detect_divergence(
+        self, replica: Replica, wanted: FetchPartition, part: PartitionData
+    ) -> bool:
         """Whether the client's log is not a prefix of this one. The response then says where they
         diverge (KIP-595)."""
         epoch, end_offset = replica.log.epochs.end_offset_for_client(
@@ -465,19 +469,21 @@ def handle(
     if request.uses_session:
         by_id = call.header.api_version >= FIRST_WITH_TOPIC_IDS
         try:
-            session = broker.fetch_sessions.begin(request, call.connection.user, by_id, turn.now_ms)
+            session = broker.fetch_sessions.resolve_session(
+                request, call.connection.user, by_id, turn.now_ms
+            )
         except ApiError as error:
             return FetchResponse(error_code=error.code)
     has_topics = bool(session.partitions if session else request.topics)
     fetch = DelayedFetch(broker, call, request, session)
     may_wait = request.max_wait_ms > 0 and has_topics and not broker.deadlines.is_full
     if may_wait and request.min_bytes > 0 and not fetch.rack and not request.uses_session:
-        leaders = fetch.leaders_at_end()
+        leaders = fetch.leaders_if_caught_up()
         if leaders:
             fetch.wait(turn, leaders)
             return None
-    reading = Reading(fetch, turn)
-    if reading.is_enough or not may_wait:
+    reading = FetchAttempt(fetch, turn)
+    if reading.can_respond or not may_wait:
         fetch.respond(turn, reading)
     else:
         fetch.wait(turn, () if session else reading.roles)

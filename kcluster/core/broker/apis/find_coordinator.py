@@ -49,9 +49,11 @@ def handle(broker: BrokerContext, call: Call, request: FindCoordinatorRequest, t
     def respond(later: Turn) -> None:
         if topic is None:
             refusal = f"coordinators of type {request.key_type} are not supported"
-            coordinators = [_missing(key, ErrorCode.INVALID_REQUEST, refusal) for key in keys]
+            coordinators = [
+                _coordinator_error(key, ErrorCode.INVALID_REQUEST, refusal) for key in keys
+            ]
         else:
-            coordinators = [_find(broker, call, topic, key) for key in keys]
+            coordinators = [_find_coordinator(broker, call, topic, key) for key in keys]
         if is_batched:
             call.respond(later, FindCoordinatorResponse(coordinators=coordinators))
             return
@@ -69,37 +71,39 @@ def handle(broker: BrokerContext, call: Call, request: FindCoordinatorRequest, t
 
     if topic is None:
         respond(turn)
-    elif topic.partitions():
-        _respond_when_led(broker, topic, keys, turn, respond)
+    elif topic.partition_count():
+        _respond_after_probe(broker, topic, keys, turn, respond)
     elif broker.state.settings.like_kafka:
         topic.create(turn)
         respond(turn)
     else:
         topic.create(turn)
         broker.delayed_responses.add(
-            turn, CREATED_MS, lambda: _are_led(broker, topic, keys, set()), respond
+            turn, CREATED_MS, lambda: _have_coordinators(broker, topic, keys, set()), respond
         )
 
 
-def _find(broker: BrokerContext, call: Call, topic: CoordinatorTopic[Any], key: str) -> Coordinator:
-    if not topic.partitions():
+def _find_coordinator(
+    broker: BrokerContext, call: Call, topic: CoordinatorTopic[Any], key: str
+) -> Coordinator:
+    if not topic.partition_count():
         problem = f"there is no {topic.name}: {topic.creation or 'it is still being created'}"
-        return _missing(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, problem)
-    leader = broker.state.image.brokers.get(_leader(broker, topic, key))
+        return _coordinator_error(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, problem)
+    leader = broker.state.image.brokers.get(_coordinator_id(broker, topic, key))
     if leader is None:
         problem = f"the partition of {topic.name} for this id has no leader"
-        return _missing(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, problem)
+        return _coordinator_error(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, problem)
     host, port = address_for(call.connection.origin, leader)
     return Coordinator(key=key, node_id=leader.id, host=host, port=port)
 
 
-def _missing(key: str, code: ErrorCode, message: str) -> Coordinator:
+def _coordinator_error(key: str, code: ErrorCode, message: str) -> Coordinator:
     return Coordinator(
         key=key, node_id=-1, host="", port=-1, error_code=code, error_message=message
     )
 
 
-def _leader(broker: BrokerContext, topic: CoordinatorTopic[Any], key: str) -> int:
+def _coordinator_id(broker: BrokerContext, topic: CoordinatorTopic[Any], key: str) -> int:
     """The leader of the key's partition; NO_LEADER also when its process is known to have
     exited."""
     partition = topic.partition_of(key)
@@ -111,27 +115,33 @@ def _leader(broker: BrokerContext, topic: CoordinatorTopic[Any], key: str) -> in
     return state.leader
 
 
-def _are_led(
+def _have_coordinators(
     broker: BrokerContext, topic: CoordinatorTopic[Any], keys: list[str], doubtful: set[int]
 ) -> bool:
     """Whether all keys have a coordinator that is not among the `doubtful` brokers."""
-    if not topic.partitions():
+    if not topic.partition_count():
         return False
-    leaders = {_leader(broker, topic, key) for key in keys}
+    leaders = {_coordinator_id(broker, topic, key) for key in keys}
     return NO_LEADER not in leaders and not leaders & doubtful
 
 
-def _respond_when_led(
+def _respond_after_probe(
     broker: BrokerContext, topic: CoordinatorTopic[Any], keys: list[str], turn: Turn, respond: Then
 ) -> None:
     others = broker.other_brokers
-    leaders = {_leader(broker, topic, key) for key in keys} - {broker.state.broker_id, NO_LEADER}
+    leaders = {_coordinator_id(broker, topic, key) for key in keys} - {
+        broker.state.broker_id,
+        NO_LEADER,
+    }
     probe = others.probe(turn, leaders)
 
-    def then(later: Turn) -> None:
+    def finish_probe(later: Turn) -> None:
         others.end_probe(probe)
         respond(later)
 
     broker.delayed_responses.add(
-        turn, ELECTION_MS, lambda: _are_led(broker, topic, keys, others.silent(probe)), then
+        turn,
+        ELECTION_MS,
+        lambda: _have_coordinators(broker, topic, keys, others.unresponsive_brokers(probe)),
+        finish_probe,
     )

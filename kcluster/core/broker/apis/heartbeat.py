@@ -26,13 +26,13 @@ def handle(broker: BrokerContext, call: Call, request: HeartbeatRequest, turn: T
             error = ErrorCode.NONE
         call.respond(later, HeartbeatResponse(error_code=error))
 
-    def beat(later: Turn, shard: GroupShard) -> None:
+    def run_heartbeat(later: Turn, shard: GroupShard) -> None:
         group = shard.find_consumer(request.group_id)
         member = request.member_id, request.group_instance_id, request.generation_id
         if group is not None:
-            classic.heartbeat(shard, group, *member, later)
+            classic.handle_heartbeat(shard, group, *member, later)
         else:
-            rebalance.heartbeat(shard, request.group_id, *member, later)
+            rebalance.handle_heartbeat(shard, request.group_id, *member, later)
         call.respond(later, HeartbeatResponse())
 
-    broker.groups.serve_named(turn, request.group_id, beat, refuse)
+    broker.groups.serve_nonempty_id(turn, request.group_id, run_heartbeat, refuse)

@@ -14,7 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.broker.transactional_requests import TransactionalRequest
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 
@@ -34,32 +34,38 @@ def handle(
     id = request.transactional_id
     # A request has both an id and an epoch, or neither (KIP-360).
     if id == "" or (request.producer_id < 0) != (request.producer_epoch < 0):
-        return _response(ErrorCode.INVALID_REQUEST, None)
+        return _build_response(ErrorCode.INVALID_REQUEST, None)
 
-    def respond(later: Turn, error: ErrorCode, producer: Producer | None) -> None:
-        call.respond(later, _response(error, producer))
+    def respond(later: Turn, error: ErrorCode, producer: ProducerIdAndEpoch | None) -> None:
+        call.respond(later, _build_response(error, producer))
 
     if id is None:
-        broker.producer_ids.ask(
-            turn, lambda later, error, new_id: respond(later, error, Producer(new_id, 0))
+        broker.producer_ids.allocate(
+            turn, lambda later, error, new_id: respond(later, error, ProducerIdAndEpoch(new_id, 0))
         )
         return None
-    expected = Producer(request.producer_id, request.producer_epoch)
+    expected = ProducerIdAndEpoch(request.producer_id, request.producer_epoch)
 
-    def act(later: Turn, shard: TransactionShard, waiting: TransactionalRequest) -> None:
+    def initialize_producer(
+        later: Turn, shard: TransactionShard, waiting: TransactionalRequest
+    ) -> None:
         shard.initialize(
             later,
             id,
             expected if expected.id >= 0 else None,
             request.transaction_timeout_ms,
-            waiting.done,
+            waiting.on_result,
         )
 
-    broker.transactional_requests.serve(call, turn, id, FENCED_VERSION, act, respond)
+    broker.transactional_requests.serve(
+        call, turn, id, FENCED_VERSION, initialize_producer, respond
+    )
     return None
 
 
-def _response(error: ErrorCode, producer: Producer | None) -> InitProducerIdResponse:
+def _build_response(
+    error: ErrorCode, producer: ProducerIdAndEpoch | None
+) -> InitProducerIdResponse:
     if error or producer is None:
         return InitProducerIdResponse(error_code=error, producer_id=-1, producer_epoch=-1)
     return InitProducerIdResponse(producer_id=producer.id, producer_epoch=producer.epoch)

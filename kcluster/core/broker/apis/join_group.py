@@ -36,7 +36,7 @@ def handle(broker: BrokerContext, call: Call, request: JoinGroupRequest, turn: T
         respond(later, join_error(error, request.member_id))
 
     def join(later: Turn, shard: GroupShard) -> None:
-        joining.join(
+        joining.handle_join(
             shard,
             request,
             version,
@@ -44,7 +44,7 @@ def handle(broker: BrokerContext, call: Call, request: JoinGroupRequest, turn: T
             call.client_host,
             later,
             respond,
-            broker.sees(call.connection),
+            broker.describe_filter(call.connection),
         )
 
-    broker.groups.serve_named(turn, request.group_id, join, refuse)
+    broker.groups.serve_nonempty_id(turn, request.group_id, join, refuse)

@@ -35,7 +35,7 @@ def handle(broker: BrokerContext, call: Call, request: LeaveGroupRequest, turn: 
     def refuse(later: Turn, error: ErrorCode) -> None:
         call.respond(later, LeaveGroupResponse(error_code=error))
 
-    def left(later: Turn, outcomes: list[MemberResponse]) -> None:
+    def respond(later: Turn, outcomes: list[MemberResponse]) -> None:
         if is_batched:
             response = LeaveGroupResponse(members=outcomes)
         else:
@@ -45,24 +45,29 @@ def handle(broker: BrokerContext, call: Call, request: LeaveGroupRequest, turn: 
     def leave(later: Turn, shard: GroupShard) -> None:
         group = shard.find_consumer(request.group_id)
         if group is None:
-            left(later, [_leave(shard, request.group_id, member, later) for member in members])
+            respond(
+                later,
+                [_remove_member(shard, request.group_id, member, later) for member in members],
+            )
             return
 
-        def done(when: Turn, error: ErrorCode, gone: list[MemberResponse]) -> None:
+        def on_members_removed(when: Turn, error: ErrorCode, gone: list[MemberResponse]) -> None:
             if error:
                 refuse(when, error)
             else:
-                left(when, gone)
+                respond(when, gone)
 
-        classic.leave(shard, group, members, later, done)
+        classic.handle_leave(shard, group, members, later, on_members_removed)
 
-    broker.groups.serve_named(turn, request.group_id, leave, refuse)
+    broker.groups.serve_nonempty_id(turn, request.group_id, leave, refuse)
 
 
-def _leave(shard: GroupShard, group_id: str, member: MemberIdentity, turn: Turn) -> MemberResponse:
+def _remove_member(
+    shard: GroupShard, group_id: str, member: MemberIdentity, turn: Turn
+) -> MemberResponse:
     code = ErrorCode.NONE
     try:
-        rebalance.leave(
+        rebalance.handle_leave(
             shard,
             group_id,
             member.member_id,

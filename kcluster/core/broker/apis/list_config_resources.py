@@ -48,15 +48,15 @@ def handle(
         config_resources=[
             ConfigResource(resource_name=name, resource_type=kind)
             for kind in sorted(wanted)
-            for name in _names(broker.state.image, kind)
+            for name in _resource_names(broker.state.image, kind)
         ]
     )
 
 
-def _names(image: ClusterImage, kind: int) -> list[str]:
+def _resource_names(image: ClusterImage, kind: int) -> list[str]:
     if kind == TOPIC_RESOURCE:
         return sorted(image.topics)
     if kind in (BROKER_RESOURCE, BROKER_LOGGER_RESOURCE):
-        return [str(broker.id) for broker in image.alive()]
+        return [str(broker.id) for broker in image.alive_brokers()]
     # Groups and client metrics are listed only when settings were made for them.
     return sorted(name for resource, name in image.configs if resource == kind)

@@ -70,9 +70,11 @@ def handle(
             ListOffsetsTopicResponse(
                 name=topic.name,
                 partitions=[
-                    _partition(broker, version, topic.name, wanted, request.isolation_level)
+                    _partition_response(
+                        broker, version, topic.name, wanted, request.isolation_level
+                    )
                     if counts[topic.name, wanted.partition_index] == 1
-                    else _asked_twice(wanted)
+                    else _refuse_duplicate(wanted)
                     for wanted in {
                         query.partition_index: query for query in topic.partitions
                     }.values()
@@ -83,7 +85,7 @@ def handle(
     )
 
 
-def _asked_twice(wanted: ListOffsetsPartition) -> ListOffsetsPartitionResponse:
+def _refuse_duplicate(wanted: ListOffsetsPartition) -> ListOffsetsPartitionResponse:
     """Refuse a partition that the request names twice, as Kafka does. A lookup by timestamp reads
     from disk, and one request must not cause thousands of them."""
     return ListOffsetsPartitionResponse(
@@ -91,14 +93,16 @@ def _asked_twice(wanted: ListOffsetsPartition) -> ListOffsetsPartitionResponse:
     )
 
 
-def _partition(
+def _partition_response(
     broker: BrokerContext, version: int, name: str, wanted: ListOffsetsPartition, isolation: int
 ) -> ListOffsetsPartitionResponse:
     part = ListOffsetsPartitionResponse(partition_index=wanted.partition_index)
     try:
         if wanted.timestamp < 0 and version < _SINCE.get(wanted.timestamp, 1):
             raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
-        part.offset, part.timestamp, part.leader_epoch = _look_up(broker, name, wanted, isolation)
+        part.offset, part.timestamp, part.leader_epoch = _look_up_offset(
+            broker, name, wanted, isolation
+        )
     except ApiError as error:
         part.error_code = error.code
         if error.code == ErrorCode.OFFSET_NOT_AVAILABLE and version < KNOWS_NOT_AVAILABLE:
@@ -106,21 +110,21 @@ def _partition(
     return part
 
 
-def _look_up(
+def _look_up_offset(
     broker: BrokerContext, name: str, wanted: ListOffsetsPartition, isolation: int
 ) -> tuple[int, int, int]:
     """Return the (offset, timestamp, leader epoch) that the request asks for in one partition. The
     timestamp is -1 for the first and the last offset."""
-    replica, leader = leadership.lead(
+    replica, leader = leadership.require_leader(
         broker.state, name, wanted.partition_index, wanted.current_leader_epoch
     )
     try:
-        return _find(replica.log, leader, wanted.timestamp, isolation)
+        return _search_log(replica.log, leader, wanted.timestamp, isolation)
     except CorruptLogError as error:
-        raise broker.pending_work.damaged(replica, error) from None
+        raise broker.pending_work.fail_corrupt_log(replica, error) from None
 
 
-def _find(
+def _search_log(
     log: PartitionLog, leader: LeaderState, timestamp: int, isolation: int
 ) -> tuple[int, int, int]:
     readable_end = log.last_stable_offset if isolation == READ_COMMITTED else log.high_watermark

@@ -35,13 +35,15 @@ def handle(
     ongoing = []
     for name, indexes in sorted(asked.items()):
         if name in topics:
-            partitions = _ongoing(topics[name], indexes)
+            partitions = _ongoing_reassignments(topics[name], indexes)
             if partitions:
                 ongoing.append(OngoingTopicReassignment(name=name, partitions=partitions))
     return ListPartitionReassignmentsResponse(error_message=None, topics=ongoing)
 
 
-def _ongoing(topic: TopicImage, indexes: Iterable[int]) -> list[OngoingPartitionReassignment]:
+def _ongoing_reassignments(
+    topic: TopicImage, indexes: Iterable[int]
+) -> list[OngoingPartitionReassignment]:
     states = [topic.partitions[index] for index in sorted({*indexes} & {*topic.partitions})]
     return [
         OngoingPartitionReassignment(

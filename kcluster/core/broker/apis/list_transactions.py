@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from kcluster.core.coordinators.groups.consumer.patterns import resolve
+from kcluster.core.coordinators.groups.consumer.patterns import matching_topics
 from kcluster.core.coordinators.transactions.transaction import State
 from kcluster.errors import ApiError
 from kcluster.wire.messages.list_transactions import (
@@ -34,9 +34,9 @@ def handle(
     states, producers = request.state_filters, request.producer_id_filters
     began_before_ms = turn.wall_ms - max(request.duration_filter, 0)
     try:
-        listed = dict(broker.transactions.all())
+        listed = dict(broker.transactions.all_transactions())
         if request.transactional_id_pattern:
-            matching = resolve(request.transactional_id_pattern, listed)
+            matching = matching_topics(request.transactional_id_pattern, listed)
             listed = {id: listed[id] for id in matching}
         return ListTransactionsResponse(
             unknown_state_filters=[state for state in states if state not in STATES],

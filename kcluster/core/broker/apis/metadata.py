@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId
 from kcluster.core.broker import permitted_operations
-from kcluster.core.broker.addresses import advertised_controller, endpoints
+from kcluster.core.broker.addresses import advertised_controller, build_endpoints
 from kcluster.core.broker.other_brokers import ELECTION_MS
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS, topic_name_problem
@@ -57,22 +57,22 @@ def handle(
 ) -> MetadataResponse | None:
     version = call.header.api_version
     if _is_invalid(version, request):
-        return _refused(request, ErrorCode.INVALID_REQUEST)
-    missing = _to_create(broker, version, request)
+        return _error_response(request, ErrorCode.INVALID_REQUEST)
+    missing = _topics_to_create(broker, version, request)
     if missing and broker.state.settings.like_kafka:
-        topics, client_id = _creatable(missing), call.header.client_id
+        topics, client_id = _creatable_topics(missing), call.header.client_id
         create_topics(broker.forwards, turn, topics, CREATION_MS, lambda *_: None, client_id)
     elif missing:
-        _create(broker, call, request, missing, turn)
+        _auto_create_topics(broker, call, request, missing, turn)
         return None
-    leaders = _doubtful_leaders(broker, version, request)
+    leaders = _leaders_to_probe(broker, version, request)
     if leaders:
-        _respond_when_led(broker, call, request, leaders, turn)
+        _respond_after_probe(broker, call, request, leaders, turn)
         return None
-    return respond(broker, call, request, turn)
+    return build_response(broker, call, request, turn)
 
 
-def respond(
+def build_response(
     broker: BrokerContext,
     call: Call,
     request: MetadataRequest,
@@ -85,31 +85,36 @@ def respond(
     image = broker.state.image
     errors = creation_errors or {}
     topics: list[MetadataResponseTopic] = []
-    asked_ids = _asked_ids(version, request)
-    if _asks_all(version, request):
-        topics = [_topic(broker, call, request, topic) for _, topic in sorted(image.topics.items())]
+    asked_ids = _requested_ids(version, request)
+    if _requests_all_topics(version, request):
+        topics = [
+            _describe_topic(broker, call, request, topic)
+            for _, topic in sorted(image.topics.items())
+        ]
     elif asked_ids:
         for topic_id in asked_ids:
             topic = image.topic_by_id(topic_id)
             if topic is not None:
-                topics.append(_topic(broker, call, request, topic))
+                topics.append(_describe_topic(broker, call, request, topic))
             else:
-                topics.append(_no_topic(ErrorCode.UNKNOWN_TOPIC_ID, None, topic_id))
+                topics.append(_topic_with_error(ErrorCode.UNKNOWN_TOPIC_ID, None, topic_id))
     else:
-        for name in _asked_names(request):
+        for name in _requested_names(request):
             topic = image.topics.get(name)
             if topic is not None:
-                topics.append(_topic(broker, call, request, topic))
+                topics.append(_describe_topic(broker, call, request, topic))
             else:
-                missing = _no_topic(_why_missing(name, errors), name, ZERO_TOPIC_ID)
+                missing = _topic_with_error(_missing_topic_error(name, errors), name, ZERO_TOPIC_ID)
                 missing.topic_authorized_operations = permitted_operations.topic_operations(
                     request.include_topic_authorized_operations
                 )
                 topics.append(missing)
     return MetadataResponse(
-        brokers=endpoints(
+        brokers=build_endpoints(
             call.connection.origin,
-            broker.other_brokers.listed(image, turn.now_ms, names_topics=bool(request.topics)),
+            broker.other_brokers.listed_brokers(
+                image, turn.now_ms, names_topics=bool(request.topics)
+            ),
             MetadataResponseBroker,
         ),
         cluster_id=image.cluster_id or None,
@@ -124,18 +129,18 @@ def respond(
 # --- the request --------------------------------------------------------------------------
 
 
-def _asks_all(version: int, request: MetadataRequest) -> bool:
+def _requests_all_topics(version: int, request: MetadataRequest) -> bool:
     return request.topics is None or (version == 0 and not request.topics)
 
 
-def _asked_names(request: MetadataRequest) -> list[str]:
+def _requested_names(request: MetadataRequest) -> list[str]:
     """Return the requested topic names without duplicates, in the order of the request."""
     return list(
         dict.fromkeys(topic.name for topic in request.topics or () if topic.name is not None)
     )
 
 
-def _asked_ids(version: int, request: MetadataRequest) -> list[bytes]:
+def _requested_ids(version: int, request: MetadataRequest) -> list[bytes]:
     if version < 12:
         return []
     return list(
@@ -160,21 +165,25 @@ def _is_invalid(version: int, request: MetadataRequest) -> bool:
     )
 
 
-def _refused(request: MetadataRequest, code: ErrorCode) -> MetadataResponse:
-    topics = [_no_topic(code, topic.name or "", topic.topic_id) for topic in request.topics or ()]
+def _error_response(request: MetadataRequest, code: ErrorCode) -> MetadataResponse:
+    topics = [
+        _topic_with_error(code, topic.name or "", topic.topic_id) for topic in request.topics or ()
+    ]
     return MetadataResponse(topics=topics, error_code=code)
 
 
 # --- topics -------------------------------------------------------------------------------
 
 
-def _topic(
+def _describe_topic(
     broker: BrokerContext, call: Call, request: MetadataRequest, topic: TopicImage
 ) -> MetadataResponseTopic:
-    partitions = [_partition(broker, state) for _, state in sorted(topic.partitions.items())]
+    partitions = [
+        _describe_partition(broker, state) for _, state in sorted(topic.partitions.items())
+    ]
     if call.header.api_version == 0:
         for partition in partitions:
-            _leave_out_dead(broker, partition)
+            _remove_offline_replicas(broker, partition)
     return MetadataResponseTopic(
         name=topic.name,
         topic_id=TopicId(topic.id),
@@ -186,7 +195,9 @@ def _topic(
     )
 
 
-def _partition(broker: BrokerContext, state: PartitionChanged) -> MetadataResponsePartition:
+def _describe_partition(
+    broker: BrokerContext, state: PartitionChanged
+) -> MetadataResponsePartition:
     image = broker.state.image
     leader = state.leader if not broker.peers.is_dead(state.leader) else NO_LEADER
     return MetadataResponsePartition(
@@ -200,7 +211,7 @@ def _partition(broker: BrokerContext, state: PartitionChanged) -> MetadataRespon
     )
 
 
-def _leave_out_dead(broker: BrokerContext, partition: MetadataResponsePartition) -> None:
+def _remove_offline_replicas(broker: BrokerContext, partition: MetadataResponsePartition) -> None:
     """Remove replicas whose brokers are not running, because version 0 has no field for offline
     replicas. The partition then has REPLICA_NOT_AVAILABLE, which clients of that version treat as
     information, not as an error (Kafka's KRaftMetadataCache)."""
@@ -214,7 +225,7 @@ def _leave_out_dead(broker: BrokerContext, partition: MetadataResponsePartition)
     partition.replica_nodes, partition.isr_nodes = alive, isr
 
 
-def _no_topic(code: int, name: str | None, topic_id: bytes) -> MetadataResponseTopic:
+def _topic_with_error(code: int, name: str | None, topic_id: bytes) -> MetadataResponseTopic:
     return MetadataResponseTopic(
         error_code=code,
         name=name,
@@ -224,7 +235,7 @@ def _no_topic(code: int, name: str | None, topic_id: bytes) -> MetadataResponseT
     )
 
 
-def _why_missing(name: str, creation_errors: dict[str, int]) -> int:
+def _missing_topic_error(name: str, creation_errors: dict[str, int]) -> int:
     if topic_name_problem(name) is not None:
         return ErrorCode.INVALID_TOPIC_EXCEPTION
     return creation_errors.get(name, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
@@ -233,63 +244,63 @@ def _why_missing(name: str, creation_errors: dict[str, int]) -> int:
 # --- responses that wait --------------------------------------------------------------------
 
 
-def _doubtful_leaders(broker: BrokerContext, version: int, request: MetadataRequest) -> set[int]:
+def _leaders_to_probe(broker: BrokerContext, version: int, request: MetadataRequest) -> set[int]:
     """Other brokers that lead partitions of the requested topics, and may have failed.
 
     Clients request all topics regularly, not only when they have lost a leader. So for such a
     request only those brokers are returned whose processes are known to have exited."""
-    if _asks_all(version, request) and not broker.peers.has_dead():
+    if _requests_all_topics(version, request) and not broker.peers.has_dead_brokers():
         return set()
     leaders = {
         state.leader
-        for topic in _asked_topics(broker, version, request)
+        for topic in _requested_topics(broker, version, request)
         for state in topic.partitions.values()
     } - {broker.state.broker_id, NO_LEADER}
-    if _asks_all(version, request):
+    if _requests_all_topics(version, request):
         return {id for id in leaders if broker.peers.is_dead(id)}
     return leaders
 
 
-def _respond_when_led(
+def _respond_after_probe(
     broker: BrokerContext, call: Call, request: MetadataRequest, leaders: set[int], turn: Turn
 ) -> None:
     version = call.header.api_version
     others = broker.other_brokers
     probe = others.probe(turn, leaders)
 
-    def is_led() -> bool:
-        silent = others.silent(probe)
+    def has_live_leaders() -> bool:
+        silent = others.unresponsive_brokers(probe)
         return not silent or not any(
             state.leader in silent
-            for topic in _asked_topics(broker, version, request)
+            for topic in _requested_topics(broker, version, request)
             for state in topic.partitions.values()
         )
 
     def reply(later: Turn) -> None:
         others.end_probe(probe)
-        call.respond(later, respond(broker, call, request, later))
+        call.respond(later, build_response(broker, call, request, later))
 
-    broker.delayed_responses.add(turn, ELECTION_MS, is_led, reply)
+    broker.delayed_responses.add(turn, ELECTION_MS, has_live_leaders, reply)
 
 
-def _asked_topics(
+def _requested_topics(
     broker: BrokerContext, version: int, request: MetadataRequest
 ) -> Iterable[TopicImage]:
     image = broker.state.image
-    if _asks_all(version, request):
+    if _requests_all_topics(version, request):
         return list(image.topics.values())
-    by_id = (image.topic_by_id(topic_id) for topic_id in _asked_ids(version, request))
-    by_name = (image.topics.get(name) for name in _asked_names(request))
+    by_id = (image.topic_by_id(topic_id) for topic_id in _requested_ids(version, request))
+    by_name = (image.topics.get(name) for name in _requested_names(request))
     return [topic for topics in (by_id, by_name) for topic in topics if topic is not None]
 
 
-def _to_create(broker: BrokerContext, version: int, request: MetadataRequest) -> list[str]:
+def _topics_to_create(broker: BrokerContext, version: int, request: MetadataRequest) -> list[str]:
     """The names of topics that this request creates automatically."""
-    if _asks_all(version, request) or _asked_ids(version, request):
+    if _requests_all_topics(version, request) or _requested_ids(version, request):
         return []
     if version >= 4 and not request.allow_auto_topic_creation:
         return []
-    missing = [name for name in _asked_names(request) if name not in broker.state.image.topics]
+    missing = [name for name in _requested_names(request) if name not in broker.state.image.topics]
     if not missing or not broker.state.settings.bool("auto.create.topics.enable"):
         return []
     # Internal topics are created by the code that needs them, with special settings.
@@ -298,7 +309,7 @@ def _to_create(broker: BrokerContext, version: int, request: MetadataRequest) ->
     ]
 
 
-def _creatable(names: list[str]) -> list[CreatableTopic]:
+def _creatable_topics(names: list[str]) -> list[CreatableTopic]:
     return [
         CreatableTopic(
             name=name, num_partitions=-1, replication_factor=-1, assignments=[], configs=[]
@@ -307,10 +318,12 @@ def _creatable(names: list[str]) -> list[CreatableTopic]:
     ]
 
 
-def _create(
+def _auto_create_topics(
     broker: BrokerContext, call: Call, request: MetadataRequest, names: list[str], turn: Turn
 ) -> None:
-    def reply(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
+    def on_topics_created(
+        later: Turn, error: ErrorCode, results: list[CreatableTopicResult]
+    ) -> None:
         errors = dict.fromkeys(names, int(ErrorCode.LEADER_NOT_AVAILABLE))
         for topic in results:
             if topic.error_code not in _SOON:
@@ -321,11 +334,16 @@ def _create(
             later,
             ELECTION_MS,
             lambda: all(name in broker.state.image.topics for name in soon),
-            lambda held: call.respond(held, respond(broker, call, request, held, errors)),
+            lambda held: call.respond(held, build_response(broker, call, request, held, errors)),
         )
 
     create_topics(
-        broker.forwards, turn, _creatable(names), CREATION_MS, reply, call.header.client_id
+        broker.forwards,
+        turn,
+        _creatable_topics(names),
+        CREATION_MS,
+        on_topics_created,
+        call.header.client_id,
     )
 
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups import commits
-from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
+from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.offset_commit import (
     OffsetCommitRequest,
@@ -34,14 +34,14 @@ NOT_FOUND_VERSION = 9
 TOPIC_ID_VERSION = 10
 
 
-def java_length(text: str) -> int:
+def utf16_length(text: str) -> int:
     """The number of UTF-16 units, which Kafka compares with `offset.metadata.max.bytes`."""
     return len(text) + sum(character > "\uffff" for character in text)
 
 
 def handle(broker: BrokerContext, call: Call, request: OffsetCommitRequest, turn: Turn) -> None:
     response = OffsetCommitResponse()
-    entries: dict[TopicAndPartition, Committed] = {}
+    entries: dict[TopicAndPartition, OffsetAndMetadata] = {}
     waiting: list[OffsetCommitResponsePartition] = []
     by_id = call.header.api_version >= TOPIC_ID_VERSION
     retention_ms = request.retention_time_ms
@@ -61,11 +61,11 @@ def handle(broker: BrokerContext, call: Call, request: OffsetCommitRequest, turn
                 )
             elif wanted.partition_index not in topic_image.partitions:
                 part.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            elif java_length(metadata) > metadata_max_length:
+            elif utf16_length(metadata) > metadata_max_length:
                 part.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
             else:
                 waiting.append(part)
-                entries[name, wanted.partition_index] = Committed(
+                entries[name, wanted.partition_index] = OffsetAndMetadata(
                     wanted.committed_offset,
                     wanted.committed_leader_epoch,
                     metadata,
@@ -80,13 +80,13 @@ def handle(broker: BrokerContext, call: Call, request: OffsetCommitRequest, turn
     if call.header.api_version >= NOT_FOUND_VERSION:
         missing = ErrorCode.GROUP_ID_NOT_FOUND
 
-    def done(later: Turn, error: ErrorCode) -> None:
+    def respond(later: Turn, error: ErrorCode) -> None:
         for part in waiting:
             part.error_code = error
         call.respond(later, response)
 
     def commit(later: Turn, shard: GroupShard) -> None:
-        commits.commit(
+        commits.commit_offsets(
             shard,
             request.group_id,
             request.member_id,
@@ -94,9 +94,9 @@ def handle(broker: BrokerContext, call: Call, request: OffsetCommitRequest, turn
             request.generation_id_or_member_epoch,
             entries,
             later,
-            done,
+            respond,
             missing=missing,
             version=call.header.api_version,
         )
 
-    broker.groups.serve(turn, request.group_id, commit, done)
+    broker.groups.serve(turn, request.group_id, commit, respond)

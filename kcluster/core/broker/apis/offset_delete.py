@@ -40,7 +40,7 @@ def handle(broker: BrokerContext, call: Call, request: OffsetDeleteRequest, turn
     def refuse(later: Turn, error: ErrorCode) -> None:
         call.respond(later, OffsetDeleteResponse(error_code=error))
 
-    def done(later: Turn, error: ErrorCode) -> None:
+    def respond(later: Turn, error: ErrorCode) -> None:
         if error:
             refuse(later, error)
             return
@@ -59,10 +59,10 @@ def handle(broker: BrokerContext, call: Call, request: OffsetDeleteRequest, turn
         ]
         call.respond(later, OffsetDeleteResponse(topics=topics))
 
-    def delete(later: Turn, shard: GroupShard) -> None:
+    def delete_offsets(later: Turn, shard: GroupShard) -> None:
         wanted = [partition for partition in partitions if partition not in outcomes]
         outcomes.update(commits.refused_deletions(shard, request.group_id, wanted))
         wanted = [partition for partition in wanted if partition not in outcomes]
-        commits.delete(shard, request.group_id, wanted, later, done)
+        commits.delete_offsets(shard, request.group_id, wanted, later, respond)
 
-    broker.groups.serve_named(turn, request.group_id, delete, refuse)
+    broker.groups.serve_nonempty_id(turn, request.group_id, delete_offsets, refuse)

@@ -18,7 +18,7 @@ from msgspec.structs import astuple
 
 from kcluster.basics.model import ZERO_TOPIC_ID, TopicId
 from kcluster.core.coordinators.groups import commits
-from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
+from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.offset_fetch import (
     OffsetFetchRequest,
@@ -43,7 +43,7 @@ TOP_LEVEL_ERROR_VERSION = 2
 BATCHED_VERSION = 8
 TOPIC_ID_VERSION = 10
 
-NOTHING = Committed(-1, -1, "", -1)
+NOTHING = OffsetAndMetadata(-1, -1, "", -1)
 
 
 def handle(broker: BrokerContext, call: Call, request: OffsetFetchRequest, turn: Turn) -> None:
@@ -51,7 +51,7 @@ def handle(broker: BrokerContext, call: Call, request: OffsetFetchRequest, turn:
     by_id = version >= TOPIC_ID_VERSION
     names = broker.state.image.topic_names
 
-    def fetch(
+    def fetch_offsets(
         later: Turn,
         shard: GroupShard,
         wanted: OffsetFetchRequestGroup,
@@ -60,8 +60,8 @@ def handle(broker: BrokerContext, call: Call, request: OffsetFetchRequest, turn:
         group_id = wanted.group_id
         commits.check_fetch(shard, group_id, wanted.member_id, wanted.member_epoch)
         if wanted.topics is None:
-            committed = commits.fetch_all(shard, group_id, is_stable=is_stable)
-            topics = _all(broker, by_id, committed)
+            committed = commits.fetch_all_offsets(shard, group_id, is_stable=is_stable)
+            topics = _all_topic_offsets(broker, by_id, committed)
         else:
             named = [
                 (names.get(topic.topic_id) if by_id else topic.name, topic)
@@ -73,31 +73,35 @@ def handle(broker: BrokerContext, call: Call, request: OffsetFetchRequest, turn:
                 if name is not None
                 for index in topic.partition_indexes
             ]
-            entries = commits.fetch(shard, group_id, partitions, is_stable=is_stable)
-            topics = [_topic(name, topic, entries) for name, topic in named]
+            entries = commits.fetch_offsets(shard, group_id, partitions, is_stable=is_stable)
+            topics = [_topic_offsets(name, topic, entries) for name, topic in named]
         reply(later, OffsetFetchResponseGroup(group_id=group_id, topics=topics))
 
-    def refusal(group_id: str, error: ErrorCode) -> OffsetFetchResponseGroup:
+    def group_error(group_id: str, error: ErrorCode) -> OffsetFetchResponseGroup:
         return OffsetFetchResponseGroup(group_id=group_id, error_code=error)
 
     def respond(later: Turn, groups: list[OffsetFetchResponseGroup]) -> None:
         if version >= BATCHED_VERSION:
             call.respond(later, OffsetFetchResponse(groups=groups))
         else:
-            call.respond(later, _old_response(request, version, groups[0]))
+            call.respond(later, _single_group_response(request, version, groups[0]))
 
-    parts = request.groups if version >= BATCHED_VERSION else [_only_group(request)]
-    broker.groups.serve_each(turn, parts, fetch, refusal, respond, id_of=lambda part: part.group_id)
+    parts = request.groups if version >= BATCHED_VERSION else [_single_group_request(request)]
+    broker.groups.serve_each(
+        turn, parts, fetch_offsets, group_error, respond, id_of=lambda part: part.group_id
+    )
 
 
-def _topic(
-    name: str | None, topic: OffsetFetchRequestTopics, entries: dict[TopicAndPartition, Committed]
+def _topic_offsets(
+    name: str | None,
+    topic: OffsetFetchRequestTopics,
+    entries: dict[TopicAndPartition, OffsetAndMetadata],
 ) -> OffsetFetchResponseTopics:
     return OffsetFetchResponseTopics(
         name=topic.name,
         topic_id=topic.topic_id,
         partitions=[
-            _partition(
+            _partition_offset(
                 index,
                 NOTHING if name is None else entries.get((name, index), NOTHING),
                 ErrorCode.UNKNOWN_TOPIC_ID if name is None else ErrorCode.NONE,
@@ -107,14 +111,14 @@ def _topic(
     )
 
 
-def _all(
-    broker: BrokerContext, by_id: bool, entries: dict[TopicAndPartition, Committed]
+def _all_topic_offsets(
+    broker: BrokerContext, by_id: bool, entries: dict[TopicAndPartition, OffsetAndMetadata]
 ) -> list[OffsetFetchResponseTopics]:
     """The offsets of all topics. When topics are named by id, deleted topics are left out, because
     their ids are no longer known."""
     by_topic: dict[str, list[OffsetFetchResponsePartitions]] = {}
     for (name, index), entry in entries.items():
-        by_topic.setdefault(name, []).append(_partition(index, entry))
+        by_topic.setdefault(name, []).append(_partition_offset(index, entry))
     topics: list[OffsetFetchResponseTopics] = []
     for name, partitions in by_topic.items():
         image = broker.state.image.topics.get(name)
@@ -130,8 +134,8 @@ def _all(
     return topics
 
 
-def _partition(
-    index: int, entry: Committed, error: ErrorCode = ErrorCode.NONE
+def _partition_offset(
+    index: int, entry: OffsetAndMetadata, error: ErrorCode = ErrorCode.NONE
 ) -> OffsetFetchResponsePartitions:
     if entry is commits.UNSTABLE:
         error = ErrorCode.UNSTABLE_OFFSET_COMMIT
@@ -147,7 +151,7 @@ def _partition(
 # --- versions 1 to 7 ----------------------------------------------------------------------
 
 
-def _only_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup:
+def _single_group_request(request: OffsetFetchRequest) -> OffsetFetchRequestGroup:
     """Convert the single group of an old request to the form that versions 8 and later use."""
     if request.topics is None:
         return OffsetFetchRequestGroup(group_id=request.group_id, topics=None)
@@ -158,7 +162,7 @@ def _only_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup:
     return OffsetFetchRequestGroup(group_id=request.group_id, topics=topics)
 
 
-def _old_response(
+def _single_group_response(
     request: OffsetFetchRequest, version: int, group: OffsetFetchResponseGroup
 ) -> OffsetFetchResponse:
     """The response with the result for the only group. The partitions of all versions have the
@@ -167,7 +171,10 @@ def _old_response(
     error = ErrorCode(group.error_code)
     if error and version < TOP_LEVEL_ERROR_VERSION:
         results = [
-            (topic.name, [_partition(index, NOTHING, error) for index in topic.partition_indexes])
+            (
+                topic.name,
+                [_partition_offset(index, NOTHING, error) for index in topic.partition_indexes],
+            )
             for topic in request.topics or ()
         ]
         error = ErrorCode.NONE

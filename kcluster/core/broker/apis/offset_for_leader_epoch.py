@@ -30,19 +30,21 @@ def handle(
         topics=[
             OffsetForLeaderTopicResult(
                 topic=topic.topic,
-                partitions=[_partition(broker, topic.topic, wanted) for wanted in topic.partitions],
+                partitions=[
+                    _epoch_end_offset(broker, topic.topic, wanted) for wanted in topic.partitions
+                ],
             )
             for topic in request.topics
         ]
     )
 
 
-def _partition(
+def _epoch_end_offset(
     broker: BrokerContext, name: str, wanted: OffsetForLeaderPartition
 ) -> EpochEndOffset:
     part = EpochEndOffset(partition=wanted.partition)
     try:
-        replica, _ = leadership.lead(
+        replica, _ = leadership.require_leader(
             broker.state, name, wanted.partition, wanted.current_leader_epoch
         )
         log = replica.log

@@ -33,7 +33,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from kcluster.core.broker import leadership
-from kcluster.core.broker.addresses import endpoints
+from kcluster.core.broker.addresses import build_endpoints
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode, InvalidRecords
@@ -79,7 +79,7 @@ class DelayedProduce(Waiter):
     """How many partitions still wait."""
     is_done: bool = False
 
-    def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
+    def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
         if self.is_done:
             # The request has timed out. Its entries stay in the queues until their offset is
             # reached, which is now.
@@ -90,7 +90,7 @@ class DelayedProduce(Waiter):
         self.parts[index] = None
         self.open -= 1
         if error:
-            refuse(part, error)
+            set_error(part, error)
         if not self.open:
             self.broker.deadlines.remove(self)
             self._respond(turn)
@@ -98,7 +98,7 @@ class DelayedProduce(Waiter):
     def expire(self, turn: Turn) -> None:
         for part in self.parts:
             if part is not None:
-                refuse(part, ErrorCode.REQUEST_TIMED_OUT)
+                set_error(part, ErrorCode.REQUEST_TIMED_OUT)
         self._respond(turn)
 
     def _respond(self, turn: Turn) -> None:
@@ -150,34 +150,36 @@ def handle(
             part = PartitionProduceResponse(index=data.index)
             parts.append(part)
             if refused:
-                refuse(part, refused)
+                set_error(part, refused)
                 continue
             replica = replicas.get((name, data.index))  # type: ignore[call-overload]
             if replica is None:
-                code = leadership.why_not_here(broker.state, name, data.index)
-                refuse(part, missing if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else code)
-                first_batches.refuse(topic, data, part.error_code, turn.now_ms)
+                code = leadership.missing_replica_error(broker.state, name, data.index)
+                set_error(part, missing if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else code)
+                first_batches.on_batch_refused(topic, data, part.error_code, turn.now_ms)
                 continue
             try:
                 if unverified and replica.tp in unverified:
                     raise unverified[replica.tp]
                 if first_batches.refused and replica.leader is not None:
-                    first_batches.check(topic, data, replica.log, turn.now_ms)
-                _append(broker, replica, data, part, acks, version, delayed, turn, is_transactional)
+                    first_batches.check_order(topic, data, replica.log, turn.now_ms)
+                _append_batch(
+                    broker, replica, data, part, acks, version, delayed, turn, is_transactional
+                )
             except InvalidRecords as error:
-                refuse(part, error.code, error.message)
+                set_error(part, error.code, error.message)
                 part.record_errors = [
                     BatchIndexAndErrorMessage(batch_index=index, batch_index_error_message=why)
                     for index, why in error.records[:RECORD_ERRORS_MAX]
                 ]
             except ApiError as error:
-                refuse(part, error.code, error.message)
-                first_batches.refuse(topic, data, error.code, turn.now_ms)
+                set_error(part, error.code, error.message)
+                first_batches.on_batch_refused(topic, data, error.code, turn.now_ms)
     if delayed is None:
         if any(part.error_code for topic in topics for part in topic.partition_responses):
             call.close(turn)
         else:
-            call.forget(turn)
+            call.end_without_response(turn)
         return None
     if not delayed.open:
         respond(broker, call, response, turn)
@@ -189,7 +191,7 @@ def handle(
     return None
 
 
-def _append(
+def _append_batch(
     broker: BrokerContext,
     replica: Replica,
     data: PartitionProduceData,
@@ -229,7 +231,7 @@ def _append(
     part.log_start_offset = appended.log_start_offset
     required = appended.last_offset + 1
     if not appended.is_duplicate:
-        broker.pending_work.staged(replica, appended.base_offset, required, records)
+        broker.pending_work.on_leader_append(replica, appended.base_offset, required, records)
     if delayed is None:
         return
     if acks == ALL:
@@ -245,7 +247,7 @@ def _append(
     delayed.open += 1
 
 
-def refuse(part: PartitionProduceResponse, code: ErrorCode, message: str | None = None) -> None:
+def set_error(part: PartitionProduceResponse, code: ErrorCode, message: str | None = None) -> None:
     part.error_code = code
     part.base_offset = -1
     part.log_append_time_ms = -1
@@ -255,11 +257,11 @@ def refuse(part: PartitionProduceResponse, code: ErrorCode, message: str | None 
 
 def respond(broker: BrokerContext, call: Call, response: ProduceResponse, turn: Turn) -> None:
     if call.header.api_version >= 10:
-        _name_leaders(broker, call, response)
+        _add_current_leaders(broker, call, response)
     call.respond(turn, response)
 
 
-def _name_leaders(broker: BrokerContext, call: Call, response: ProduceResponse) -> None:
+def _add_current_leaders(broker: BrokerContext, call: Call, response: ProduceResponse) -> None:
     """Add the current leaders of partitions that this broker does not lead, and their addresses
     (KIP-951)."""
     leaders: set[int] = set()
@@ -267,9 +269,11 @@ def _name_leaders(broker: BrokerContext, call: Call, response: ProduceResponse) 
         for part in topic.partition_responses:
             if part.error_code in leadership.MOVED:
                 name = topic.name or broker.state.image.topic_names.get(topic.topic_id, "")
-                leader, epoch = leadership.current(broker.state, broker.peers, name, part.index)
+                leader, epoch = leadership.current_leader(
+                    broker.state, broker.peers, name, part.index
+                )
                 if leader >= 0:
                     part.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
                     leaders.add(leader)
-    brokers = leadership.registered(broker.state, leaders)
-    response.node_endpoints = endpoints(call.connection.origin, brokers, NodeEndpoint)
+    brokers = leadership.registered_brokers(broker.state, leaders)
+    response.node_endpoints = build_endpoints(call.connection.origin, brokers, NodeEndpoint)

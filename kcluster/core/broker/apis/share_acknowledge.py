@@ -33,7 +33,7 @@ def handle(
     if epoch == OPENS:
         return ShareAcknowledgeResponse(error_code=ErrorCode.INVALID_SHARE_SESSION_EPOCH)
     try:
-        session = shares.session_of(
+        session = shares.resolve_session(
             call.connection, request.group_id, request.member_id, epoch, turn
         )
     except ApiError as error:
@@ -51,16 +51,16 @@ def handle(
         response = ShareAcknowledgeResponse(
             acquisition_lock_timeout_ms=shares.settings_of(session.group_id).lock_duration_ms,
             responses=[ShareAcknowledgeTopicResponse(*topic) for topic in responses.topics.items()],
-            node_endpoints=responses.endpoints(call.connection),
+            node_endpoints=responses.leader_endpoints(call.connection),
         )
         call.respond(later, response)
 
     if session.fetch is not None:
-        session.fetch.hurry(call.connection)
-    batches, may_read = acknowledging.batches_in(request), broker.may_read(call, turn)
+        session.fetch.stop_waiting(call.connection)
+    batches, may_read = acknowledging.batches_by_partition(request), broker.read_filter(call, turn)
     acknowledging.acknowledge(
         shares, session, batches, may_read, turn, respond, renews=request.is_renew_ack
     )
     if epoch == CLOSES:
-        shares.close(session, turn)
+        shares.close_session(session, turn)
     return None

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Final
 from kcluster.core.broker.shares import acknowledging
 from kcluster.core.broker.shares.fetching import DelayedShareFetch, ShareFetchResult
 from kcluster.core.broker.shares.responses import PartitionResponses
-from kcluster.core.broker.shares.selection import Wanted
-from kcluster.core.broker.shares.sessions import CLOSES, OPENS, Session
+from kcluster.core.broker.shares.selection import FetchLimits
+from kcluster.core.broker.shares.sessions import CLOSES, OPENS, MemberShareSession
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.share_fetch import (
     PartitionData,
@@ -36,14 +36,14 @@ RECORD_LIMIT: Final = 1
 
 def handle(broker: BrokerContext, call: Call, request: ShareFetchRequest, turn: Turn) -> None:
     shares, epoch = broker.shares, request.share_session_epoch
-    named = acknowledging.batches_in(request)
+    named = acknowledging.batches_by_partition(request)
     batches = {part: acks for part, acks in named.items() if acks}
     try:
-        _check(request, has_acknowledgements=bool(batches))
-        session = shares.session_of(
+        _check_request(request, has_acknowledgements=bool(batches))
+        session = shares.resolve_session(
             call.connection, request.group_id, request.member_id, epoch, turn
         )
-        shares.add(session, named, turn)
+        shares.add_partitions(session, named, turn)
     except ApiError as error:
         refusal = ShareFetchResponse(error_code=error.code, error_message=error.message)
         # Clients ask for a session again at once. So that response waits, as in Kafka.
@@ -56,27 +56,27 @@ def handle(broker: BrokerContext, call: Call, request: ShareFetchRequest, turn: 
         )
         return
     for topic in request.forgotten_topics_data:
-        shares.forget(session, [(topic.topic_id, index) for index in topic.partitions])
+        shares.remove_partitions(session, [(topic.topic_id, index) for index in topic.partitions])
 
     def respond(later: Turn, outcome: ShareFetchResult) -> None:
-        call.respond(later, _response(broker, call, session, outcome, is_full=epoch == OPENS))
+        call.respond(later, _build_response(broker, call, session, outcome, is_full=epoch == OPENS))
 
-    may_read = broker.may_read(call, turn)
-    size = call.fetch_bytes(request.max_bytes, broker.state.settings)
+    may_read = broker.read_filter(call, turn)
+    size = call.limit_fetch_bytes(request.max_bytes, broker.state.settings)
     is_strict = request.share_acquire_mode == RECORD_LIMIT
-    wanted = Wanted(request.max_records if size > 0 else 0, size, is_strict, True)
+    wanted = FetchLimits(request.max_records if size > 0 else 0, size, is_strict, True)
     fetch = DelayedShareFetch(shares, session, call, wanted, request.min_bytes, may_read, respond)
     if epoch != CLOSES and not request.is_renew_ack:
         session.replace_fetch(fetch)
         fetch.wait(turn, request.max_wait_ms)
     acknowledging.acknowledge(
-        shares, session, batches, may_read, turn, fetch.acknowledged, renews=request.is_renew_ack
+        shares, session, batches, may_read, turn, fetch.on_acknowledged, renews=request.is_renew_ack
     )
     if epoch == CLOSES:
-        shares.close(session, turn)
+        shares.close_session(session, turn)
 
 
-def _check(request: ShareFetchRequest, *, has_acknowledgements: bool) -> None:
+def _check_request(request: ShareFetchRequest, *, has_acknowledgements: bool) -> None:
     if has_acknowledgements and request.share_session_epoch == OPENS:
         text = "A request that opens a share session cannot have acknowledgements."
         raise ApiError(ErrorCode.INVALID_REQUEST, text)
@@ -88,8 +88,13 @@ def _check(request: ShareFetchRequest, *, has_acknowledgements: bool) -> None:
         raise ApiError(ErrorCode.INVALID_REQUEST, text)
 
 
-def _response(
-    broker: BrokerContext, call: Call, session: Session, outcome: ShareFetchResult, *, is_full: bool
+def _build_response(
+    broker: BrokerContext,
+    call: Call,
+    session: MemberShareSession,
+    outcome: ShareFetchResult,
+    *,
+    is_full: bool,
 ) -> ShareFetchResponse:
     """Build the ShareFetch response. Only the first response of a session (`is_full`) also lists
     the partitions without records, errors or acknowledgements."""
@@ -106,12 +111,12 @@ def _response(
         if part in deliveries:
             delivery = deliveries[part]
             data.records, data.acquired_records = delivery.spans, delivery.acquired
-            broker.traffic.read(broker.state.image.topic_names[part[0]], delivery.size)
+            broker.traffic.count_read(broker.state.image.topic_names[part[0]], delivery.size)
         data.current_leader = responses.add(
             part, data, data.error_code, data.acknowledge_error_code
         )
     return ShareFetchResponse(
         acquisition_lock_timeout_ms=broker.shares.settings_of(session.group_id).lock_duration_ms,
         responses=[ShareFetchableTopicResponse(*topic) for topic in responses.topics.items()],
-        node_endpoints=responses.endpoints(call.connection),
+        node_endpoints=responses.leader_endpoints(call.connection),
     )

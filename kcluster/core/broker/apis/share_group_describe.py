@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from kcluster.core.broker import permitted_operations
 from kcluster.core.broker.apis.consumer_group_describe import named_assignment
 from kcluster.core.coordinators.groups.share.assignor import SIMPLE
-from kcluster.core.metadata.features import SHARE_VERSION, levels
+from kcluster.core.metadata.features import SHARE_VERSION, feature_levels
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.share_group_describe import (
     DescribedGroup,
@@ -35,8 +35,8 @@ def handle(
     broker: BrokerContext, call: Call, request: ShareGroupDescribeRequest, turn: Turn
 ) -> None:
     release = broker.state.settings.like_kafka
-    if release and not levels(broker.state.image.features, release).get(SHARE_VERSION):
-        refusals = [_refusal(id, ErrorCode.UNSUPPORTED_VERSION) for id in request.group_ids]
+    if release and not feature_levels(broker.state.image.features, release).get(SHARE_VERSION):
+        refusals = [_group_error(id, ErrorCode.UNSUPPORTED_VERSION) for id in request.group_ids]
         call.respond(turn, ShareGroupDescribeResponse(groups=refusals))
         return
 
@@ -44,29 +44,33 @@ def handle(
         # Tools ask this about any group, which must not make the broker begin with share groups.
         group = shard.shares.groups.get(id) if shard.shares is not None else None
         if group is None:
-            shard.report_missing(later, id, "share", lambda at, *why: reply(at, _refusal(id, *why)))
+            shard.report_missing(
+                later, id, "share", lambda at, *why: reply(at, _group_error(id, *why))
+            )
             return
-        described = _describe(group, broker.state.image)
+        described = _describe_group(group, broker.state.image)
         described.authorized_operations = permitted_operations.group_operations(
             request.include_authorized_operations
         )
 
-        def committed(when: Turn, error: ErrorCode) -> None:
-            reply(when, _refusal(id, error) if error else described)
+        def on_committed(when: Turn, error: ErrorCode) -> None:
+            reply(when, _group_error(id, error) if error else described)
 
-        shard.when_committed(later, group.written_end, committed)
+        shard.when_committed(later, group.written_end, on_committed)
 
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
         call.respond(later, ShareGroupDescribeResponse(groups=described))
 
-    broker.groups.serve_each(turn, request.group_ids, describe, _refusal, respond, needs_id=True)
+    broker.groups.serve_each(
+        turn, request.group_ids, describe, _group_error, respond, needs_id=True
+    )
 
 
-def _refusal(id: str, error: ErrorCode, message: str | None = None) -> DescribedGroup:
+def _group_error(id: str, error: ErrorCode, message: str | None = None) -> DescribedGroup:
     return DescribedGroup(group_id=id, error_code=error, error_message=message)
 
 
-def _describe(group: ShareGroup, image: ClusterImage) -> DescribedGroup:
+def _describe_group(group: ShareGroup, image: ClusterImage) -> DescribedGroup:
     return DescribedGroup(
         group_id=group.id,
         group_state=group.state.value,

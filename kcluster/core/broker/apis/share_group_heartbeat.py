@@ -29,10 +29,10 @@ def handle(
     def refuse(later: Turn, error: ErrorCode, message: str | None = None) -> None:
         call.respond(later, ShareGroupHeartbeatResponse(error_code=error, error_message=message))
 
-    def beat(later: Turn, shard: GroupShard) -> None:
+    def run_heartbeat(later: Turn, shard: GroupShard) -> None:
         client_id = call.header.client_id or ""
         try:
-            members.heartbeat(
+            members.handle_heartbeat(
                 shard.share_table(), request, client_id, call.client_host, later, call.respond
             )
         except ApiError as error:
@@ -40,8 +40,8 @@ def handle(
 
     try:
         broker.shares.check_enabled()
-        members.check(request)
+        members.validate_request(request)
     except ApiError as error:
         refuse(turn, error.code, error.message)
     else:
-        broker.groups.serve(turn, request.group_id, beat, refuse)
+        broker.groups.serve(turn, request.group_id, run_heartbeat, refuse)

@@ -13,7 +13,7 @@ import msgspec
 
 from kcluster.core.broker import permitted_operations
 from kcluster.core.coordinators.groups.streams.assignor import STICKY, Task
-from kcluster.core.coordinators.groups.streams.group import StreamsGroup, task_lists
+from kcluster.core.coordinators.groups.streams.group import StreamsGroup, encode_tasks
 from kcluster.core.metadata.features import STREAMS_VERSION
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.streams_group_describe import (
@@ -46,7 +46,7 @@ def handle(
         group = shard.find_any(id)
         if not isinstance(group, StreamsGroup):
             shard.report_missing(
-                later, id, "streams", lambda at, *why: reply(at, _refusal(id, *why))
+                later, id, "streams", lambda at, *why: reply(at, _group_error(id, *why))
             )
             return
         described = DescribedGroup(
@@ -54,8 +54,8 @@ def handle(
             group_state=group.state.value,
             group_epoch=group.epoch,
             assignment_epoch=group.assignment_epoch,
-            topology=_topology(group, broker.state.image),
-            members=[_member(group, member) for member in group.members.values()],
+            topology=_describe_topology(group, broker.state.image),
+            members=[_describe_member(group, member) for member in group.members.values()],
             authorized_operations=permitted_operations.group_operations(
                 request.include_authorized_operations
             ),
@@ -63,30 +63,30 @@ def handle(
             assignor_name=STICKY,
         )
 
-        def committed(when: Turn, error: ErrorCode) -> None:
-            reply(when, _refusal(id, error) if error else described)
+        def on_committed(when: Turn, error: ErrorCode) -> None:
+            reply(when, _group_error(id, error) if error else described)
 
-        shard.when_committed(later, group.written_end, committed)
+        shard.when_committed(later, group.written_end, on_committed)
 
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
         call.respond(later, StreamsGroupDescribeResponse(groups=described))
 
     ids = request.group_ids
     if broker.state.features.get(STREAMS_VERSION):
-        broker.groups.serve_each(turn, ids, describe, _refusal, respond, needs_id=True)
+        broker.groups.serve_each(turn, ids, describe, _group_error, respond, needs_id=True)
     else:
-        respond(turn, [_refusal(id, ErrorCode.UNSUPPORTED_VERSION) for id in ids])
+        respond(turn, [_group_error(id, ErrorCode.UNSUPPORTED_VERSION) for id in ids])
 
 
-def _refusal(id: str, error: ErrorCode, message: str | None = None) -> DescribedGroup:
+def _group_error(id: str, error: ErrorCode, message: str | None = None) -> DescribedGroup:
     return DescribedGroup(group_id=id, error_code=error, error_message=message)
 
 
-def _topology(group: StreamsGroup, image: ClusterImage) -> Topology:
+def _describe_topology(group: StreamsGroup, image: ClusterImage) -> Topology:
     """The stored topology, with the partition counts of its internal topics once they exist."""
-    configured, stored = group.configured(image), group.facts.topology
+    configured, stored = group.configured_topology(image), group.facts.topology
 
-    def counted(topics: list[TopicInfo]) -> list[TopicInfo]:
+    def with_counts(topics: list[TopicInfo]) -> list[TopicInfo]:
         if configured.status:
             return topics
         return [
@@ -98,16 +98,16 @@ def _topology(group: StreamsGroup, image: ClusterImage) -> Topology:
             sub.subtopology_id,
             sub.source_topics,
             sub.repartition_sink_topics,
-            counted(sub.state_changelog_topics),
-            counted(sub.repartition_source_topics),
+            with_counts(sub.state_changelog_topics),
+            with_counts(sub.repartition_source_topics),
         )
         for sub in stored.subtopologies
     ]
     return Topology(stored.epoch, subtopologies)
 
 
-def _member(group: StreamsGroup, member: ConsumerMember) -> Member:
-    def listed(offsets: dict[str, dict[Task, int]]) -> list[TaskOffset]:
+def _describe_member(group: StreamsGroup, member: ConsumerMember) -> Member:
+    def list_offsets(offsets: dict[str, dict[Task, int]]) -> list[TaskOffset]:
         return [TaskOffset(*task, at) for task, at in sorted(offsets.get(member.id, {}).items())]
 
     terms = member.streams
@@ -122,8 +122,8 @@ def _member(group: StreamsGroup, member: ConsumerMember) -> Member:
         process_id=terms.process_id,
         user_endpoint=terms.endpoint and Endpoint(*terms.endpoint),
         client_tags=[KeyValue(*tag) for tag in terms.tags],
-        task_offsets=listed(group.task_offsets),
-        task_end_offsets=listed(group.task_end_offsets),
-        assignment=Assignment(*task_lists(member.assigned)),
-        target_assignment=Assignment(*task_lists(group.facts.target.get(member.id, ()))),
+        task_offsets=list_offsets(group.task_offsets),
+        task_end_offsets=list_offsets(group.task_end_offsets),
+        assignment=Assignment(*encode_tasks(member.assigned)),
+        target_assignment=Assignment(*encode_tasks(group.facts.target.get(member.id, ()))),
     )

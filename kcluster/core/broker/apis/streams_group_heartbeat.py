@@ -52,14 +52,16 @@ def handle(
     def warn(later: Turn, text: str) -> None:
         """Record why the application fails as a warning, because no API tells tools the reason."""
         if broker.groups.streams_warnings.allows(later.now_ms):
-            later.trace(traces.Warned(traces.clipped(f"streams group {request.group_id} {text}")))
+            later.trace(
+                traces.Warned(traces.shorten_text(f"streams group {request.group_id} {text}"))
+            )
 
     def refuse(later: Turn, error: ErrorCode, message: str | None = None) -> None:
         if message and request.topology is not None:
             warn(later, f"has refused a member: {message}")
         call.respond(later, StreamsGroupHeartbeatResponse(error_code=error, error_message=message))
 
-    def beat(later: Turn, shard: GroupShard) -> None:
+    def run_heartbeat(later: Turn, shard: GroupShard) -> None:
         def respond(when: Turn, response: StreamsGroupHeartbeatResponse) -> None:
             group = shard.find_any(request.group_id)
             for status in response.status or ():
@@ -77,7 +79,7 @@ def handle(
 
         version, client_id = call.header.api_version, call.header.client_id or ""
         try:
-            heartbeat.heartbeat(
+            heartbeat.handle_heartbeat(
                 shard, request, version, client_id, call.client_host, later, respond
             )
         except ApiError as error:
@@ -90,11 +92,11 @@ def handle(
             _check_topics(broker, call, request.topology.subtopologies, turn)
         if is_before(broker.state.settings.like_kafka, HAS_STATIC_STREAMS_MEMBERS):
             heartbeat.check_before_4_4(request)
-        heartbeat.check(request)
+        heartbeat.validate_request(request)
     except ApiError as error:
         refuse(turn, error.code, error.message or None)
     else:
-        broker.groups.serve(turn, request.group_id, beat, refuse)
+        broker.groups.serve(turn, request.group_id, run_heartbeat, refuse)
 
 
 def _check_topics(
@@ -114,14 +116,14 @@ def _check_topics(
         problem = f"Topic names {','.join(invalid)[:TEXT_MAX]} are not valid topic names."
     if problem:
         raise ApiError(ErrorCode.STREAMS_INVALID_TOPOLOGY, problem)
-    if _denied(broker, call, SEES_TOPICS, names, turn):
+    if _denied_topics(broker, call, SEES_TOPICS, names, turn):
         raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
 
-def _denied(
+def _denied_topics(
     broker: BrokerContext, call: Call, need: Need, names: list[str], turn: Turn
 ) -> list[str]:
-    may = broker.authorization and broker.authorization.may(call, turn, need)
+    may = broker.authorization and broker.authorization.topic_filter(call, turn, need)
     return [name for name in names if may and not may(name)]
 
 
@@ -129,7 +131,7 @@ def _create_topics(broker: BrokerContext, call: Call, group: StreamsGroup, turn:
     """Ask the controller to create the missing internal topics. Return the reason why that has
     failed so far, or an empty string."""
 
-    def created(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
+    def on_created(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
         failures = [
             f"{topic.name} ({topic.error_message or ErrorCode(topic.error_code).name})"
             for topic in results
@@ -139,10 +141,14 @@ def _create_topics(broker: BrokerContext, call: Call, group: StreamsGroup, turn:
         text = error.name if error else ", ".join(failures[:3]) + more
         group.creation_failure = text and f"Creation failed: {text[:TEXT_MAX]}"
 
-    missing = group.configured(broker.state.image).missing
-    if denied := _denied(broker, call, CREATES_TOPICS, [topic.name for topic in missing], turn):
+    missing = group.configured_topology(broker.state.image).missing
+    if denied := _denied_topics(
+        broker, call, CREATES_TOPICS, [topic.name for topic in missing], turn
+    ):
         return f"Unauthorized to CREATE on topics {', '.join(denied)[:TEXT_MAX]}"
     if missing and turn.now_ms >= group.creates_again_ms:
         group.creates_again_ms = turn.now_ms + CREATION_MS
-        create_topics(broker.forwards, turn, missing, CREATION_MS, created, call.header.client_id)
+        create_topics(
+            broker.forwards, turn, missing, CREATION_MS, on_created, call.header.client_id
+        )
     return group.creation_failure

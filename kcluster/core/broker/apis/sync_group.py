@@ -32,9 +32,9 @@ def handle(broker: BrokerContext, call: Call, request: SyncGroupRequest, turn: T
     def sync(later: Turn, shard: GroupShard) -> None:
         group = shard.find_consumer(request.group_id)
         if group is not None:
-            classic.sync(shard, group, request, later, call.respond)
+            classic.handle_sync(shard, group, request, later, call.respond)
         else:
-            rebalance.sync(shard, request, later, call.respond)
+            rebalance.handle_sync(shard, request, later, call.respond)
 
     if not request.group_id:
         refuse(turn, ErrorCode.INVALID_GROUP_ID)

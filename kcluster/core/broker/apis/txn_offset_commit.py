@@ -21,11 +21,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
-from kcluster.core.broker.apis.offset_commit import java_length
+from kcluster.core.broker.apis.offset_commit import utf16_length
 from kcluster.core.broker.verification import UNCERTAIN
 from kcluster.core.coordinators.groups import commits
-from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.txn_offset_commit import (
     TxnOffsetCommitRequest,
@@ -56,9 +56,9 @@ error (KAFKA-7296)."""
 
 def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, turn: Turn) -> None:
     version = call.header.api_version
-    producer = Producer(request.producer_id, request.producer_epoch)
+    producer = ProducerIdAndEpoch(request.producer_id, request.producer_epoch)
     response = TxnOffsetCommitResponse(topics=[])
-    entries: dict[TopicAndPartition, Committed] = {}
+    entries: dict[TopicAndPartition, OffsetAndMetadata] = {}
     waiting: list[TxnOffsetCommitResponsePartition] = []
     metadata_max_length = broker.state.settings.int("offset.metadata.max.bytes")
     by_id = version >= TOPIC_ID_VERSION
@@ -75,26 +75,26 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
                 part.error_code = ErrorCode.UNKNOWN_TOPIC_ID
             elif topic_image is None or index not in topic_image.partitions:
                 part.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            elif java_length(metadata) > metadata_max_length:
+            elif utf16_length(metadata) > metadata_max_length:
                 part.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
             else:
                 waiting.append(part)
-                entries[name, index] = Committed(
+                entries[name, index] = OffsetAndMetadata(
                     wanted.committed_offset, wanted.committed_leader_epoch, metadata, turn.wall_ms
                 )
 
-    def done(later: Turn, error: ErrorCode) -> None:
+    def respond(later: Turn, error: ErrorCode) -> None:
         if error == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and version < LOADING_VERSION:
             error = ErrorCode.COORDINATOR_NOT_AVAILABLE
         for part in waiting:
             part.error_code = error
         call.respond(later, response)
 
-    def verified(later: Turn, errors: dict[TopicPartition, ErrorCode]) -> None:
+    def on_verified(later: Turn, errors: dict[TopicPartition, ErrorCode]) -> None:
         if errors:
-            done(later, _refusal(errors[place], version))
+            respond(later, _verification_error(errors[place], version))
         elif broker.state.may_serve:
-            broker.groups.serve(later, request.group_id, commit, done)
+            broker.groups.serve(later, request.group_id, commit, respond)
         else:
             # Another broker may coordinate the group by now (INV-19). The client tries again.
             call.close(later)
@@ -109,25 +109,25 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
             producer,
             entries,
             later,
-            done,
+            respond,
             has_exact_errors=by_id,
         )
 
     adds = version >= ADDING_VERSION
     place = TopicPartition(OFFSETS_TOPIC, broker.groups.partition_of(request.group_id) or 0)
     if not request.group_id:
-        done(turn, ErrorCode.INVALID_GROUP_ID)
+        respond(turn, ErrorCode.INVALID_GROUP_ID)
     elif not entries or not broker.verification.is_needed(place, producer, adds=adds):
-        broker.groups.serve(turn, request.group_id, commit, done)
+        broker.groups.serve(turn, request.group_id, commit, respond)
     else:
         id = request.transactional_id
         try:
-            broker.verification.verify(turn, id, producer, [place], verified, adds=adds)
+            broker.verification.verify(turn, id, producer, [place], on_verified, adds=adds)
         except ApiError as error:
-            done(turn, error.code)
+            respond(turn, error.code)
 
 
-def _refusal(error: ErrorCode, version: int) -> ErrorCode:
+def _verification_error(error: ErrorCode, version: int) -> ErrorCode:
     """The error for the client when the transaction coordinator does not confirm."""
     if error in UNCERTAIN:
         return ErrorCode.COORDINATOR_NOT_AVAILABLE

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import NO_EPOCH, OFFSETS_TOPIC
 from kcluster.core.broker import leadership
 from kcluster.core.broker.delayed_responses import DelayedResults
-from kcluster.core.coordinators.shard import Phase
+from kcluster.core.coordinators.shard import ShardPhase
 from kcluster.core.log import ages
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.write_txn_markers import (
@@ -55,35 +55,35 @@ def handle(broker: BrokerContext, call: Call, request: WriteTxnMarkersRequest, t
                 part = WritableTxnMarkerPartitionResult(partition_index=partition)
                 parts.append(part)
                 try:
-                    leader, end_offset = _write(broker, topic.name, partition, marker, turn)
+                    leader, end_offset = _append_marker(broker, topic.name, partition, marker, turn)
                     leader.waiting_for_commit.add(end_offset, delayed, delayed.add(part))
                 except ApiError as error:
                     part.error_code = error.code
     delayed.wait(turn, TIMEOUT_MS)
 
 
-def _write(
+def _append_marker(
     broker: BrokerContext, topic: str, partition: int, marker: WritableTxnMarker, turn: Turn
 ) -> tuple[LeaderState, int]:
     """Append a marker. Returns the partition's leader, and the offset after the marker."""
-    replica, leader = leadership.lead(broker.state, topic, partition, NO_EPOCH)
+    replica, leader = leadership.require_leader(broker.state, topic, partition, NO_EPOCH)
     if not leader.accepts_acks_all:
         raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS)
     groups = broker.groups.shards[partition] if topic == OFFSETS_TOPIC else None
-    if groups is not None and groups.phase is Phase.LOADING:
+    if groups is not None and groups.phase is ShardPhase.LOADING:
         # The coordinator reads the log only up to the end that it had before this marker.
         raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     batch = build_marker(
         Marker(marker.transaction_result, marker.coordinator_epoch),
         marker.producer_id,
         marker.producer_epoch,
-        ages.present(replica.log, turn),
+        ages.current_timestamp(replica.log, turn),
     )
     appended = replica.log.append_marker(
         turn, batch, leader.leader_epoch, marker.transaction_version
     )
     end_offset = appended.last_offset + 1
-    broker.pending_work.staged(replica, appended.base_offset, end_offset, batch)
+    broker.pending_work.on_leader_append(replica, appended.base_offset, end_offset, batch)
     if groups is not None:
         groups.end_transaction(
             marker.producer_id, appended.last_offset, commits=marker.transaction_result

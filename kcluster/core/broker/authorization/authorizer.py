@@ -12,7 +12,7 @@ or not. Topic ids are resolved to names first. An id that no topic has reaches t
 says so.
 
 **Sessions.** A request of a fetch session or a share session also reads topics that it does not
-name. So its handler checks each topic that it reads, with `may`.
+name. So its handler checks each topic that it reads, with `topic_filter`.
 
 **The fast path** skips this. Its connection has sent the same request before, and all of it was
 allowed. When ACLs change, all connections forget their earlier requests.
@@ -28,23 +28,23 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from kcluster.core.broker.authorization.client import ClientAuthorization
-from kcluster.core.broker.authorization.needs import NEEDS, READS_SHARED, Need, Needs
+from kcluster.core.broker.authorization.needs import NEEDS, READS_SHARED, ApiPermissions, Need
 from kcluster.core.broker.permitted_operations import NOT_ASKED
-from kcluster.core.metadata.acls import Authorizer, Client
-from kcluster.core.refusals import Refusals
+from kcluster.core.metadata.acls import AclSubject, Authorizer
+from kcluster.core.refusals import AccessFailureReporter
 from kcluster.errors import ErrorCode
 from kcluster.wire.acl import CLUSTER_NAME, Operation, Resource
 from kcluster.wire.codec.message import Message, Struct, encode
-from kcluster.wire.codec.plan import Field, fields_of
+from kcluster.wire.codec.plan import MessageField, fields_of
 from kcluster.wire.error_responses import (
-    arrange,
-    join,
+    entries_at,
+    error_response,
+    merge_responses,
     name_of,
-    places_in,
     put_error,
-    refusal,
-    split,
-    things_in,
+    request_order,
+    sort_results,
+    split_entries,
 )
 from kcluster.wire.messages.create_topics import CreatableTopicResult, CreateTopicsResponse
 from kcluster.wire.messages.describe_topic_partitions import (
@@ -64,7 +64,7 @@ if TYPE_CHECKING:
 REPORTED_MAX: Final = 10
 """How many refused things of one request are reported."""
 
-_UNDECLARED: Final = Needs(Need(Operation.CLUSTER_ACTION, Resource.CLUSTER))
+_UNDECLARED: Final = ApiPermissions(Need(Operation.CLUSTER_ACTION, Resource.CLUSTER))
 """For an API without a row in `needs.py`."""
 
 _COORDINATOR_TYPES: Final = {0: Resource.GROUP, 1: Resource.TRANSACTIONAL_ID}
@@ -81,50 +81,56 @@ _OPERATIONS: Final = {
 class Authorization:
     def __init__(self, state: BrokerState) -> None:
         self._state = state
-        self._refusals = Refusals()
+        self._refusals = AccessFailureReporter()
         self._authorizer = Authorizer(
             state.settings.text("super.users"),
             state.settings.bool("allow.everyone.if.no.acl.found"),
         )
 
-    def begin(self, call: Call, request: Message, turn: Turn) -> Message | None:
+    def authorize(self, call: Call, request: Message, turn: Turn) -> Message | None:
         """Check a request against the ACLs. Return the request without its denied parts, for the
         handler, or None if it has already been answered here."""
         connection, header = call.connection, call.header
         if self._authorizer.is_super_user(connection.user):
             return request
         needs = NEEDS.get(header.api.name, _UNDECLARED)
-        client = self._client(connection)
+        client = self._client_authorization(connection)
         if isinstance(request, DescribeTopicPartitionsRequest) and not request.topics:
             # The handler divides the list into pages, so it must not have hidden topics.
-            request = msgspec.structs.replace(request, topics=self._visible(client))
+            request = msgspec.structs.replace(request, topics=self._visible_topics(client))
             if not request.topics:
                 call.respond(turn, DescribeTopicPartitionsResponse(topics=[]))
                 return None
-        asked = [need for need in needs.asked if _is_needed(need, request, header.api_version)]
+        asked = [
+            need for need in needs.asked if _needs_permission(need, request, header.api_version)
+        ]
         for need in asked:
-            if not _is_list(type(request), need.field):
+            if not _is_list_field(type(request), need.field):
                 name = getattr(request, need.field, "")
-                if not client.has(need, name):
-                    client.report(self._refusals, need, name, turn)
-                    result = refusal(
+                if not client.has_permission(need, name):
+                    client.report_denial(self._refusals, need, name, turn)
+                    result = error_response(
                         header.api_key, request, need.error, need.message, header.api_version
                     )
                     _respond(call, request, result, turn)
                     return None
         rest, refused = request, DeniedParts()
         for need in asked:
-            lacks = functools.partial(client.lacks, need, request)
-            if _is_list(type(request), need.field) and any(map(lacks, things_in(rest, need.field))):
-                denied, rest = split(rest, need.field, lacks)
-                for thing in things_in(denied, need.field):
-                    client.put_name(thing)
+            lacks = functools.partial(client.lacks_permission, need, request)
+            if _is_list_field(type(request), need.field) and any(
+                map(lacks, entries_at(rest, need.field))
+            ):
+                denied, rest = split_entries(rest, need.field, lacks)
+                for thing in entries_at(denied, need.field):
+                    client.fill_topic_name(thing)
                 refused.add(request, need, denied, rest, header.api_version)
-                for thing in things_in(denied, need.field)[:REPORTED_MAX]:
-                    client.report(self._refusals, need, client.name_of(thing) or "", turn)
+                for thing in entries_at(denied, need.field)[:REPORTED_MAX]:
+                    client.report_denial(
+                        self._refusals, need, client.resource_name(thing) or "", turn
+                    )
         if refused.responses:
             if refused.is_everything and not needs.is_always_handled:
-                _respond(call, request, refused.joined(), turn)
+                _respond(call, request, refused.merge_responses(), turn)
                 return None
             call.body = memoryview(encode(rest, header.api_version))
         response = header.api.response
@@ -134,37 +140,41 @@ class Authorization:
             or _operation_fields(response)
             or response is CreateTopicsResponse
         ):
-            call.restriction = Restriction(client, needs, refused)
+            call.restriction = ResponseFilter(client, needs, refused)
         return rest
 
-    def sees(self, connection: Connection) -> Callable[[str], bool] | None:
+    def describe_filter(self, connection: Connection) -> Callable[[str], bool] | None:
         """Return a function that tells whether the client may describe a topic with a given name,
         or None if it may describe all topics."""
         if connection.number < 0 or self._authorizer.is_super_user(connection.user):
             return None
-        return functools.partial(self._client(connection).may, Operation.DESCRIBE, Resource.TOPIC)
+        return functools.partial(
+            self._client_authorization(connection).may, Operation.DESCRIBE, Resource.TOPIC
+        )
 
-    def may(self, call: Call, turn: Turn, need: Need = READS_SHARED) -> Callable[[str], bool]:
+    def topic_filter(
+        self, call: Call, turn: Turn, need: Need = READS_SHARED
+    ) -> Callable[[str], bool]:
         """Return a function that tells whether the client has the permission `need` for a topic
         with a given name. It checks the ACLs each time it is called, and reports denials."""
         connection = call.connection
         if connection.number < 0 or self._authorizer.is_super_user(connection.user):
             return lambda _: True
-        client = self._client(connection)
+        client = self._client_authorization(connection)
 
         def allows(name: str) -> bool:
-            is_allowed = client.has(need, name)
+            is_allowed = client.has_permission(need, name)
             if not is_allowed:
-                client.report(self._refusals, need, name, turn)
+                client.report_denial(self._refusals, need, name, turn)
             return is_allowed
 
         return allows
 
-    def _client(self, connection: Connection) -> ClientAuthorization:
-        address = Client(connection.user, connection.origin.client)
+    def _client_authorization(self, connection: Connection) -> ClientAuthorization:
+        address = AclSubject(connection.user, connection.origin.client)
         return ClientAuthorization(self._state, self._authorizer, address)
 
-    def _visible(self, client: ClientAuthorization) -> list[TopicRequest]:
+    def _visible_topics(self, client: ClientAuthorization) -> list[TopicRequest]:
         topics = self._state.image.topics
         return [
             TopicRequest(name=name)
@@ -187,17 +197,19 @@ class DeniedParts:
     ) -> None:
         """Build the error response for one missing permission. `denied` is the request with the
         items for which the permission is missing, and `rest` is the one with the others."""
-        self._places = self._places or places_in(request)
+        self._places = self._places or request_order(request)
         api_key = request.KEY
-        response: Any = refusal(api_key, denied, need.error, need.message, version)
+        response: Any = error_response(api_key, denied, need.error, need.message, version)
         if need.is_joint:
-            join(response, refusal(api_key, rest, ErrorCode.OPERATION_NOT_ATTEMPTED))
+            merge_responses(
+                response, error_response(api_key, rest, ErrorCode.OPERATION_NOT_ATTEMPTED)
+            )
         elif hasattr(response, "error_code"):
             response.error_code = ErrorCode.NONE
         self.responses.append((need, response))
         self.is_everything = need.is_joint or not getattr(rest, need.field.partition(".")[0])
 
-    def joined(self, response: Message | None = None) -> Message:
+    def merge_responses(self, response: Message | None = None) -> Message:
         """Merge the error responses into one, together with the handler's `response` if there is
         one. If that response has failed as a whole, it is returned unchanged."""
         responses = self.responses
@@ -208,59 +220,61 @@ class DeniedParts:
         for need, result in responses:
             name, _, inner = need.field.partition(".")
             if inner:
-                _join_within(response, result, name, inner)
+                _merge_nested_errors(response, result, name, inner)
             else:
-                join(response, result)
-        return arrange(response, self._places) if responses else response
+                merge_responses(response, result)
+        return sort_results(response, self._places) if responses else response
 
 
-class Restriction:
+class ResponseFilter:
     """Applies the ACLs to the response of a request that was not refused as a whole. It removes
     what the client may not see, and adds the errors for the denied items."""
 
-    def __init__(self, client: ClientAuthorization, needs: Needs, refused: DeniedParts) -> None:
+    def __init__(
+        self, client: ClientAuthorization, needs: ApiPermissions, refused: DeniedParts
+    ) -> None:
         self._client = client
         self._needs = needs
         self._refused = refused
 
-    def of(self, response: Message) -> Message:
+    def apply(self, response: Message) -> Message:
         response = copy.copy(response)  # some responses are shared by several requests
         for need in self._needs.shown:
-            response = self._seen(need, response)
+            response = self._filter_list(need, response)
         if isinstance(response, CreateTopicsResponse):
-            response.topics = [self._without_configs(topic) for topic in response.topics]
-        self._put_operations(response)
-        return self._refused.joined(response)
+            response.topics = [self._hide_configs(topic) for topic in response.topics]
+        self._set_authorized_operations(response)
+        return self._refused.merge_responses(response)
 
-    def _seen(self, need: Need, response: Message) -> Message:
+    def _filter_list(self, need: Need, response: Message) -> Message:
         """Return the response with one of its lists filtered: items that the client may not see are
         removed or get an error."""
         name = need.field.partition(".")[0]
-        lacks = functools.partial(self._client.lacks, need, None)
+        lacks = functools.partial(self._client.lacks_permission, need, None)
         if need.is_joint:
-            things = [self._whole(need, thing) for thing in getattr(response, name)]
+            things = [self._item_or_error(need, thing) for thing in getattr(response, name)]
             setattr(response, name, things)
             return response
         if self._refused.is_everything:
             # In version 0 of Metadata, the handler has taken an empty list for all topics.
             setattr(response, name, [])
             return response
-        if not any(map(lacks, things_in(response, need.field))):
+        if not any(map(lacks, entries_at(response, need.field))):
             return response
         if need.is_refused:
             put_error(response.KEY, response, need.error, lacks)
             return response
-        return split(response, need.field, lacks)[1]
+        return split_entries(response, need.field, lacks)[1]
 
-    def _whole(self, need: Need, thing: Any) -> Any:
+    def _item_or_error(self, need: Need, thing: Any) -> Any:
         """Return the item, or an error in its place if the client may not see everything in it."""
-        if thing.error_code or not self._client.lacks_within(need, thing):
+        if thing.error_code or not self._client.lacks_nested_permission(need, thing):
             return thing
         return type(thing)(
             group_id=thing.group_id, error_code=need.error, error_message=need.message
         )
 
-    def _without_configs(self, topic: CreatableTopicResult) -> CreatableTopicResult:
+    def _hide_configs(self, topic: CreatableTopicResult) -> CreatableTopicResult:
         """Remove the settings of a new topic from its CreateTopics result, unless the client may
         describe them (KIP-525)."""
         if topic.error_code or self._client.may(
@@ -277,24 +291,24 @@ class Restriction:
             configs=[],
         )
 
-    def _put_operations(self, response: Message) -> None:
+    def _set_authorized_operations(self, response: Message) -> None:
         """Replace the authorized operations that a handler has put into the response with those
         that this client is allowed."""
         for within, name in _operation_fields(type(response)):
             if not within:
-                self._put(response, name, CLUSTER_NAME)
+                self._set_operations_field(response, name, CLUSTER_NAME)
             elif any(getattr(thing, name) != NOT_ASKED for thing in getattr(response, within)):
                 things = [copy.copy(thing) for thing in getattr(response, within)]
                 setattr(response, within, things)
                 for thing in things:
-                    self._put(thing, name, name_of(thing))
+                    self._set_operations_field(thing, name, name_of(thing))
 
-    def _put(self, thing: Struct, field: str, name: str) -> None:
+    def _set_operations_field(self, thing: Struct, field: str, name: str) -> None:
         if getattr(thing, field) != NOT_ASKED:
-            setattr(thing, field, self._client.operations(_OPERATIONS[field], name))
+            setattr(thing, field, self._client.authorized_operations(_OPERATIONS[field], name))
 
 
-def _join_within(response: Message, result: Message, name: str, inner: str) -> None:
+def _merge_nested_errors(response: Message, result: Message, name: str, inner: str) -> None:
     """Add the errors for denied nested items, such as the topics of a group, to each item of a list
     in the response."""
     refused = {name_of(thing): getattr(thing, inner) for thing in getattr(result, name)}
@@ -316,10 +330,10 @@ def _respond(call: Call, request: Message, response: Message, turn: Turn) -> Non
         call.respond(turn, response)
 
 
-def _is_needed(need: Need, request: Message, version: int) -> bool:
+def _needs_permission(need: Need, request: Message, version: int) -> bool:
     """Whether a request in this version needs the permission at all."""
     if need is READS_SHARED or (isinstance(request, FetchRequest) and request.uses_session):
-        return False  # the handler checks it, with `Authorization.may`
+        return False  # the handler checks it, with `Authorization.topic_filter`
     field = _field_of(type(request), need.field)
     if field is not None and (
         version not in field.versions or getattr(request, field.name) is None
@@ -331,13 +345,13 @@ def _is_needed(need: Need, request: Message, version: int) -> bool:
     return key_type is None or _COORDINATOR_TYPES.get(key_type) == need.resource
 
 
-def _is_list(request: type[Message], path: str) -> bool:
+def _is_list_field(request: type[Message], path: str) -> bool:
     field = _field_of(request, path)
     return field is not None and field.is_array
 
 
 @functools.cache
-def _field_of(request: type[Message], path: str) -> Field | None:
+def _field_of(request: type[Message], path: str) -> MessageField | None:
     """The field of the request with this name, or with the first name of a path."""
     [*matches] = (field for field in fields_of(request) if field.name == path.partition(".")[0])
     return matches[0] if matches else None

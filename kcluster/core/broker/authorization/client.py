@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from kcluster.basics.model import ZERO_TOPIC_ID
 from kcluster.core.broker.authorization.needs import Need
-from kcluster.core.metadata.acls import Authorizer, Client
+from kcluster.core.metadata.acls import AclSubject, Authorizer
 from kcluster.core.metadata.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kcluster.wire.acl import CLUSTER_NAME, OPERATIONS, Operation, Resource
 from kcluster.wire.codec.message import Message, Struct
@@ -15,7 +15,7 @@ from kcluster.wire.error_responses import name_of
 
 if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.refusals import Refusals
+    from kcluster.core.refusals import AccessFailureReporter
     from kcluster.core.turn import Turn
 
 _CONFIG_TYPES: Final = {TOPIC_RESOURCE: Resource.TOPIC, GROUP_RESOURCE: Resource.GROUP}
@@ -23,7 +23,7 @@ _CONFIG_TYPES: Final = {TOPIC_RESOURCE: Resource.TOPIC, GROUP_RESOURCE: Resource
 
 
 class ClientAuthorization:
-    def __init__(self, state: BrokerState, authorizer: Authorizer, client: Client) -> None:
+    def __init__(self, state: BrokerState, authorizer: Authorizer, client: AclSubject) -> None:
         self._state = state
         self._authorizer = authorizer
         self._client = client
@@ -32,7 +32,7 @@ class ClientAuthorization:
         acls = self._state.image.acls
         return self._authorizer.allows(acls, self._client, operation, resource, name)
 
-    def has(self, need: Need, name: str) -> bool:
+    def has_permission(self, need: Need, name: str) -> bool:
         """Whether the client has the permission `need` for the resource with this name. The name
         does not matter if the permission is for the cluster, or for any resource of its type."""
         if need.instead is not None and self.may(need.instead, Resource.CLUSTER, CLUSTER_NAME):
@@ -44,7 +44,9 @@ class ClientAuthorization:
             return self._authorizer.allows_any(acls, self._client, need.operation, need.resource)
         return self.may(need.operation, need.resource, name)
 
-    def report(self, refusals: Refusals, need: Need, name: str, turn: Turn) -> None:
+    def report_denial(
+        self, refusals: AccessFailureReporter, need: Need, name: str, turn: Turn
+    ) -> None:
         """Report that the client lacks a permission, and which ACL is the reason."""
         if need.only_unknown or need.only_missing:
             return
@@ -55,40 +57,40 @@ class ClientAuthorization:
         if resource == Resource.CLUSTER:
             name = CLUSTER_NAME
         acls = self._state.image.acls
-        acl = self._authorizer.decide(acls, self._client, operation, resource, name).acl
+        acl = self._authorizer.authorize(acls, self._client, operation, resource, name).acl
         cause = "no ACL allows it" if acl is None else f"denied by the ACL {acl}"
-        refusals.denial(self._client.user, operation.name, resource.name, name, cause, turn)
+        refusals.report_denial(self._client.user, operation.name, resource.name, name, cause, turn)
 
-    def lacks(self, need: Need, request: Message | None, thing: Any) -> bool:
+    def lacks_permission(self, need: Need, request: Message | None, thing: Any) -> bool:
         """Whether the client lacks a permission that it needs for one item in a list of the
         request. `request` is None for a list in a response."""
         kind = getattr(thing, "resource_type", None)
         if kind is not None and _CONFIG_TYPES.get(kind, Resource.CLUSTER) != need.resource:
             return False
-        name = self.name_of(thing)
+        name = self.resource_name(thing)
         if need.only_unknown:
             return name is None
-        if name is None or (need.only_new and not self._creates(request, name)):
+        if name is None or (need.only_new and not self._would_create_topic(request, name)):
             return False
         if need.only_missing and (
             name in self._state.image.topics
             or not self.may(Operation.DESCRIBE, need.resource, name)
         ):
             return False
-        return not self.has(need, name)
+        return not self.has_permission(need, name)
 
-    def lacks_within(self, need: Need, thing: Struct) -> bool:
+    def lacks_nested_permission(self, need: Need, thing: Struct) -> bool:
         """Whether the item names, at any depth, a topic for which the client lacks the
         permission."""
-        return any(not self.has(need, name) for name in _topics_within(thing))
+        return any(not self.has_permission(need, name) for name in _topics_within(thing))
 
-    def operations(self, resource: Resource, name: str) -> int:
+    def authorized_operations(self, resource: Resource, name: str) -> int:
         """What the client may do with a resource, as a bit field over Kafka's codes (KIP-430)."""
         if resource == Resource.CLUSTER and not self.may(Operation.DESCRIBE, resource, name):
             return 0
         return sum(1 << op for op in OPERATIONS[resource] if self.may(op, resource, name))
 
-    def name_of(self, thing: Any) -> str | None:
+    def resource_name(self, thing: Any) -> str | None:
         """Return the name of the resource that an item refers to. A topic id is resolved to its
         name, or to None if no topic has it."""
         name = name_of(thing)
@@ -97,14 +99,14 @@ class ClientAuthorization:
         topic_id = getattr(thing, "topic_id", ZERO_TOPIC_ID)
         return self._state.image.topic_names.get(topic_id) if topic_id != ZERO_TOPIC_ID else name
 
-    def put_name(self, thing: Any) -> None:
+    def fill_topic_name(self, thing: Any) -> None:
         """Fill in the name of a topic that the request gives only by id, if the client may describe
         it."""
-        name = self.name_of(thing)
+        name = self.resource_name(thing)
         if getattr(thing, "name", "") is None and name:
             thing.name = name if self.may(Operation.DESCRIBE, Resource.TOPIC, name) else None
 
-    def _creates(self, request: Any, name: str) -> bool:
+    def _would_create_topic(self, request: Any, name: str) -> bool:
         """Whether a Metadata request would create this topic."""
         return (
             name not in self._state.image.topics

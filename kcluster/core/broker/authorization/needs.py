@@ -90,7 +90,7 @@ class Need(msgspec.Struct, frozen=True):
         return _MESSAGES[self.error]
 
 
-class Needs:
+class ApiPermissions:
     __slots__ = ("asked", "is_always_handled", "shown")
 
     def __init__(
@@ -106,21 +106,21 @@ class Needs:
         handler is called even if all items are denied."""
 
 
-_SEES_CLUSTER: Final = Needs(Need(DESCRIBE, CLUSTER))
-_ALTERS_CLUSTER: Final = Needs(Need(ALTER, CLUSTER))
-_GROUP_MEMBER: Final = Needs(Need(READ, GROUP, "group_id"))
-_SUBSCRIBES: Final = Needs(
+_SEES_CLUSTER: Final = ApiPermissions(Need(DESCRIBE, CLUSTER))
+_ALTERS_CLUSTER: Final = ApiPermissions(Need(ALTER, CLUSTER))
+_GROUP_MEMBER: Final = ApiPermissions(Need(READ, GROUP, "group_id"))
+_SUBSCRIBES: Final = ApiPermissions(
     Need(READ, GROUP, "group_id"), Need(DESCRIBE, TOPIC, "subscribed_topic_names", is_joint=True)
 )
-_DESCRIBES_MEMBERS: Final = Needs(
+_DESCRIBES_MEMBERS: Final = ApiPermissions(
     Need(DESCRIBE, GROUP, "group_ids"), shown=(Need(DESCRIBE, TOPIC, "groups", is_joint=True),)
 )
-_ALTERS_CONFIGS: Final = Needs(
+_ALTERS_CONFIGS: Final = ApiPermissions(
     Need(ALTER_CONFIGS, TOPIC, "resources"),
     Need(ALTER_CONFIGS, GROUP, "resources"),
     Need(ALTER_CONFIGS, CLUSTER, "resources"),
 )
-_NOTHING: Final = Needs()
+_NOTHING: Final = ApiPermissions()
 
 READS_SHARED: Final = Need(READ, TOPIC, "topics")
 """Handlers check this permission themselves. A share session or a fetch session keeps partitions
@@ -132,32 +132,32 @@ CREATES_TOPICS: Final = Need(CREATE, TOPIC, "topics", instead=CREATE)
 """StreamsGroupHeartbeat checks these two itself: for the topics of a topology, and for the internal
 topics that the group lacks."""
 
-NEEDS: Final[dict[str, Needs]] = {
-    "Produce": Needs(
+NEEDS: Final[dict[str, ApiPermissions]] = {
+    "Produce": ApiPermissions(
         Need(WRITE, TRANSACTIONAL_ID, "transactional_id"),
         Need(WRITE, TOPIC, "topic_data"),
     ),
-    "Fetch": Needs(
+    "Fetch": ApiPermissions(
         Need(READ, TOPIC, "topics"),
         # The permission may have been taken away while the request waited for records.
         shown=(Need(READ, TOPIC, "responses", is_refused=True),),
     ),
-    "ListOffsets": Needs(Need(DESCRIBE, TOPIC, "topics")),
-    "Metadata": Needs(
+    "ListOffsets": ApiPermissions(Need(DESCRIBE, TOPIC, "topics")),
+    "Metadata": ApiPermissions(
         Need(DESCRIBE, TOPIC, "topics"),
         Need(CREATE, TOPIC, "topics", instead=CREATE, only_new=True),
         shown=(Need(DESCRIBE, TOPIC, "topics"),),
         is_always_handled=True,
     ),
-    "OffsetCommit": Needs(Need(READ, GROUP, "group_id"), Need(READ, TOPIC, "topics")),
-    "OffsetFetch": Needs(
+    "OffsetCommit": ApiPermissions(Need(READ, GROUP, "group_id"), Need(READ, TOPIC, "topics")),
+    "OffsetFetch": ApiPermissions(
         Need(DESCRIBE, GROUP, "group_id"),
         Need(DESCRIBE, GROUP, "groups"),
         Need(DESCRIBE, TOPIC, "topics"),
         Need(DESCRIBE, TOPIC, "groups.topics"),
         shown=(Need(DESCRIBE, TOPIC, "topics"), Need(DESCRIBE, TOPIC, "groups.topics")),
     ),
-    "FindCoordinator": Needs(
+    "FindCoordinator": ApiPermissions(
         Need(DESCRIBE, GROUP, "key"),
         Need(DESCRIBE, GROUP, "coordinator_keys"),
         Need(DESCRIBE, TRANSACTIONAL_ID, "key"),
@@ -167,35 +167,35 @@ NEEDS: Final[dict[str, Needs]] = {
     "Heartbeat": _GROUP_MEMBER,
     "LeaveGroup": _GROUP_MEMBER,
     "SyncGroup": _GROUP_MEMBER,
-    "DescribeGroups": Needs(Need(DESCRIBE, GROUP, "groups")),
-    "ListGroups": Needs(shown=(Need(DESCRIBE, GROUP, "groups", instead=DESCRIBE),)),
+    "DescribeGroups": ApiPermissions(Need(DESCRIBE, GROUP, "groups")),
+    "ListGroups": ApiPermissions(shown=(Need(DESCRIBE, GROUP, "groups", instead=DESCRIBE),)),
     "SaslHandshake": _NOTHING,
     "ApiVersions": _NOTHING,
-    "CreateTopics": Needs(CREATES_TOPICS),
-    "DeleteTopics": Needs(
+    "CreateTopics": ApiPermissions(CREATES_TOPICS),
+    "DeleteTopics": ApiPermissions(
         Need(DELETE, TOPIC, "topics", only_unknown=True),
         Need(DELETE, TOPIC, "topics", instead=DELETE, only_missing=True),
         Need(DELETE, TOPIC, "topic_names", instead=DELETE, only_missing=True),
         Need(DELETE, TOPIC, "topics", instead=DELETE),
         Need(DELETE, TOPIC, "topic_names", instead=DELETE),
     ),
-    "DeleteRecords": Needs(Need(DELETE, TOPIC, "topics")),
-    "InitProducerId": Needs(
+    "DeleteRecords": ApiPermissions(Need(DELETE, TOPIC, "topics")),
+    "InitProducerId": ApiPermissions(
         Need(WRITE, TRANSACTIONAL_ID, "transactional_id"),
         Need(WRITE, TOPIC, instead=Operation.IDEMPOTENT_WRITE, without="transactional_id"),
     ),
-    "OffsetForLeaderEpoch": Needs(Need(DESCRIBE, TOPIC, "topics", instead=CLUSTER_ACTION)),
-    "AddPartitionsToTxn": Needs(
+    "OffsetForLeaderEpoch": ApiPermissions(Need(DESCRIBE, TOPIC, "topics", instead=CLUSTER_ACTION)),
+    "AddPartitionsToTxn": ApiPermissions(
         Need(WRITE, TRANSACTIONAL_ID, "v3_and_below_transactional_id"),
         Need(WRITE, TOPIC, "v3_and_below_topics", is_joint=True),
         Need(CLUSTER_ACTION, CLUSTER, "transactions"),
     ),
-    "AddOffsetsToTxn": Needs(
+    "AddOffsetsToTxn": ApiPermissions(
         Need(WRITE, TRANSACTIONAL_ID, "transactional_id"), Need(READ, GROUP, "group_id")
     ),
-    "EndTxn": Needs(Need(WRITE, TRANSACTIONAL_ID, "transactional_id")),
-    "WriteTxnMarkers": Needs(Need(CLUSTER_ACTION, CLUSTER, instead=ALTER)),
-    "TxnOffsetCommit": Needs(
+    "EndTxn": ApiPermissions(Need(WRITE, TRANSACTIONAL_ID, "transactional_id")),
+    "WriteTxnMarkers": ApiPermissions(Need(CLUSTER_ACTION, CLUSTER, instead=ALTER)),
+    "TxnOffsetCommit": ApiPermissions(
         Need(WRITE, TRANSACTIONAL_ID, "transactional_id"),
         Need(READ, GROUP, "group_id"),
         Need(READ, TOPIC, "topics"),
@@ -203,7 +203,7 @@ NEEDS: Final[dict[str, Needs]] = {
     "DescribeAcls": _SEES_CLUSTER,
     "CreateAcls": _ALTERS_CLUSTER,
     "DeleteAcls": _ALTERS_CLUSTER,
-    "DescribeConfigs": Needs(
+    "DescribeConfigs": ApiPermissions(
         Need(DESCRIBE_CONFIGS, TOPIC, "resources"),
         Need(DESCRIBE_CONFIGS, GROUP, "resources"),
         Need(DESCRIBE_CONFIGS, CLUSTER, "resources"),
@@ -212,46 +212,52 @@ NEEDS: Final[dict[str, Needs]] = {
     "AlterReplicaLogDirs": _ALTERS_CLUSTER,
     "DescribeLogDirs": _SEES_CLUSTER,
     "SaslAuthenticate": _NOTHING,
-    "CreatePartitions": Needs(Need(ALTER, TOPIC, "topics")),
+    "CreatePartitions": ApiPermissions(Need(ALTER, TOPIC, "topics")),
     "DescribeDelegationToken": _NOTHING,
-    "DeleteGroups": Needs(Need(DELETE, GROUP, "groups_names")),
+    "DeleteGroups": ApiPermissions(Need(DELETE, GROUP, "groups_names")),
     "ElectLeaders": _ALTERS_CLUSTER,
     "IncrementalAlterConfigs": _ALTERS_CONFIGS,
     "AlterPartitionReassignments": _ALTERS_CLUSTER,
     "ListPartitionReassignments": _SEES_CLUSTER,
-    "OffsetDelete": Needs(
+    "OffsetDelete": ApiPermissions(
         Need(DELETE, GROUP, "group_id"), Need(READ, TOPIC, "topics"), is_always_handled=True
     ),
-    "DescribeClientQuotas": Needs(Need(DESCRIBE_CONFIGS, CLUSTER)),
-    "AlterClientQuotas": Needs(Need(ALTER_CONFIGS, CLUSTER)),
+    "DescribeClientQuotas": ApiPermissions(Need(DESCRIBE_CONFIGS, CLUSTER)),
+    "AlterClientQuotas": ApiPermissions(Need(ALTER_CONFIGS, CLUSTER)),
     "DescribeUserScramCredentials": _SEES_CLUSTER,
     "AlterUserScramCredentials": _ALTERS_CLUSTER,
     "DescribeQuorum": _SEES_CLUSTER,
     "UpdateFeatures": _ALTERS_CLUSTER,
     "DescribeCluster": _NOTHING,
-    "DescribeProducers": Needs(Need(READ, TOPIC, "topics")),
+    "DescribeProducers": ApiPermissions(Need(READ, TOPIC, "topics")),
     "UnregisterBroker": _ALTERS_CLUSTER,
-    "DescribeTransactions": Needs(
+    "DescribeTransactions": ApiPermissions(
         Need(DESCRIBE, TRANSACTIONAL_ID, "transactional_ids"),
         shown=(Need(DESCRIBE, TOPIC, "transaction_states.topics"),),
     ),
-    "ListTransactions": Needs(shown=(Need(DESCRIBE, TRANSACTIONAL_ID, "transaction_states"),)),
+    "ListTransactions": ApiPermissions(
+        shown=(Need(DESCRIBE, TRANSACTIONAL_ID, "transaction_states"),)
+    ),
     "ConsumerGroupHeartbeat": _SUBSCRIBES,
     "ConsumerGroupDescribe": _DESCRIBES_MEMBERS,
-    "ListConfigResources": Needs(Need(DESCRIBE_CONFIGS, CLUSTER)),
-    "DescribeTopicPartitions": Needs(Need(DESCRIBE, TOPIC, "topics")),
+    "ListConfigResources": ApiPermissions(Need(DESCRIBE_CONFIGS, CLUSTER)),
+    "DescribeTopicPartitions": ApiPermissions(Need(DESCRIBE, TOPIC, "topics")),
     "ShareGroupHeartbeat": _SUBSCRIBES,
     "ShareGroupDescribe": _DESCRIBES_MEMBERS,
-    "ShareFetch": Needs(Need(READ, GROUP, "group_id"), READS_SHARED),
-    "ShareAcknowledge": Needs(Need(READ, GROUP, "group_id"), READS_SHARED),
+    "ShareFetch": ApiPermissions(Need(READ, GROUP, "group_id"), READS_SHARED),
+    "ShareAcknowledge": ApiPermissions(Need(READ, GROUP, "group_id"), READS_SHARED),
     "StreamsGroupHeartbeat": _GROUP_MEMBER,
     "StreamsGroupDescribe": _DESCRIBES_MEMBERS,
-    "DescribeShareGroupOffsets": Needs(
+    "DescribeShareGroupOffsets": ApiPermissions(
         Need(DESCRIBE, GROUP, "groups"),
         Need(DESCRIBE, TOPIC, "groups.topics"),
         shown=(Need(DESCRIBE, TOPIC, "groups.topics"),),
     ),
-    "AlterShareGroupOffsets": Needs(Need(READ, GROUP, "group_id"), Need(READ, TOPIC, "topics")),
-    "DeleteShareGroupOffsets": Needs(Need(DELETE, GROUP, "group_id"), Need(READ, TOPIC, "topics")),
+    "AlterShareGroupOffsets": ApiPermissions(
+        Need(READ, GROUP, "group_id"), Need(READ, TOPIC, "topics")
+    ),
+    "DeleteShareGroupOffsets": ApiPermissions(
+        Need(DELETE, GROUP, "group_id"), Need(READ, TOPIC, "topics")
+    ),
     "StreamsGroupTopologyDescriptionUpdate": _GROUP_MEMBER,
 }

@@ -21,7 +21,7 @@ from kcluster.wire.messages.fetch import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.core.turn import Part, Span
+    from kcluster.core.turn import FileSpan, Part
 
 OFFSET: Final = struct.Struct(">q")
 EXAMPLE_OFFSET: Final = 0x5D1E7C0A93B2F648
@@ -121,10 +121,10 @@ class FetchTemplate:
 
     def encode_response(
         self, correlation_id: int, session_id: int, numbers: tuple[int, int, int],
-        spans: list[Span], size: int,
+        spans: list[FileSpan], size: int,
     ) -> list[Part]:  # fmt: skip
         """The parts of the whole response with its length prefix. `size` is that of all spans."""
-        encoded_size = varint.unsigned(size + 1) if self._is_flexible else SIZE.pack(size)
+        encoded_size = varint.encode_unsigned(size + 1) if self._is_flexible else SIZE.pack(size)
         total = self._fixed_bytes + len(encoded_size) + size
         before = self._before
         if session_id:

@@ -23,7 +23,7 @@ from kcluster.wire.messages.produce import (
 from kcluster.wire.records.batches import HEADER_BYTES
 
 if TYPE_CHECKING:
-    from kcluster.core.log.partition_log import Appended
+    from kcluster.core.log.partition_log import LogAppendInfo
 
 _NUMBERS: Final = struct.Struct(">qqq")
 """Base offset, append time and log start offset, which are next to each other in a response."""
@@ -70,7 +70,7 @@ class ProduceTemplate:
         self.timeout_ms = request.timeout_ms
         example = PartitionProduceResponse(data.index, 0, *_EXAMPLE)
         parts = response_frame(
-            ProduceRequest.KEY, version, 0, encode_parts(self.response(example), version)
+            ProduceRequest.KEY, version, 0, encode_parts(self.build_response(example), version)
         )
         response = b"".join(parts)
         numbers_at = response.index(_NUMBERS.pack(*_EXAMPLE))
@@ -79,13 +79,13 @@ class ProduceTemplate:
         self._after = response[numbers_at + _NUMBERS.size :]
         self._layout = struct.Struct(f">4si{len(self._before)}sqqq{len(self._after)}s")
 
-    def response(self, part: PartitionProduceResponse) -> ProduceResponse:
+    def build_response(self, part: PartitionProduceResponse) -> ProduceResponse:
         topic = TopicProduceResponse(
             name=self.partition.topic, topic_id=self.topic_id, partition_responses=[part]
         )
         return ProduceResponse(responses=[topic])
 
-    def encode_response(self, correlation_id: int, appended: Appended) -> bytes:
+    def encode_response(self, correlation_id: int, appended: LogAppendInfo) -> bytes:
         """The whole frame of the response."""
         return self._layout.pack(
             self._size,

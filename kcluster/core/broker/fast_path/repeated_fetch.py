@@ -71,7 +71,11 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
         or template.leader_epoch not in (NO_EPOCH, replica.leader_epoch)
     ):
         return False
-    cached = _only_changed(broker, connection, template, frame) if template.session_at else None
+    cached = (
+        _only_changed_partition(broker, connection, template, frame)
+        if template.session_at
+        else None
+    )
     if template.session_at and (cached is None or cached.name != replica.tp.topic):
         return False
     log = replica.log
@@ -83,7 +87,7 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
     try:
         result = log.read(offset, template.max_bytes, upto, skips_empty=True)
     except CorruptLogError as error:
-        broker.pending_work.damaged(replica, error)
+        broker.pending_work.fail_corrupt_log(replica, error)
         return False
     if result.size < max(template.min_bytes, 1) or (
         template.is_committed and log.aborted_transactions(offset, result.next_offset)
@@ -93,19 +97,19 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
     session_id = 0
     if cached is not None:
         session_id = cached.session.id
-        cached.session.advance(turn.now_ms)
+        cached.session.advance_epoch(turn.now_ms)
         cached.wanted = msgspec.structs.replace(template.wanted, fetch_offset=offset)
         cached.wake()
-        cached.sent((log.high_watermark, log.log_start_offset), rotates=True)
+        cached.on_sent((log.high_watermark, log.log_start_offset), rotates=True)
     turn.reply(
         connection.number,
         template.encode_response(correlation_id, session_id, numbers, result.spans, result.size),
     )
-    broker.traffic.read(replica.tp.topic, result.size)
+    broker.traffic.count_read(replica.tp.topic, result.size)
     return True
 
 
-def _only_changed(
+def _only_changed_partition(
     broker: BrokerContext, connection: Connection, template: FetchTemplate, frame: memoryview
 ) -> CachedPartition | None:
     """The partition of an incremental fetch, if its session expects this request and has nothing
@@ -119,7 +123,7 @@ def _only_changed(
     return cached if len(session.changed) == (cached in session.changed) else None
 
 
-def remember(
+def remember_template(
     broker: BrokerContext, call: Call, frame: memoryview, request: FetchRequest, turn: Turn
 ) -> None:
     """Remember the template of a request, if it is new and later ones can be served here."""
@@ -138,7 +142,11 @@ def remember(
     [topic] = request.topics
     [wanted] = topic.partitions
     name = topic.topic or broker.state.image.topic_names.get(topic.topic_id)
-    if wanted.last_fetched_epoch != NO_EPOCH or not name or not broker.may_read(call, turn)(name):
+    if (
+        wanted.last_fetched_epoch != NO_EPOCH
+        or not name
+        or not broker.read_filter(call, turn)(name)
+    ):
         return
     offset = wanted.fetch_offset
     wanted.fetch_offset = EXAMPLE_OFFSET

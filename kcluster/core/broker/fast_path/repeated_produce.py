@@ -31,7 +31,7 @@ from kcluster.wire.messages.produce import (
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.context import BrokerContext
-    from kcluster.core.log.partition_log import Appended
+    from kcluster.core.log.partition_log import LogAppendInfo
     from kcluster.core.turn import Part, Turn
 
 TEMPLATES_MAX: Final = 8
@@ -60,10 +60,10 @@ class FastProduce(Waiter):
     connection: Connection
     template: ProduceTemplate
     correlation_id: int
-    appended: Appended
+    appended: LogAppendInfo
     parts: list[Part] | None = None
 
-    def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
+    def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
         if self.parts is not None:
             # The request has timed out. Its entry stays in the queue until its offset is reached,
             # which is now.
@@ -74,7 +74,7 @@ class FastProduce(Waiter):
             self._refuse(turn, error)
         else:
             self.parts = [self.template.encode_response(self.correlation_id, self.appended)]
-            broker.connections.responded(turn, self)
+            broker.connections.send_ready_responses(turn, self)
 
     def expire(self, turn: Turn) -> None:
         self._refuse(turn, ErrorCode.REQUEST_TIMED_OUT)
@@ -86,11 +86,11 @@ class FastProduce(Waiter):
         if self in calls:
             template = self.template
             header = RequestHeader(ProduceRequest.KEY, template.version, self.correlation_id)
-            call = self.broker.connections.call(self.connection, header)
+            call = self.broker.connections.create_call(self.connection, header)
             calls[calls.index(self)] = call
             part = PartitionProduceResponse(index=template.partition.partition)
-            produce.refuse(part, error)
-            produce.respond(self.broker, call, template.response(part), turn)
+            produce.set_error(part, error)
+            produce.respond(self.broker, call, template.build_response(part), turn)
 
 
 def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn) -> bool:
@@ -118,16 +118,16 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
     connection.has_one_record = False
     required = appended.last_offset + 1
     if not appended.is_duplicate:
-        broker.pending_work.staged(replica, appended.base_offset, required, records)
+        broker.pending_work.on_leader_append(replica, appended.base_offset, required, records)
     if required <= log.high_watermark:
-        call.reached(turn, 0, ErrorCode.NONE)
+        call.on_wait_ended(turn, 0, ErrorCode.NONE)
     else:
         leader.waiting_for_commit.add(required, call, 0)
         deadlines.add(turn, template.timeout_ms, call)
     return True
 
 
-def remember(
+def remember_template(
     connection: Connection, frame: memoryview, version: int, request: ProduceRequest
 ) -> None:
     """Remember the template of a request that was accepted, if it is new and later ones can be
@@ -148,7 +148,7 @@ def remember(
     if start > HEAD_BYTES_MAX:
         return
     if records and frame[start + len(records) :] == tail and _begins_at(frame, start, records):
-        size_bytes = len(varint.unsigned(len(records) + 1)) if is_flexible else SIZE.size
+        size_bytes = len(varint.encode_unsigned(len(records) + 1)) if is_flexible else SIZE.size
         template = ProduceTemplate(frame, start - size_bytes, tail, version, request)
         if template.records_of(frame) == records:
             connection.produce_templates.append(template)

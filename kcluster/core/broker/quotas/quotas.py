@@ -36,7 +36,7 @@ from kcluster.core.metadata.quotas import (
     PRODUCER_BYTE_RATE,
     REQUEST_PERCENTAGE,
     Entity,
-    levels,
+    quota_precedence,
 )
 from kcluster.wire.apis import FETCH, PRODUCE, SHARE_FETCH
 from kcluster.wire.codec.message import Message, encode_parts, size_of
@@ -71,7 +71,7 @@ class MeteredCall(Protocol):
     session_id: int
 
 
-class Metered:
+class QuotaMeter:
     """The quotas of one client. A rate is None when the client has no quota of that kind."""
 
     __slots__ = ("fetch", "produce", "request", "stopwatch")
@@ -84,12 +84,12 @@ class Metered:
         self.request = request
         self.stopwatch = stopwatch
 
-    def begun(self, call: MeteredCall) -> None:
+    def start_timing(self, call: MeteredCall) -> None:
         """Start to measure the time that the broker spends on a request."""
         if self.request is not None:
             call.begun_ns = self.stopwatch()
 
-    def handled(self, call: MeteredCall, now_ms: int) -> None:
+    def stop_timing(self, call: MeteredCall, now_ms: int) -> None:
         """Count the time spent on a request when its handler has returned. The request may have its
         response already, or get it later."""
         if self.request is None:
@@ -108,15 +108,15 @@ class Metered:
         bytes_ms = 0
         size = 0
         if key == PRODUCE:
-            bytes_ms = self._produced(call, now_ms)
+            bytes_ms = self._produce_throttle_ms(call, now_ms)
         elif key in (FETCH, SHARE_FETCH) and self.fetch is not None:
             size = 4 + sum(map(size_of, encode_parts(response, call.header.api_version)))
             bytes_ms = self.fetch.record(size, now_ms)
-        throttle_ms = max(bytes_ms, self._spent(call, now_ms))
+        throttle_ms = max(bytes_ms, self._request_throttle_ms(call, now_ms))
         if not throttle_ms:
             return response
         call.mute_ms = throttle_ms
-        is_batch_too_large = bytes_ms and self.fetch is not None and self.fetch.is_alone(size)
+        is_batch_too_large = bytes_ms and self.fetch is not None and self.fetch.is_only_value(size)
         if key == FETCH and not is_batch_too_large:
             if self.fetch is not None:
                 self.fetch.add(-size, now_ms)
@@ -127,15 +127,15 @@ class Metered:
             response = msgspec.structs.replace(response, throttle_time_ms=throttle_ms)
         return response
 
-    def ended_without_response(self, call: MeteredCall, now_ms: int) -> None:
+    def throttle_without_response(self, call: MeteredCall, now_ms: int) -> None:
         """Throttle a Produce request with acks=0. It has no response that could contain the
         throttle time, so its connection is only not read for that time."""
-        call.mute_ms = self._produced(call, now_ms)
+        call.mute_ms = self._produce_throttle_ms(call, now_ms)
 
-    def _produced(self, call: MeteredCall, now_ms: int) -> int:
+    def _produce_throttle_ms(self, call: MeteredCall, now_ms: int) -> int:
         return self.produce.record(call.size, now_ms) if self.produce is not None else 0
 
-    def _spent(self, call: MeteredCall, now_ms: int) -> int:
+    def _request_throttle_ms(self, call: MeteredCall, now_ms: int) -> int:
         rate = self.request
         if rate is None:
             return 0
@@ -154,7 +154,7 @@ class ClientQuotas:
         self._sample_ms = settings.int("quota.window.size.seconds") * 1000
         self._stopwatch = stopwatch
         self._quotas: Mapping[Entity, Mapping[str, float]] = {}
-        self._clients: dict[tuple[str, str], Metered | None] = {}
+        self._clients: dict[tuple[str, str], QuotaMeter | None] = {}
         """By user and client id; None for a client without quotas. Cleared when quotas change."""
         self._rates: dict[tuple[str, str, str], Rate] = {}
         """By quota name, user and client id. The one that was looked up last is at the end."""
@@ -167,25 +167,25 @@ class ClientQuotas:
         if not quotas:
             self._rates.clear()
 
-    def of(self, client_id: str | None, user: str = ANONYMOUS) -> Metered | None:
+    def meter_for(self, client_id: str | None, user: str = ANONYMOUS) -> QuotaMeter | None:
         """The quotas of a client; None when it has none."""
         client = user, client_id or ""
         if client in self._clients:
             return self._clients[client]
         produce, fetch, request = (
-            self._rate(key, *client)
+            self._find_rate(key, *client)
             for key in (PRODUCER_BYTE_RATE, CONSUMER_BYTE_RATE, REQUEST_PERCENTAGE)
         )
         metered = None
         if not (produce is fetch is request is None):
-            metered = Metered(produce, fetch, request, self._stopwatch)
+            metered = QuotaMeter(produce, fetch, request, self._stopwatch)
         if len(self._clients) >= LIMITS.quota_clients:
             del self._clients[next(iter(self._clients))]
         self._clients[client] = metered
         return metered
 
-    def _rate(self, key: str, user: str, client_id: str) -> Rate | None:
-        for entity, of_user, of_client in levels(user, client_id):
+    def _find_rate(self, key: str, user: str, client_id: str) -> Rate | None:
+        for entity, of_user, of_client in quota_precedence(user, client_id):
             limit = self._quotas.get(entity, {}).get(key)
             if limit is None:
                 continue

@@ -54,14 +54,14 @@ class Rate:
         """Add `value`. Returns the throttle time in ms: how long nothing more may be added until
         the rate is within the limit again."""
         self.add(value, now_ms)
-        span_ms, total = self._measure(now_ms)
+        span_ms, total = self._measure_window(now_ms)
         rate = total * 1000 / span_ms
         if rate <= self.limit:
             return 0
         wait_ms = (rate - self.limit) / self.limit * span_ms
         return min(math.floor(wait_ms + 0.5), LONGEST_MS)
 
-    def is_alone(self, value: float) -> bool:
+    def is_only_value(self, value: float) -> bool:
         """Whether the `value` that was just recorded is the only one in all samples."""
         return sum(sample.value for sample in self._samples) <= value
 
@@ -69,12 +69,12 @@ class Rate:
         """Add `value` without checking the limit. A negative value takes back an earlier one."""
         samples = self._samples
         if not samples or now_ms - samples[self._current].began_ms >= self.sample_ms:
-            self._begin_next(now_ms)
+            self._start_next_sample(now_ms)
         sample = samples[self._current]
         sample.value += value
         sample.ended_ms = now_ms
 
-    def _begin_next(self, now_ms: int) -> None:
+    def _start_next_sample(self, now_ms: int) -> None:
         samples = self._samples
         # There is one more sample than the window has, because the oldest one may lie partly
         # within it.
@@ -84,7 +84,7 @@ class Rate:
         else:
             samples[self._current].restart(now_ms)
 
-    def _measure(self, now_ms: int) -> tuple[int, float]:
+    def _measure_window(self, now_ms: int) -> tuple[int, float]:
         """Return the (duration in ms, sum) of the samples that are not expired."""
         expired_ms = now_ms - self._samples_max * self.sample_ms
         oldest_ms = now_ms

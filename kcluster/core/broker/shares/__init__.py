@@ -26,7 +26,8 @@ A record takes this path:
    state, which fences earlier leaders.
 4. `selection.select_records` chooses free records, which are locked for the member.
 5. The member acknowledges them, usually with its next fetch.
-6. `ShareStateShard.carry_out` in `core/coordinators/share_state.py` appends the whole state to
+6. `ShareStateShard.execute_commands` in `core/coordinators/share_state.py` appends the whole state
+   to
    `__share_group_state`. When that is committed, the member gets its response. This is also step 3
    of that fetch, which therefore waits only once.
 

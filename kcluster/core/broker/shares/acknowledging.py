@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.core.broker.combined_response import CombinedResponse
-from kcluster.core.broker.shares.partition import Run
+from kcluster.core.broker.shares.partition import AcknowledgedRange
 from kcluster.core.coordinators.groups.consumer.member import Part
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.share_acknowledge import (
@@ -22,8 +22,8 @@ from kcluster.wire.messages.share_acknowledge import (
 )
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.shares.sessions import Session
-    from kcluster.core.broker.shares.shares import Shares
+    from kcluster.core.broker.shares.sessions import MemberShareSession
+    from kcluster.core.broker.shares.shares import SharePartitions
     from kcluster.core.turn import Turn
     from kcluster.wire.messages.share_fetch import ShareFetchRequest
 
@@ -31,7 +31,7 @@ Results = dict[Part, ApiError | None]
 """The result of the acknowledgements of each partition: None when they are stored."""
 
 
-def batches_in(
+def batches_by_partition(
     request: ShareFetchRequest | ShareAcknowledgeRequest,
 ) -> dict[Part, list[AcknowledgementBatch]]:
     """The acknowledgements of each partition that the request names."""
@@ -44,8 +44,8 @@ def batches_in(
 
 
 def acknowledge(
-    shares: Shares,
-    session: Session,
+    shares: SharePartitions,
+    session: MemberShareSession,
     batches: dict[Part, list[AcknowledgementBatch]],
     may_read: Callable[[str], bool],
     turn: Turn,
@@ -59,10 +59,10 @@ def acknowledge(
         turn, len(batches), lambda later, got: done(later, dict(zip(batches, got, strict=True)))
     )
 
-    def apply(part: Part, respond: Callable[[Turn, ApiError | None], None]) -> None:
-        runs = _runs(batches[part], renews=renews)
-        shares.led(part, may_read)
-        partition = shares.find(session.group_id, part)
+    def acknowledge_partition(part: Part, respond: Callable[[Turn, ApiError | None], None]) -> None:
+        runs = _parse_runs(batches[part], renews=renews)
+        shares.require_leader(part, may_read)
+        partition = shares.find_partition(session.group_id, part)
         if not runs:
             respond(turn, None)
         elif partition is None:
@@ -79,17 +79,19 @@ def acknowledge(
             )
 
     for index, part in enumerate(batches):
-        respond = combined.part(index)
+        respond = combined.part_callback(index)
         try:
-            apply(part, respond)
+            acknowledge_partition(part, respond)
         except ApiError as error:
             respond(turn, error)
 
 
-def _runs(batches: Sequence[AcknowledgementBatch], *, renews: bool) -> list[Run]:
+def _parse_runs(
+    batches: Sequence[AcknowledgementBatch], *, renews: bool
+) -> list[AcknowledgedRange]:
     """Convert acknowledgement batches to runs of consecutive offsets with the same acknowledge
     type. Raise ApiError with INVALID_REQUEST for malformed ones."""
-    runs: list[Run] = []
+    runs: list[AcknowledgedRange] = []
     last_kind = AcknowledgeType.RENEW if renews else AcknowledgeType.REJECT
     for batch in batches:
         first, end, kinds = batch.first_offset, batch.last_offset + 1, batch.acknowledge_types
@@ -104,6 +106,6 @@ def _runs(batches: Sequence[AcknowledgementBatch], *, renews: bool) -> list[Run]
                     ErrorCode.INVALID_REQUEST, f"The acknowledge type {kind} is invalid."
                 )
             count = len(list(same)) if len(kinds) > 1 else end - first
-            runs.append(Run(first, first + count, kind))
+            runs.append(AcknowledgedRange(first, first + count, kind))
             first += count
     return runs

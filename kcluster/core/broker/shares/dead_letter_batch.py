@@ -14,7 +14,7 @@ from kcluster.errors import RemoteProtocolError
 from kcluster.wire.records.batches import HEADER_BYTES, BatchBuilder, Record, read_sized_parts
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.shares.in_flight import Archiving
+    from kcluster.core.broker.shares.in_flight import ArchivingRange
     from kcluster.core.log.partition_log import PartitionLog
 
 ROUND_BYTES: Final = 1 << 20
@@ -25,7 +25,7 @@ _DELIVERED_TOO_OFTEN: Final = "Offset delivery count exceeded the threshold."
 _NO_COPY: Final = Record()
 
 
-class Originals:
+class SourceRecordReader:
     """Reads the original records that are copied into dead letters, in the order of their
     offsets."""
 
@@ -60,30 +60,33 @@ class Originals:
         return self._records.get(offset, _NO_COPY)
 
 
-def build(
+def build_batch(
     log: PartitionLog,
     group: str,
-    runs: Sequence[Archiving],
+    runs: Sequence[ArchivingRange],
     max_bytes: int,
     timestamp: int,
     *,
     copies: bool,
-) -> tuple[bytearray, list[Archiving]]:
+) -> tuple[bytearray, list[ArchivingRange]]:
     """Build a batch with the dead letters for the first records of `runs`. Return it with the runs
     that it covers. It exceeds `max_bytes` only if the headers of one dead letter do. Raises
     CorruptLogError."""
-    builder, originals = BatchBuilder(), Originals(log, max_bytes)
-    covered: list[Archiving] = []
+    builder, originals = BatchBuilder(), SourceRecordReader(log, max_bytes)
+    covered: list[ArchivingRange] = []
     for run in runs:
         for offset in range(run.first, run.end):
             has_read_enough = originals.read_bytes >= ROUND_BYTES and not originals.has_read(offset)
             if builder.size >= ROUND_BYTES or has_read_enough:
                 return builder.build(), covered
-            headers = _headers(log, group, run, offset)
+            headers = _dead_letter_headers(log, group, run, offset)
             original = originals.get(offset) if copies else _NO_COPY
-            if _size(0, original, headers) > max_bytes - HEADER_BYTES:
+            if _dead_letter_size(0, original, headers) > max_bytes - HEADER_BYTES:
                 original = _NO_COPY
-            if covered and builder.size + _size(builder.count, original, headers) > max_bytes:
+            if (
+                covered
+                and builder.size + _dead_letter_size(builder.count, original, headers) > max_bytes
+            ):
                 return builder.build(), covered
             builder.append(timestamp, original.key, original.value, headers)
             if offset > run.first:
@@ -92,7 +95,9 @@ def build(
     return builder.build(), covered
 
 
-def _headers(log: PartitionLog, group: str, run: Archiving, offset: int) -> list[tuple[str, bytes]]:
+def _dead_letter_headers(
+    log: PartitionLog, group: str, run: ArchivingRange, offset: int
+) -> list[tuple[str, bytes]]:
     values = {
         "topic": log.tp.topic,
         "partition": log.tp.partition,
@@ -104,7 +109,7 @@ def _headers(log: PartitionLog, group: str, run: Archiving, offset: int) -> list
     return [(f"__dlq.errors.{name}", str(value).encode()) for name, value in values.items()]
 
 
-def _size(index: int, original: Record, headers: list[tuple[str, bytes]]) -> int:
+def _dead_letter_size(index: int, original: Record, headers: list[tuple[str, bytes]]) -> int:
     """How many bytes a letter takes at this index of a batch."""
     alone = BatchBuilder()
     alone.append(0, original.key, original.value, headers, index)

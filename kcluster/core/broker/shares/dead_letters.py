@@ -19,14 +19,14 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import NO_LEADER, TopicId
-from kcluster.config.dead_letters import ENABLED, objection
+from kcluster.config.dead_letters import ENABLED, why_topic_is_refused
 from kcluster.core import traces
 from kcluster.core.broker import leadership
 from kcluster.core.broker.shares import dead_letter_batch
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.event_rate_limit import EventRateLimit
 from kcluster.core.metadata.image import TOPIC_RESOURCE
-from kcluster.core.purgatory import Later
+from kcluster.core.purgatory import DelayedCall
 from kcluster.errors import CorruptLogError, ErrorCode
 from kcluster.wire.messages import produce
 from kcluster.wire.messages.create_topics import (
@@ -37,10 +37,10 @@ from kcluster.wire.messages.create_topics import (
 
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
-    from kcluster.core.broker.forwards import Forwards
+    from kcluster.core.broker.forwards import RequestForwarder
     from kcluster.core.broker.peers import Peers
-    from kcluster.core.broker.shares.in_flight import Archiving
-    from kcluster.core.broker.shares.partition import Context, Letters
+    from kcluster.core.broker.shares.in_flight import ArchivingRange
+    from kcluster.core.broker.shares.partition import PendingDeadLetters, ShareContext
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.turn import Turn
 
@@ -62,12 +62,12 @@ _RETRIED: Final = frozenset({
 })  # fmt: skip
 
 
-class DeadLetters:
+class DeadLetterWriter:
     def __init__(
         self,
         state: BrokerState,
-        context: Context,
-        forwards: Forwards,
+        context: ShareContext,
+        forwards: RequestForwarder,
         peers: Peers,
         bus_requests: BusRequests,
     ) -> None:
@@ -76,12 +76,12 @@ class DeadLetters:
         self._forwards = forwards
         self._peers = peers
         self._bus_requests = bus_requests
-        self._waiting: deque[Letters] = deque()
+        self._waiting: deque[PendingDeadLetters] = deque()
         self._under_way_bytes = 0
         self._traced = EventRateLimit(), EventRateLimit()
         """These limit the traces of letters that are written, and of those that are not."""
 
-    def write(self, letters: Letters) -> None:
+    def write(self, letters: PendingDeadLetters) -> None:
         """Queue dead letters. The attempt to write them begins at the end of this turn, or when
         fewer bytes are in flight."""
         self._waiting.append(letters)
@@ -93,33 +93,35 @@ class DeadLetters:
             if letters.done is None:
                 continue
             letters.topic = self._context.settings_of(letters.group).dead_letter_topic
-            if reason := self._objection(letters.topic):
-                self._end(turn, letters, letters.runs, reason)
+            if reason := self._topic_problem(letters.topic):
+                self._finish_write(turn, letters, letters.runs, reason)
             elif letters.topic in self._state.image.topics:
                 self._produce(turn, letters)
             else:
-                self._create(turn, letters)
+                self._create_topic(turn, letters)
 
-    def _objection(self, topic: str) -> str:
+    def _topic_problem(self, topic: str) -> str:
         if not topic:
             return "the group has no dead-letter topic any more"
         exists = topic in self._state.image.topics
-        is_enabled = self._setting(topic, ENABLED) == "true" if exists else None
-        return objection(topic, is_enabled, self._state.settings.text)
+        is_enabled = self._topic_setting(topic, ENABLED) == "true" if exists else None
+        return why_topic_is_refused(topic, is_enabled, self._state.settings.text)
 
-    def _setting(self, topic: str, name: str) -> str:
-        overrides = self._state.image.overrides(TOPIC_RESOURCE, topic)
+    def _topic_setting(self, topic: str, name: str) -> str:
+        overrides = self._state.image.config_overrides(TOPIC_RESOURCE, topic)
         return self._state.settings.topic_text(name, overrides)
 
-    def _create(self, turn: Turn, letters: Letters) -> None:
-        def responded(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
+    def _create_topic(self, turn: Turn, letters: PendingDeadLetters) -> None:
+        def on_created(later: Turn, error: ErrorCode, results: list[CreatableTopicResult]) -> None:
             if letters.topic in self._state.image.topics:
                 self.write(letters)
             elif error:
-                self._failed(later, letters, letters.runs, error, None)
+                self._on_attempt_failed(later, letters, letters.runs, error, None)
             else:
                 code = ErrorCode(results[0].error_code or ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-                self._failed(later, letters, letters.runs, code, results[0].error_message)
+                self._on_attempt_failed(
+                    later, letters, letters.runs, code, results[0].error_message
+                )
 
         configs = [
             CreatableTopicConfig(name=ENABLED, value="true"),
@@ -128,50 +130,56 @@ class DeadLetters:
         topic = CreatableTopic(
             name=letters.topic, num_partitions=-1, replication_factor=-1, configs=configs
         )
-        create_topics(self._forwards, turn, [topic], TIMEOUT_MS, responded)
+        create_topics(self._forwards, turn, [topic], TIMEOUT_MS, on_created)
 
-    def _produce(self, turn: Turn, letters: Letters) -> None:
+    def _produce(self, turn: Turn, letters: PendingDeadLetters) -> None:
         topic, replica = self._state.image.topics[letters.topic], letters.replica
         index = replica.tp.partition % max(len(topic.partitions), 1)
-        leader, _ = leadership.current(self._state, self._peers, topic.name, index)
+        leader, _ = leadership.current_leader(self._state, self._peers, topic.name, index)
         if leader == NO_LEADER:
-            self._failed(turn, letters, letters.runs, ErrorCode.NOT_LEADER_OR_FOLLOWER, "no leader")
+            self._on_attempt_failed(
+                turn, letters, letters.runs, ErrorCode.NOT_LEADER_OR_FOLLOWER, "no leader"
+            )
             return
-        most = min(int(self._setting(topic.name, "max.message.bytes")), LIMITS.unpacked_batch_bytes)
+        most = min(
+            int(self._topic_setting(topic.name, "max.message.bytes")), LIMITS.unpacked_batch_bytes
+        )
         copies = self._context.settings_of(letters.group).copies_dead_letters
         try:
-            batch, runs = dead_letter_batch.build(
+            batch, runs = dead_letter_batch.build_batch(
                 replica.log, letters.group, letters.runs, most, turn.real_ms, copies=copies
             )
         except CorruptLogError as error:
             # The replica goes offline, and the next leader writes the letters.
-            self._context.pending_work.damaged(replica, error)
+            self._context.pending_work.fail_corrupt_log(replica, error)
             return
         size = len(batch)
 
-        def responded(later: Turn, response: produce.ProduceResponse | None) -> None:
+        def on_produce_response(later: Turn, response: produce.ProduceResponse | None) -> None:
             self._under_way_bytes -= size
             self._context.pending_work.wake(self)
             if response is None:
-                self._failed(later, letters, runs, ErrorCode.REQUEST_TIMED_OUT, None)
+                self._on_attempt_failed(later, letters, runs, ErrorCode.REQUEST_TIMED_OUT, None)
                 return
             part = response.responses[0].partition_responses[0]
             if part.error_code:
-                self._failed(later, letters, runs, ErrorCode(part.error_code), part.error_message)
+                self._on_attempt_failed(
+                    later, letters, runs, ErrorCode(part.error_code), part.error_message
+                )
             else:
-                self._end(later, letters, runs, "", index, part.base_offset)
+                self._finish_write(later, letters, runs, "", index, part.base_offset)
 
         self._under_way_bytes += size
         parts = [produce.PartitionProduceData(index=index, records=batch)]
         data = produce.TopicProduceData(topic_id=TopicId(topic.id), partition_data=parts)
         request = produce.ProduceRequest(acks=-1, timeout_ms=TIMEOUT_MS, topic_data=[data])
-        self._bus_requests.send(turn, leader, request, responded, TIMEOUT_MS)
+        self._bus_requests.send(turn, leader, request, on_produce_response, TIMEOUT_MS)
 
-    def _failed(
+    def _on_attempt_failed(
         self,
         turn: Turn,
-        letters: Letters,
-        runs: Sequence[Archiving],
+        letters: PendingDeadLetters,
+        runs: Sequence[ArchivingRange],
         error: ErrorCode,
         text: str | None,
     ) -> None:
@@ -180,18 +188,20 @@ class DeadLetters:
         failure = f"{error.name}: {text}" if text else error.name
         letters.failures += 1
         if error not in _RETRIED:
-            self._end(turn, letters, runs, failure)
+            self._finish_write(turn, letters, runs, failure)
         elif letters.failures > len(PAUSES_MS):
-            self._end(turn, letters, letters.runs, f"{letters.failures} attempts failed, {failure}")
+            self._finish_write(
+                turn, letters, letters.runs, f"{letters.failures} attempts failed, {failure}"
+            )
         else:
-            again = Later(lambda _: self.write(letters))
+            again = DelayedCall(lambda _: self.write(letters))
             self._context.deadlines.add(turn, PAUSES_MS[letters.failures - 1], again)
 
-    def _end(
+    def _finish_write(
         self,
         turn: Turn,
-        letters: Letters,
-        runs: Sequence[Archiving],
+        letters: PendingDeadLetters,
+        runs: Sequence[ArchivingRange],
         failure: str,
         partition: int = -1,
         offset: int = -1,
@@ -204,9 +214,10 @@ class DeadLetters:
             if self._traced[bool(failure)].allows(turn.now_ms):
                 turn.trace(
                     traces.DeadLettersWritten(
-                        *letters.replica.tp, traces.clipped(letters.group), run.first, run.end - 1,
-                        traces.clipped(letters.topic), partition, -1 if failure else offset,
-                        traces.clipped(failure),
+                        *letters.replica.tp, traces.shorten_text(letters.group), run.first,
+                        run.end - 1,
+                        traces.shorten_text(letters.topic), partition, -1 if failure else offset,
+                        traces.shorten_text(failure),
                     )
                 )  # fmt: skip
             offset += run.end - run.first

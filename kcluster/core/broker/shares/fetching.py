@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from kcluster.core.broker.shares.selection import Wanted
+from kcluster.core.broker.shares.selection import FetchLimits
 from kcluster.core.coordinators.groups.consumer.member import Part
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, CorruptLogError
@@ -25,24 +25,24 @@ if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.shares.acknowledging import Results
-    from kcluster.core.broker.shares.in_flight import Free
-    from kcluster.core.broker.shares.partition import Delivery, SharePartition
-    from kcluster.core.broker.shares.sessions import Session
-    from kcluster.core.broker.shares.shares import Shares
+    from kcluster.core.broker.shares.in_flight import AvailableRange
+    from kcluster.core.broker.shares.partition import ShareDelivery, SharePartition
+    from kcluster.core.broker.shares.sessions import MemberShareSession
+    from kcluster.core.broker.shares.shares import SharePartitions
     from kcluster.core.turn import Turn
 
 
 class ShareFetchResult(NamedTuple):
-    deliveries: dict[Part, Delivery]
+    deliveries: dict[Part, ShareDelivery]
     errors: dict[Part, ApiError]
     acknowledged: Results
 
 
 class DelayedShareFetch(Waiter):
-    _shares: Shares
-    _session: Session
+    _shares: SharePartitions
+    _session: MemberShareSession
     _call: Call
-    _wanted: Wanted
+    _wanted: FetchLimits
     _min_bytes: int
     _may_read: Callable[[str], bool]
     _respond: Callable[[Turn, ShareFetchResult], None]
@@ -61,17 +61,17 @@ class DelayedShareFetch(Waiter):
             self._is_late = False
             self._shares.context.deadlines.add(turn, wait_ms, self)
 
-    def acknowledged(self, turn: Turn, results: Results) -> None:
+    def on_acknowledged(self, turn: Turn, results: Results) -> None:
         self._acknowledged = results
         self.wake()
 
-    def hurry(self, connection: Connection | None = None) -> None:
+    def stop_waiting(self, connection: Connection | None = None) -> None:
         if connection in (None, self._call.connection):
             self._is_late = True
             self.wake()
 
     def expire(self, turn: Turn) -> None:
-        self.hurry()
+        self.stop_waiting()
 
     def wake(self) -> None:
         self._shares.context.pending_work.wake(self)
@@ -80,7 +80,7 @@ class DelayedShareFetch(Waiter):
         if self._is_done:
             return
         errors: dict[Part, ApiError] = {}
-        ready, is_confirming = self._look(turn, errors)
+        ready, is_confirming = self._find_ready_partitions(turn, errors)
         if is_confirming or self._acknowledged is None:
             return
         if not self._call.is_next:
@@ -89,20 +89,22 @@ class DelayedShareFetch(Waiter):
             return
         is_urgent = self._is_late or bool(errors) or any(self._acknowledged.values())
         deliveries = (
-            self._acquire(ready, turn, errors) if is_urgent or self._is_enough(ready) else {}
+            self._acquire_records(ready, turn, errors)
+            if is_urgent or self._has_enough_records(ready)
+            else {}
         )
         if deliveries or errors or is_urgent:
-            self._end()
+            self._finish()
             self._respond(turn, ShareFetchResult(deliveries, errors, self._acknowledged))
 
-    def _look(
+    def _find_ready_partitions(
         self, turn: Turn, errors: dict[Part, ApiError]
-    ) -> tuple[dict[Part, tuple[SharePartition, list[Free]]], bool]:
+    ) -> tuple[dict[Part, tuple[SharePartition, list[AvailableRange]]], bool]:
         """The partitions that can deliver now, with their free records, and whether the fetch has
         to wait for the coordinator. Only as many states are confirmed as it needs for its
         records."""
         shares, session = self._shares, self._session
-        ready: dict[Part, tuple[SharePartition, list[Free]]] = {}
+        ready: dict[Part, tuple[SharePartition, list[AvailableRange]]] = {}
         is_confirming = False
         # The connection of a fetch may end before the one that has opened its session.
         is_connected = self._call in self._call.connection.calls
@@ -110,25 +112,25 @@ class DelayedShareFetch(Waiter):
             return ready, is_confirming
         missing = self._wanted.records
         for part, cached in session.partitions.items():
-            if cached is not None and cached.is_quiet(turn, wants_records=missing > 0):
+            if cached is not None and cached.is_idle(turn, wants_records=missing > 0):
                 self._watch(cached)
                 continue
             try:
-                replica = shares.led(part, self._may_read)
-                partition = shares.read_by(session, part, replica)
-                free = partition.free(turn)
+                replica = shares.require_leader(part, self._may_read)
+                partition = shares.attach_partition(session, part, replica)
+                free = partition.available_ranges(turn)
             except ApiError as error:
                 errors[part] = error
                 continue
             except CorruptLogError as error:
-                errors[part] = self._shares.context.pending_work.damaged(replica, error)
+                errors[part] = self._shares.context.pending_work.fail_corrupt_log(replica, error)
                 continue
             self._watch(partition)
             if partition.is_confirmed(self._arrived):
                 if free:
                     ready[part] = partition, free
-            elif free or partition.is_doubtful(turn):
-                partition.confirm(self._arrived)
+            elif free or partition.needs_confirmation(turn):
+                partition.request_confirmation(self._arrived)
                 if partition.is_failing:
                     continue
                 is_confirming = True
@@ -140,7 +142,9 @@ class DelayedShareFetch(Waiter):
             self._watched.add(partition)
             partition.fetches[self] = partition.leader.fetches[self] = None
 
-    def _is_enough(self, ready: dict[Part, tuple[SharePartition, list[Free]]]) -> bool:
+    def _has_enough_records(
+        self, ready: dict[Part, tuple[SharePartition, list[AvailableRange]]]
+    ) -> bool:
         """Whether there are `min_bytes`, or as many records as the fetch wants or may get."""
         if self._min_bytes <= 1:
             return True
@@ -157,12 +161,12 @@ class DelayedShareFetch(Waiter):
                     return True  # the attempt to acquire the records reports it
         return size >= self._min_bytes or records >= self._wanted.records
 
-    def _acquire(
+    def _acquire_records(
         self,
-        ready: dict[Part, tuple[SharePartition, list[Free]]],
+        ready: dict[Part, tuple[SharePartition, list[AvailableRange]]],
         turn: Turn,
         errors: dict[Part, ApiError],
-    ) -> dict[Part, Delivery]:
+    ) -> dict[Part, ShareDelivery]:
         session, wanted = self._session, self._wanted
         deliveries = {}
         for part, (partition, free) in ready.items():
@@ -171,12 +175,14 @@ class DelayedShareFetch(Waiter):
             try:
                 delivery = partition.acquire(session, free, wanted, turn)
             except CorruptLogError as error:
-                errors[part] = self._shares.context.pending_work.damaged(partition.replica, error)
+                errors[part] = self._shares.context.pending_work.fail_corrupt_log(
+                    partition.replica, error
+                )
                 continue
             if delivery.records:
                 deliveries[part] = delivery
                 records, size = wanted.records - delivery.records, wanted.size - delivery.size
-                wanted = Wanted(records, size, wanted.is_strict, is_first=False)
+                wanted = FetchLimits(records, size, wanted.is_strict, is_first=False)
                 # The next fetch begins with the other partitions.
                 session.partitions[part] = session.partitions.pop(part)
             else:
@@ -184,7 +190,7 @@ class DelayedShareFetch(Waiter):
                 self._arrived = next(self._shares.context.moments)
         return deliveries
 
-    def _end(self) -> None:
+    def _finish(self) -> None:
         self._is_done = True
         self._shares.context.deadlines.remove(self)
         if self._session.fetch is self:

@@ -30,21 +30,21 @@ FINAL: Final = (ACKNOWLEDGED, ARCHIVED)
 _FIRST: Final = attrgetter("first")
 
 
-class Holder:
+class LockHolder:
     """A member of a share group, as the holder of locks."""
 
     def __init__(self, member_id: str, client_id: str) -> None:
         self.member_id = member_id
         self.client_id = client_id
-        self.locks: dict[Lock, None] = {}
+        self.locks: dict[RecordLock, None] = {}
 
 
-class Lock(Waiter):
+class RecordLock(Waiter):
     """The lock of the records of one partition that a member has acquired or renewed together."""
 
-    holder: Holder
+    holder: LockHolder
     until_ms: int
-    give_back: Callable[[Lock, str, Turn], None]
+    give_back: Callable[[RecordLock, str, Turn], None]
     """Ends the lock, for a cause of `traces.Returned`."""
     records: int = 0
     """How many records it still locks."""
@@ -53,14 +53,14 @@ class Lock(Waiter):
         self.give_back(self, Returned.LOCK_EXPIRED, turn)
 
 
-class Range(msgspec.Struct):
+class InFlightRange(msgspec.Struct):
     first: int
     end: int
     """Exclusive."""
     state: DeliveryState = AVAILABLE
     count: int = 0
     """How often these records were delivered."""
-    lock: Lock | None = None
+    lock: RecordLock | None = None
     """Only acquired records have one."""
     whole: int = 0
     """The length of the longest range of delivered records from which this one was split off. It is
@@ -71,7 +71,7 @@ class Range(msgspec.Struct):
     """The moment at which the records have become archiving; 0 if they were read as such."""
 
 
-class Archiving(NamedTuple):
+class ArchivingRange(NamedTuple):
     """Consecutive records that are being archived, and whose dead letters differ only in the
     offset."""
 
@@ -81,7 +81,7 @@ class Archiving(NamedTuple):
     is_rejected: bool
 
 
-class Free(NamedTuple):
+class AvailableRange(NamedTuple):
     """Consecutive records that a member may acquire."""
 
     first: int
@@ -91,22 +91,22 @@ class Free(NamedTuple):
     """See `InFlightRange.whole`."""
 
 
-class InFlight:
+class InFlightRecords:
     def __init__(self, start: int, stored: Iterable[StateBatch] = ()) -> None:
         """Restore the records in flight from a stored state. Offsets between the `stored` batches
         are available (SHR-3)."""
         self.start = start
-        self.ranges: list[Range] = []
+        self.ranges: list[InFlightRange] = []
         """They cover all offsets from `start` to `end`, in order."""
         for batch in stored:
-            for run in self.within(batch.first_offset, batch.last_offset + 1):
+            for run in self.ranges_between(batch.first_offset, batch.last_offset + 1):
                 run.state, run.count = DeliveryState(batch.delivery_state), batch.delivery_count
 
     @property
     def end(self) -> int:
         return self.ranges[-1].end if self.ranges else self.start
 
-    def stored(self) -> list[StateBatch]:
+    def to_state_batches(self) -> list[StateBatch]:
         """The batches of a snapshot. Locks are not stored, so acquired records are available there,
         and their present delivery does not count."""
         batches = []
@@ -118,19 +118,19 @@ class InFlight:
                 batches.append(StateBatch(run.first, run.end - 1, state, count))
         return batches
 
-    def free(self, upto: int) -> Iterator[Free]:
+    def available_ranges(self, upto: int) -> Iterator[AvailableRange]:
         """The records below `upto` that are available or were never delivered, in order."""
         for run in self.ranges:
             if run.state is AVAILABLE and run.first < upto:
-                yield Free(run.first, min(run.end, upto), run.count, run.whole)
+                yield AvailableRange(run.first, min(run.end, upto), run.count, run.whole)
         if self.end < upto:
-            yield Free(self.end, upto, 0)
+            yield AvailableRange(self.end, upto, 0)
 
-    def archiving(self, before: int, delivery_limit: int) -> list[Archiving]:
+    def archiving_ranges(self, before: int, delivery_limit: int) -> list[ArchivingRange]:
         """The records that have become archiving before this moment. Where the cause is not known,
         the delivery count decides, as in Kafka's `SharePartition.maybeResumeDlqArchiving`."""
         return [
-            Archiving(
+            ArchivingRange(
                 run.first, run.end, run.count,
                 run.count < delivery_limit if run.is_rejected is None else run.is_rejected,
             )
@@ -138,24 +138,25 @@ class InFlight:
             if run.state is ARCHIVING and run.since < before
         ]  # fmt: skip
 
-    def is_held(self, first: int, end: int, holder: Holder) -> bool:
+    def is_held(self, first: int, end: int, holder: LockHolder) -> bool:
         """Whether this member has acquired all these records, as far as they are in flight."""
         if end > self.end:
             return False
         return all(
-            run.lock is not None and run.lock.holder is holder for run in self.within(first, end)
+            run.lock is not None and run.lock.holder is holder
+            for run in self.ranges_between(first, end)
         )
 
-    def within(self, first: int, end: int) -> list[Range]:
+    def ranges_between(self, first: int, end: int) -> list[InFlightRange]:
         """The ranges of exactly these offsets, without those before the start. Offsets beyond the
-        end are added as available. Call `tidy` when the ranges have been changed."""
+        end are added as available. Call `merge_ranges` when the ranges have been changed."""
         if end <= self.start:
             return []
         if end > self.end:
-            self.ranges.append(Range(self.end, end))
-        return self.ranges[self._split(max(first, self.start)) : self._split(end)]
+            self.ranges.append(InFlightRange(self.end, end))
+        return self.ranges[self._split_at(max(first, self.start)) : self._split_at(end)]
 
-    def _split(self, offset: int) -> int:
+    def _split_at(self, offset: int) -> int:
         """Let a range begin at this offset, unless it is the end. Returns its index."""
         index = bisect_right(self.ranges, offset, key=_FIRST) - 1
         run = self.ranges[index]
@@ -168,10 +169,10 @@ class InFlight:
             run.end = offset
         return index + 1
 
-    def tidy(self) -> None:
+    def merge_ranges(self) -> None:
         """Move the start past final records, and join equal ranges. Archiving ones stay apart,
         because each has its own cause and moment."""
-        joined: list[Range] = []
+        joined: list[InFlightRange] = []
         for run in self.ranges:
             if not joined:
                 if run.state in FINAL:
@@ -185,8 +186,8 @@ class InFlight:
             joined.append(run)
         self.ranges = joined
 
-    def cut(self, end: int) -> None:
+    def truncate(self, end: int) -> None:
         """Forget the records from `end` on, which the log has lost. No record may be acquired."""
         if end < self.end:
-            self.ranges = self.within(self.start, end)
+            self.ranges = self.ranges_between(self.start, end)
             self.start = min(self.start, end)

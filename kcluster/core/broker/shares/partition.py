@@ -37,45 +37,45 @@ from kcluster.core.broker.shares.in_flight import (
     ARCHIVING,
     AVAILABLE,
     FINAL,
-    Archiving,
-    Free,
-    Holder,
-    InFlight,
-    Lock,
-    Range,
+    ArchivingRange,
+    AvailableRange,
+    InFlightRange,
+    InFlightRecords,
+    LockHolder,
+    RecordLock,
 )
-from kcluster.core.broker.shares.selection import Wanted, select
+from kcluster.core.broker.shares.selection import FetchLimits, select_records
 from kcluster.core.coordinators.shard import CommitTimeout, Done
 from kcluster.core.coordinators.share_state import SNAPSHOT_EPOCHS
 from kcluster.core.event_rate_limit import EventRateLimit
 from kcluster.core.log import ages
 from kcluster.core.traces import Returned
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.bus.share_commands import Command, Read, Result, ShareKey, Write
+from kcluster.wire.bus.share_commands import Command, Read, ShareCommandResult, ShareKey, Write
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import AcquiredRecords
 from kcluster.wire.records.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.pending_work import PendingWork, Retried
-    from kcluster.core.broker.shares.state_topic import StateTopic
+    from kcluster.core.broker.pending_work import PendingWork, Retryable
+    from kcluster.core.broker.shares.state_topic import ShareStateTopic
     from kcluster.core.coordinators.groups.share.settings import ShareSettings
     from kcluster.core.purgatory import Deadlines
     from kcluster.core.replication.replica import Replica
-    from kcluster.core.turn import Span, Turn
+    from kcluster.core.turn import FileSpan, Turn
 
 DOUBT_MS: Final = 30_000
 """A state that was not confirmed for so long is confirmed again, even if it has nothing to deliver.
 Its group may have been reset while a member was unreachable and kept its session."""
 
 
-class Letters(msgspec.Struct, eq=False):
+class PendingDeadLetters(msgspec.Struct, eq=False):
     """The dead letters that a share-partition waits for."""
 
     group: str
     replica: Replica
-    runs: list[Archiving]
-    done: Callable[[Sequence[Archiving]], None] | None
+    runs: list[ArchivingRange]
+    done: Callable[[Sequence[ArchivingRange]], None] | None
     """Called once, with the first of the runs: their letters are written or given up. None when the
     share-partition no longer waits."""
     topic: str = ""
@@ -83,11 +83,11 @@ class Letters(msgspec.Struct, eq=False):
     failures: int = 0
 
 
-class Context(msgspec.Struct):
+class ShareContext(msgspec.Struct):
     """What all share-partitions of a broker use."""
 
     pending_work: PendingWork
-    states: StateTopic
+    states: ShareStateTopic
     deadlines: Deadlines
     locks: Deadlines
     """These deadlines are postponed when the broker has stood still, so that acknowledgements that
@@ -98,7 +98,7 @@ class Context(msgspec.Struct):
     """Called when a share-partition has nothing that is not stored, and no member reads it."""
     has_dead_letters: Callable[[str], bool]
     """Whether the records that a group archives get dead letters."""
-    write_letters: Callable[[Letters], None]
+    write_letters: Callable[[PendingDeadLetters], None]
     moments: Iterator[int] = msgspec.field(default_factory=lambda: itertools.count(1))
     """Rising numbers, which order the requests and changes also within one turn."""
     traced: tuple[EventRateLimit, EventRateLimit] = msgspec.field(
@@ -107,7 +107,7 @@ class Context(msgspec.Struct):
     """These limit the traces of records that are available again, and of archived ones."""
 
 
-class Run(NamedTuple):
+class AcknowledgedRange(NamedTuple):
     """Consecutive offsets that a member acknowledges in the same way."""
 
     first: int
@@ -115,27 +115,27 @@ class Run(NamedTuple):
     kind: int
 
 
-class Delivery(NamedTuple):
+class ShareDelivery(NamedTuple):
     acquired: list[AcquiredRecords]
-    spans: list[Span]
+    spans: list[FileSpan]
     records: int
     size: int
 
 
 class SharePartition:
-    def __init__(self, context: Context, key: ShareKey, replica: Replica) -> None:
+    def __init__(self, context: ShareContext, key: ShareKey, replica: Replica) -> None:
         assert replica.leader is not None
         self._context = context
         self.key = key
         self.replica = replica
         self.leader = replica.leader
-        self.readers: set[Holder] = set()
+        self.readers: set[LockHolder] = set()
         """The members whose sessions have this partition."""
-        self.fetches: dict[Retried, None] = {}
+        self.fetches: dict[Retryable, None] = {}
         """The fetches that wait for a change."""
         self._snapshot: ShareSnapshotValue | None = None
         """The state as it was read, with the epoch of the last write; None until it is read."""
-        self.flight: InFlight | None = None
+        self.flight: InFlightRecords | None = None
         """None until the state is read and has a start offset."""
         self.is_closed = False
         """Whether the partition has a leader with a higher epoch, or nobody uses this object."""
@@ -154,7 +154,7 @@ class SharePartition:
         """A command has to be sent after this moment."""
         self._commits: list[tuple[int, CommitTimeout]] = []
         """The acknowledgements that wait until the change of their moment is stored."""
-        self._letters: Letters | None = None
+        self._letters: PendingDeadLetters | None = None
 
     @property
     def settings(self) -> ShareSettings:
@@ -162,56 +162,56 @@ class SharePartition:
 
     # --- readers --------------------------------------------------------------------------
 
-    def add_reader(self, holder: Holder) -> None:
+    def add_reader(self, holder: LockHolder) -> None:
         """A member begins to read. The group may have been reset before it joined."""
         self.readers.add(holder)
         self._doubted = next(self._context.moments)
 
-    def remove_reader(self, holder: Holder) -> None:
+    def remove_reader(self, holder: LockHolder) -> None:
         self.readers.discard(holder)
-        self._end_if_unused()
+        self._close_if_unused()
 
-    def _end_if_unused(self) -> None:
+    def _close_if_unused(self) -> None:
         is_stored = self._changed <= self._confirmed and not self._is_asking
-        if is_stored and not self.readers and not self._locks() and self._letters is None:
+        if is_stored and not self.readers and not self._active_locks() and self._letters is None:
             self.is_closed = True
             self._context.unused(self)
 
     def close(self, turn: Turn) -> None:
         """This broker no longer leads the partition in this epoch."""
         self.is_closed = True
-        self._forget(turn, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        self._drop_state(turn, ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
-    def _forget(self, turn: Turn, error: ErrorCode) -> None:
+    def _drop_state(self, turn: Turn, error: ErrorCode) -> None:
         """Drop the state in memory. Acknowledgements that are not stored yet get this error."""
-        for lock in self._locks():
-            self._stop(lock)
+        for lock in self._active_locks():
+            self._remove_lock(lock)
         if self._letters is not None:
             self._letters.done = None
         self._snapshot = self.flight = self._letters = None
         self._changed = self._confirmed = 0
         self._respond_to_commits(turn, next(self._context.moments), error)
-        self._wake()
+        self._wake_fetches()
 
-    def _wake(self) -> None:
+    def _wake_fetches(self) -> None:
         for fetch in self.fetches:
             self._context.pending_work.wake(fetch)
 
     # --- fetching -------------------------------------------------------------------------
 
-    def free(self, turn: Turn) -> list[Free]:
+    def available_ranges(self, turn: Turn) -> list[AvailableRange]:
         """The records that a member could acquire now. Raises CorruptLogError."""
         if self.flight is None and self._snapshot is not None:
-            self._choose_start(turn)
+            self._choose_start_offset(turn)
         flight = self.flight
         if flight is None:
             return []
         log_start = self.replica.log.log_start_offset
         if flight.start < log_start:
-            self._archive([(run.first, run.end) for run in flight.free(log_start)])
-        return list(flight.free(min(self._readable_end(), self.window_end(flight))))
+            self._archive([(run.first, run.end) for run in flight.available_ranges(log_start)])
+        return list(flight.available_ranges(min(self._readable_end(), self.window_end(flight))))
 
-    def window_end(self, flight: InFlight) -> int:
+    def window_end(self, flight: InFlightRecords) -> int:
         """The first offset that may not be in flight yet (SHR-6)."""
         return flight.start + self.settings.lock_limit
 
@@ -219,7 +219,7 @@ class SharePartition:
         log = self.replica.log
         return log.last_stable_offset if self.settings.is_read_committed else log.high_watermark
 
-    def _choose_start(self, turn: Turn) -> None:
+    def _choose_start_offset(self, turn: Turn) -> None:
         """Choose the start offset by `share.auto.offset.reset`. It is stored before a fetch gets
         a response, because a new leader would otherwise choose a later one (SHR-3)."""
         log, settings = self.replica.log, self.settings
@@ -232,18 +232,18 @@ class SharePartition:
                 timestamp = ages.timestamp_at(log, turn, turn.wall_ms - settings.begins_ago_ms)
                 match = log.offset_for_timestamp(max(timestamp, 0))
                 start = min(start, match[0]) if match is not None else start
-        self.flight = InFlight(start)
-        self._doubted = self._change()
+        self.flight = InFlightRecords(start)
+        self._doubted = self._mark_changed()
 
-    def is_doubtful(self, turn: Turn) -> bool:
+    def needs_confirmation(self, turn: Turn) -> bool:
         """Whether the share coordinator has to confirm the state even if there is nothing to
         deliver."""
         return self._confirmed <= self._doubted or turn.now_ms - self._confirmed_ms > DOUBT_MS
 
-    def is_quiet(self, turn: Turn, *, wants_records: bool) -> bool:
+    def is_idle(self, turn: Turn, *, wants_records: bool) -> bool:
         """Whether a fetch has nothing to do here. This is a quick test for large sessions."""
         flight = self.flight
-        if flight is None or self.is_doubtful(turn):
+        if flight is None or self.needs_confirmation(turn):
             return False
         return not wants_records or flight.start >= self.replica.log.high_watermark
 
@@ -251,16 +251,18 @@ class SharePartition:
         """Whether the coordinator has confirmed the state after this moment."""
         return self._confirmed > max(since, self._doubted)
 
-    def confirm(self, since: int) -> None:
+    def request_confirmation(self, since: int) -> None:
         """Let the coordinator confirm the state after this moment. `fetches` are woken then."""
         self._awaited = max(self._awaited, since, self._doubted)
         self._context.pending_work.wake(self)
 
-    def acquire(self, holder: Holder, free: Sequence[Free], wanted: Wanted, turn: Turn) -> Delivery:
+    def acquire(
+        self, holder: LockHolder, free: Sequence[AvailableRange], wanted: FetchLimits, turn: Turn
+    ) -> ShareDelivery:
         """Lock some of the `free` records for a member. Raises CorruptLogError."""
         flight, log = self.flight, self.replica.log
         assert flight is not None
-        selected = select(log, free, flight.end, wanted, self.settings)
+        selected = select_records(log, free, flight.end, wanted, self.settings)
         spans = [
             span
             for first, end in selected.batches
@@ -270,33 +272,35 @@ class SharePartition:
         if selected.acquired:
             lock = self._new_lock(holder, turn)
             for first, end in selected.acquired:
-                for run in flight.within(first, end):
+                for run in flight.ranges_between(first, end):
                     run.state, run.count, run.lock = ACQUIRED, run.count + 1, lock
                     acquired.append(AcquiredRecords(run.first, run.end - 1, run.count))
             lock.records = selected.records
         self._archive(selected.skipped)
-        return Delivery(acquired, spans, selected.records, selected.size)
+        return ShareDelivery(acquired, spans, selected.records, selected.size)
 
     def _archive(self, offsets: Sequence[tuple[int, int]]) -> None:
         """Archive records that no member holds."""
         assert self.flight is not None
         for first, end in offsets:
-            for run in self.flight.within(first, end):
+            for run in self.flight.ranges_between(first, end):
                 run.state = ARCHIVED
         if offsets:
-            self._change()
+            self._mark_changed()
 
     # --- acknowledgements and locks -------------------------------------------------------
 
-    def acknowledge(self, holder: Holder, runs: Sequence[Run], turn: Turn, done: Done) -> None:
+    def acknowledge(
+        self, holder: LockHolder, runs: Sequence[AcknowledgedRange], turn: Turn, done: Done
+    ) -> None:
         """Apply all of a member's acknowledgements, and call `done` when they are stored. Raises
         ApiError when none was applied. Those of records before the start offset are ignored."""
         flight = self.flight
         if flight is None or not all(flight.is_held(first, end, holder) for first, end, _ in runs):
             raise ApiError(ErrorCode.INVALID_RECORD_STATE, "The member does not hold the records.")
-        renewed: Lock | None = None
+        renewed: RecordLock | None = None
         for first, end, kind in runs:
-            for held in flight.within(first, end):
+            for held in flight.ranges_between(first, end):
                 if kind == AcknowledgeType.RENEW:
                     self._unlock(held, ACQUIRED)
                     held.lock = renewed = renewed or self._new_lock(holder, turn)
@@ -307,41 +311,41 @@ class SharePartition:
                     self._unlock(held, ARCHIVED)
                 else:
                     is_rejected = kind == AcknowledgeType.REJECT
-                    self._return(
+                    self._release_or_archive(
                         held, Returned.REJECTED if is_rejected else Returned.RELEASED, turn
                     )
         if all(run.kind == AcknowledgeType.RENEW for run in runs):
-            flight.tidy()
+            flight.merge_ranges()
             done(turn, ErrorCode.NONE)
             return
         commit = CommitTimeout(done)
         self._context.deadlines.add(turn, self._context.write_timeout_ms, commit)
-        self._commits.append((self._change(), commit))
+        self._commits.append((self._mark_changed(), commit))
 
-    def _locks(self) -> dict[Lock, None]:
+    def _active_locks(self) -> dict[RecordLock, None]:
         ranges = self.flight.ranges if self.flight is not None else ()
         return {run.lock: None for run in ranges if run.lock is not None}
 
-    def _new_lock(self, holder: Holder, turn: Turn) -> Lock:
+    def _new_lock(self, holder: LockHolder, turn: Turn) -> RecordLock:
         duration_ms = self.settings.lock_duration_ms
-        lock = Lock(holder, turn.now_ms + duration_ms, self.give_back)
+        lock = RecordLock(holder, turn.now_ms + duration_ms, self.give_back)
         holder.locks[lock] = None
         self._context.locks.add(turn, duration_ms, lock)
         return lock
 
-    def _stop(self, lock: Lock) -> None:
+    def _remove_lock(self, lock: RecordLock) -> None:
         self._context.locks.remove(lock)
         del lock.holder.locks[lock]
 
-    def give_back(self, lock: Lock, cause: str, turn: Turn) -> None:
+    def give_back(self, lock: RecordLock, cause: str, turn: Turn) -> None:
         """End a lock whose records the member has not acknowledged (SHR-4, SHR-9)."""
         assert self.flight is not None
         for run in self.flight.ranges:
             if run.lock is lock:
-                self._return(run, cause, turn)
-        self._change()
+                self._release_or_archive(run, cause, turn)
+        self._mark_changed()
 
-    def _return(self, held: Range, cause: str, turn: Turn) -> None:
+    def _release_or_archive(self, held: InFlightRange, cause: str, turn: Turn) -> None:
         """Make acquired records available, or archive them."""
         assert held.lock is not None
         holder, limit = held.lock.holder, self.settings.delivery_limit
@@ -351,47 +355,49 @@ class SharePartition:
             held.state, held.since = ARCHIVING, next(self._context.moments)
             held.is_rejected = cause == Returned.REJECTED
         if self._context.traced[is_archived].allows(turn.now_ms):
-            member = traces.clipped(member_name(holder.member_id, holder.client_id, None))
+            member = traces.shorten_text(member_name(holder.member_id, holder.client_id, None))
             turn.trace(
                 traces.RecordsReturned(
-                    *self.replica.tp, traces.clipped(self.key.group), held.first, held.end - 1,
+                    *self.replica.tp, traces.shorten_text(self.key.group), held.first, held.end - 1,
                     held.count, limit, member, cause, is_archived,
                 )
             )  # fmt: skip
 
-    def _unlock(self, held: Range, state: DeliveryState) -> None:
+    def _unlock(self, held: InFlightRange, state: DeliveryState) -> None:
         lock = held.lock
         assert lock is not None
         held.state, held.lock = state, None
         lock.records -= held.end - held.first
         if not lock.records:
-            self._stop(lock)
+            self._remove_lock(lock)
 
     # --- dead letters ---------------------------------------------------------------------
 
-    def _write_letters(self) -> None:
+    def _write_dead_letters(self) -> None:
         """Begin to write the letters of the records that are stored as archiving. Only one batch is
         under way at a time, so a new leader repeats few letters."""
         if self.flight is None or self._letters is not None:
             return
-        if runs := self.flight.archiving(self._confirmed, self.settings.delivery_limit):
-            self._letters = Letters(self.key.group, self.replica, runs, self._letters_ended)
+        if runs := self.flight.archiving_ranges(self._confirmed, self.settings.delivery_limit):
+            self._letters = PendingDeadLetters(
+                self.key.group, self.replica, runs, self._on_dead_letters_done
+            )
             self._context.write_letters(self._letters)
 
-    def _letters_ended(self, runs: Sequence[Archiving]) -> None:
+    def _on_dead_letters_done(self, runs: Sequence[ArchivingRange]) -> None:
         self._letters = None
         self._archive([(run.first, run.end) for run in runs])
 
     # --- the share coordinator ------------------------------------------------------------
 
-    def _change(self) -> int:
+    def _mark_changed(self) -> int:
         """Record that the ranges have changed and have to be stored. Return the sequence number
         (`moments`) of this change."""
         assert self.flight is not None
-        self.flight.tidy()
+        self.flight.merge_ranges()
         self._changed = next(self._context.moments)
-        self.confirm(self._changed)
-        self._wake()  # more records may be free (SHR-10)
+        self.request_confirmation(self._changed)
+        self._wake_fetches()  # more records may be free (SHR-10)
         return self._changed
 
     def retry(self, turn: Turn) -> None:
@@ -401,12 +407,12 @@ class SharePartition:
             return
         self._is_asking = True
         moment = next(self._context.moments)
-        command = self._command()
-        self._context.states.ask(
-            turn, command, lambda later, result: self._responded(later, moment, result)
+        command = self._next_command()
+        self._context.states.send_command(
+            turn, command, lambda later, result: self._on_command_result(later, moment, result)
         )
 
-    def _command(self) -> Command:
+    def _next_command(self) -> Command:
         epoch = self.leader.leader_epoch
         if self._snapshot is None or self.flight is None:
             return Read(self.key, epoch)
@@ -420,12 +426,12 @@ class SharePartition:
             delivery_complete_count=sum(
                 run.end - run.first for run in flight.ranges if run.state in FINAL
             ),
-            state_batches=flight.stored(),
+            state_batches=flight.to_state_batches(),
             writer_epoch=epoch if is_of_this_log else self._snapshot.writer_epoch,
         )
         return Write(self.key, self._snapshot)
 
-    def _responded(self, turn: Turn, moment: int, result: Result) -> None:
+    def _on_command_result(self, turn: Turn, moment: int, result: ShareCommandResult) -> None:
         self._is_asking = False
         if self.is_closed:
             return
@@ -434,14 +440,14 @@ class SharePartition:
         self.is_failing = error not in (ErrorCode.NONE, ErrorCode.FENCED_STATE_EPOCH)
         if not error:
             if result.snapshot is not None:
-                self._load(result.snapshot)
+                self._load_snapshot(result.snapshot)
             self._confirmed, self._confirmed_ms = moment, turn.now_ms
             self._respond_to_commits(turn, moment, ErrorCode.NONE)
-            self._write_letters()
+            self._write_dead_letters()
         elif error == ErrorCode.FENCED_LEADER_EPOCH:
             self.close(turn)
         elif error in (ErrorCode.FENCED_STATE_EPOCH, ErrorCode.GROUP_ID_NOT_FOUND):
-            self._forget(turn, ErrorCode.INVALID_RECORD_STATE)
+            self._drop_state(turn, ErrorCode.INVALID_RECORD_STATE)
         elif self.flight is not None:
             # The write may still arrive. It is outdated only when a later one has succeeded.
             self._changed = max(self._changed, moment)
@@ -450,17 +456,17 @@ class SharePartition:
         if self._changed > self._confirmed or (not error and self._awaited > moment):
             self._context.pending_work.wake(self)
         else:
-            self._end_if_unused()
-        self._wake()
+            self._close_if_unused()
+        self._wake_fetches()
 
     def _respond_to_commits(self, turn: Turn, before: int, error: ErrorCode) -> None:
         ended = [commit for moment, commit in self._commits if moment < before]
         del self._commits[: len(ended)]
         for commit in ended:
             self._context.deadlines.remove(commit)
-            commit.end(turn, error)
+            commit.complete(turn, error)
 
-    def _load(self, snapshot: ShareSnapshotValue) -> None:
+    def _load_snapshot(self, snapshot: ShareSnapshotValue) -> None:
         """Take over the stored state, as far as the log still has the records that it is about.
 
         After an unclean election, the log may have other records at these offsets. Kafka 4.3 skips
@@ -470,7 +476,7 @@ class SharePartition:
             return
         log = self.replica.log
         _, end = log.epochs.end_offset_for_client(snapshot.writer_epoch, log.log_end_offset)
-        self.flight = InFlight(snapshot.start_offset, snapshot.state_batches)
+        self.flight = InFlightRecords(snapshot.start_offset, snapshot.state_batches)
         if 0 <= end < self.flight.end:
-            self.flight.cut(end)
-            self._doubted = self._change()
+            self.flight.truncate(end)
+            self._doubted = self._mark_changed()

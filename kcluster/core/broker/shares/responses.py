@@ -34,13 +34,13 @@ class PartitionResponses(Generic[T]):
         self.topics.setdefault(topic_id, []).append(response)
         if not leadership.MOVED.isdisjoint(errors):
             name = state.image.topic_names.get(topic_id, "")
-            leader, epoch = leadership.current(state, self._peers, name, index)
+            leader, epoch = leadership.current_leader(state, self._peers, name, index)
             if leader not in (NO_LEADER, state.broker_id):
                 self._leaders.add(leader)
                 return LeaderIdAndEpoch(leader, epoch)
         return LeaderIdAndEpoch(NO_LEADER, NO_EPOCH)
 
-    def endpoints(self, connection: Connection) -> list[NodeEndpoint]:
+    def leader_endpoints(self, connection: Connection) -> list[NodeEndpoint]:
         """The addresses of the leaders that `add` has returned."""
-        brokers = leadership.registered(self._state, self._leaders)
-        return addresses.endpoints(connection.origin, brokers, NodeEndpoint)
+        brokers = leadership.registered_brokers(self._state, self._leaders)
+        return addresses.build_endpoints(connection.origin, brokers, NodeEndpoint)

@@ -19,7 +19,7 @@ from kcluster.wire.records.batch_header import Field, Header, last_offset_of, si
 from kcluster.wire.records.batches import CONTROL, TRANSACTIONAL
 
 if TYPE_CHECKING:
-    from kcluster.core.broker.shares.in_flight import Free
+    from kcluster.core.broker.shares.in_flight import AvailableRange
     from kcluster.core.coordinators.groups.share.settings import ShareSettings
     from kcluster.core.log.partition_log import PartitionLog
     from kcluster.core.log.transaction_index import AbortedTransaction
@@ -28,7 +28,7 @@ Offsets = list[tuple[int, int]]
 """(first offset, exclusive end) of each run of offsets, in order."""
 
 
-class Wanted(NamedTuple):
+class FetchLimits(NamedTuple):
     """How many more records and bytes a share fetch may get."""
 
     records: int
@@ -39,7 +39,7 @@ class Wanted(NamedTuple):
     """The fetch has no records yet, so it gets one batch even if that exceeds `size` (KIP-74)."""
 
 
-class Selection(msgspec.Struct):
+class SelectedRecords(msgspec.Struct):
     acquired: Offsets = []
     skipped: Offsets = []
     batches: Offsets = []
@@ -48,12 +48,16 @@ class Selection(msgspec.Struct):
     size: int = 0
 
 
-def select(
-    log: PartitionLog, free: Iterable[Free], known_end: int, wanted: Wanted, settings: ShareSettings
-) -> Selection:
+def select_records(
+    log: PartitionLog,
+    free: Iterable[AvailableRange],
+    known_end: int,
+    wanted: FetchLimits,
+    settings: ShareSettings,
+) -> SelectedRecords:
     """Choose among the `free` records, the oldest first. Records from `known_end` on have never
     been in flight. Raises CorruptLogError."""
-    selected = Selection()
+    selected = SelectedRecords()
     for first, end, deliveries, whole in free:
         most = limit_redeliveries(deliveries, max(whole, end - first), settings.delivery_limit)
         if most and selected.records:
@@ -63,19 +67,19 @@ def select(
         for header in log.headers(first, end):
             base, after = header[Field.BASE_OFFSET], last_offset_of(header) + 1
             low, high = max(base, first), min(after, end)
-            if is_void(header, aborted):
+            if has_nothing_to_deliver(header, aborted):
                 # An empty batch may stand for millions of offsets, which are skipped at once.
-                _add(selected.skipped, low, after if low >= known_end else high)
+                _append_range(selected.skipped, low, after if low >= known_end else high)
                 continue
             if not selected.batches or selected.batches[-1][1] < after:
                 size = selected.size + size_of(header)
                 if size > wanted.size and (selected.size or not wanted.is_first):
                     return selected
                 selected.size = size
-                _add(selected.batches, base, after)
+                _append_range(selected.batches, base, after)
             if most or wanted.is_strict:
                 high = min(high, low + limit - selected.records)
-            _add(selected.acquired, low, high)
+            _append_range(selected.acquired, low, high)
             selected.records += high - low
             if selected.records >= limit:
                 return selected
@@ -98,7 +102,7 @@ def limit_redeliveries(deliveries: int, count: int, limit: int) -> int:
     return 1 if deliveries >= limit - 1 else max(1, count >> deliveries - half + 1)
 
 
-def is_void(header: Header, aborted: Sequence[AbortedTransaction]) -> bool:
+def has_nothing_to_deliver(header: Header, aborted: Sequence[AbortedTransaction]) -> bool:
     """Whether a batch has no records for consumers: it is a control batch, is empty, or belongs to
     an aborted transaction."""
     attributes = header[Field.ATTRIBUTES]
@@ -111,7 +115,7 @@ def is_void(header: Header, aborted: Sequence[AbortedTransaction]) -> bool:
     )
 
 
-def _add(runs: Offsets, first: int, end: int) -> None:
+def _append_range(runs: Offsets, first: int, end: int) -> None:
     if runs and runs[-1][1] == first:
         first = runs.pop()[0]
     runs.append((first, end))

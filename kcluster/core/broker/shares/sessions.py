@@ -12,14 +12,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Protocol
 
-from kcluster.core.broker.shares.in_flight import Holder
+from kcluster.core.broker.shares.in_flight import LockHolder
 from kcluster.core.coordinators.groups.consumer.member import Part
 from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
     from kcluster.core.broker.connection import Connection
     from kcluster.core.broker.shares.partition import SharePartition
-    from kcluster.core.purgatory import Later
+    from kcluster.core.purgatory import DelayedCall
 
 OPENS: Final = 0
 CLOSES: Final = -1
@@ -27,12 +27,12 @@ _LAST_EPOCH: Final = 2**31 - 1
 
 
 class WaitingFetch(Protocol):
-    def hurry(self, connection: Connection | None = None) -> None:
+    def stop_waiting(self, connection: Connection | None = None) -> None:
         """Do not wait for new records any longer. With a `connection`, only if the fetch has
         arrived on it."""
 
 
-class Session(Holder):
+class MemberShareSession(LockHolder):
     def __init__(self, group_id: str, member_id: str, client_id: str) -> None:
         super().__init__(member_id, client_id)
         self.group_id = group_id
@@ -45,10 +45,10 @@ class Session(Holder):
         for a delivery come first."""
         self.fetch: WaitingFetch | None = None
         """The only fetch that may acquire records for the member."""
-        self.idleness: Later | None = None
+        self.idleness: DelayedCall | None = None
         """Ends a session on ZeroMQ, where nobody reports the end of a connection."""
 
-    def advance(self, epoch: int) -> None:
+    def advance_epoch(self, epoch: int) -> None:
         """Take the epoch of a further request. Raises ApiError when it is not the next one."""
         if epoch not in (self.epoch % _LAST_EPOCH + 1, CLOSES):
             raise ApiError(ErrorCode.INVALID_SHARE_SESSION_EPOCH)
@@ -58,5 +58,5 @@ class Session(Holder):
         """Make `fetch` the current fetch of the session. The previous one, if it still waits, gets
         a response without records."""
         if self.fetch is not None:
-            self.fetch.hurry()
+            self.fetch.stop_waiting()
         self.fetch = fetch

@@ -10,26 +10,26 @@ from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import NO_EPOCH, TopicId
 from kcluster.core.broker import leadership
 from kcluster.core.broker.shares import status
-from kcluster.core.broker.shares.in_flight import InFlight
-from kcluster.core.broker.shares.partition import Context, SharePartition
-from kcluster.core.broker.shares.sessions import OPENS, Session
-from kcluster.core.broker.shares.state_topic import StateTopic
+from kcluster.core.broker.shares.in_flight import InFlightRecords
+from kcluster.core.broker.shares.partition import ShareContext, SharePartition
+from kcluster.core.broker.shares.sessions import OPENS, MemberShareSession
+from kcluster.core.broker.shares.state_topic import ShareStateTopic
 from kcluster.core.coordinators.groups.consumer.member import Part
 from kcluster.core.coordinators.groups.share.settings import ShareSettings, settings_of
 from kcluster.core.metadata.features import SHARE_VERSION
 from kcluster.core.metadata.image import GROUP_RESOURCE, ClusterImage
-from kcluster.core.purgatory import Deadlines, Later
+from kcluster.core.purgatory import Deadlines, DelayedCall
 from kcluster.core.traces import Returned
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.bus.share_commands import Command, Result, ShareKey
+from kcluster.wire.bus.share_commands import Command, ShareCommandResult, ShareKey
 
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
     from kcluster.core.broker.connection import Connection
-    from kcluster.core.broker.forwards import Forwards
+    from kcluster.core.broker.forwards import RequestForwarder
     from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.pending_work import PendingWork
-    from kcluster.core.broker.shares.dead_letters import DeadLetters
+    from kcluster.core.broker.shares.dead_letters import DeadLetterWriter
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.replica import Replica
     from kcluster.core.turn import Turn
@@ -45,7 +45,7 @@ IDLE_MS: Final = 60_000
 """A session on ZeroMQ ends when it has had no request for this time and the lock duration."""
 
 
-class Shares:
+class SharePartitions:
     """Keeps the share sessions and share-partitions of this broker. It implements
     `core.coordinators.groups.share.table.Broker`."""
 
@@ -55,19 +55,20 @@ class Shares:
         pending_work: PendingWork,
         deadlines: Deadlines,
         locks: Deadlines,
-        forwards: Forwards,
+        forwards: RequestForwarder,
         peers: Peers,
         bus_requests: BusRequests,
     ) -> None:
         self.state = state
-        self.states = StateTopic(state, pending_work, forwards, peers, deadlines, bus_requests)
+        self.states = ShareStateTopic(state, pending_work, forwards, peers, deadlines, bus_requests)
         self._ways = forwards, peers, bus_requests
         timeout_ms = state.settings.int("share.coordinator.write.timeout.ms")
-        self.context = Context(
-            pending_work, self.states, deadlines, locks, timeout_ms, self.settings_of, self._drop,
+        self.context = ShareContext(
+            pending_work, self.states, deadlines, locks, timeout_ms, self.settings_of,
+            self._drop_partition,
             self._has_dead_letters, lambda letters: self._dead_letters.write(letters),  # noqa: PLW0108 - imports late
         )  # fmt: skip
-        self.sessions: dict[tuple[str, str], Session] = {}
+        self.sessions: dict[tuple[str, str], MemberShareSession] = {}
         """By group id and member id."""
         self._session_partitions = 0
         """The number of partitions in all sessions."""
@@ -82,8 +83,11 @@ class Shares:
     def image(self) -> ClusterImage:
         return self.state.image
 
-    def ask_all(
-        self, turn: Turn, commands: Sequence[Command], done: Callable[[Turn, list[Result]], None]
+    def send_commands(
+        self,
+        turn: Turn,
+        commands: Sequence[Command],
+        done: Callable[[Turn, list[ShareCommandResult]], None],
     ) -> None:
         self.states.ask_all(turn, commands, done)
 
@@ -95,7 +99,7 @@ class Shares:
             settings = self._settings[name] = settings_of(self.state.settings, overrides or {})
         return settings
 
-    def settings_changed(self) -> None:
+    def on_settings_change(self) -> None:
         self._settings.clear()
 
     def check_enabled(self) -> None:
@@ -111,21 +115,21 @@ class Shares:
         return bool(topic) and self.state.features.get(SHARE_VERSION, 0) >= DEAD_LETTERS_LEVEL
 
     @functools.cached_property
-    def _dead_letters(self) -> DeadLetters:
-        from kcluster.core.broker.shares.dead_letters import DeadLetters  # noqa: PLC0415 - few groups have any
+    def _dead_letters(self) -> DeadLetterWriter:
+        from kcluster.core.broker.shares.dead_letters import DeadLetterWriter  # noqa: PLC0415 - few groups have any
 
-        return DeadLetters(self.state, self.context, *self._ways)
+        return DeadLetterWriter(self.state, self.context, *self._ways)
 
     # --- sessions -------------------------------------------------------------------------
 
-    def session_of(
+    def resolve_session(
         self,
         connection: Connection,
         group_id: str | None,
         member_id: str | None,
         epoch: int,
         turn: Turn,
-    ) -> Session:
+    ) -> MemberShareSession:
         """The session that a request with this epoch opens or continues. Raises ApiError."""
         self.check_enabled()
         if not group_id or not member_id or len(member_id) > MEMBER_ID_MAX:
@@ -136,41 +140,45 @@ class Shares:
             session = session or self._new_session(group_id, member_id, connection)
             session.epoch, session.connection = OPENS, connection.number
             session.replace_fetch(None)
-            self.forget(session, list(session.partitions))
+            self.remove_partitions(session, list(session.partitions))
         elif session is None:
             raise ApiError(ErrorCode.SHARE_SESSION_NOT_FOUND)
         else:
-            session.advance(epoch)
-        self._watch(session, turn)
+            session.advance_epoch(epoch)
+        self._reset_idle_timer(session, turn)
         return session
 
-    def _new_session(self, group_id: str, member_id: str, connection: Connection) -> Session:
+    def _new_session(
+        self, group_id: str, member_id: str, connection: Connection
+    ) -> MemberShareSession:
         if len(self.sessions) >= self.state.settings.int("group.share.max.share.sessions"):
             raise ApiError(ErrorCode.SHARE_SESSION_LIMIT_REACHED)
-        session = Session(group_id, member_id, connection.client_id or "")
+        session = MemberShareSession(group_id, member_id, connection.client_id or "")
         self.sessions[group_id, member_id] = session
         return session
 
-    def _watch(self, session: Session, turn: Turn) -> None:
+    def _reset_idle_timer(self, session: MemberShareSession, turn: Turn) -> None:
         if session.idleness is not None:
             self.context.locks.remove(session.idleness)
         if session.connection < 0:
-            session.idleness = Later(lambda later: self.close(session, later))
+            session.idleness = DelayedCall(lambda later: self.close_session(session, later))
             wait_ms = self.settings_of(session.group_id).lock_duration_ms + IDLE_MS
             self.context.locks.add(turn, wait_ms, session.idleness)
 
-    def add(self, session: Session, parts: Iterable[Part], turn: Turn) -> None:
+    def add_partitions(
+        self, session: MemberShareSession, parts: Iterable[Part], turn: Turn
+    ) -> None:
         """Add partitions to a session. If there are too many, close it and raise ApiError."""
         before = len(session.partitions)
         for part in parts:
             session.partitions.setdefault(part)
         self._session_partitions += len(session.partitions) - before
         if self._session_partitions > LIMITS.share_session_partitions:
-            self.close(session, turn)
+            self.close_session(session, turn)
             text = "The share sessions of this broker have too many partitions."
             raise ApiError(ErrorCode.SHARE_SESSION_LIMIT_REACHED, text)
 
-    def forget(self, session: Session, parts: Iterable[Part]) -> None:
+    def remove_partitions(self, session: MemberShareSession, parts: Iterable[Part]) -> None:
         """Remove partitions from a session. The member keeps the records that it has of them."""
         for part in parts:
             if part in session.partitions:
@@ -179,7 +187,7 @@ class Shares:
                 if partition is not None:
                     partition.remove_reader(session)
 
-    def close(self, session: Session, turn: Turn) -> None:
+    def close_session(self, session: MemberShareSession, turn: Turn) -> None:
         """End a session, and release the records of its member (SHR-9)."""
         del self.sessions[session.group_id, session.member_id]
         if session.idleness is not None:
@@ -187,11 +195,11 @@ class Shares:
         session.replace_fetch(None)
         for lock in list(session.locks):
             lock.give_back(lock, Returned.SESSION_ENDED, turn)
-        self.forget(session, list(session.partitions))
+        self.remove_partitions(session, list(session.partitions))
 
-    def disconnected(self, number: int, turn: Turn) -> None:
+    def on_disconnect(self, number: int, turn: Turn) -> None:
         for session in [other for other in self.sessions.values() if other.connection == number]:
-            self.close(session, turn)
+            self.close_session(session, turn)
 
     # --- share-partitions -----------------------------------------------------------------
 
@@ -199,11 +207,11 @@ class Shares:
         for by_group in self._partitions.values():
             yield from by_group.values()
 
-    def find(self, group_id: str, part: Part) -> SharePartition | None:
+    def find_partition(self, group_id: str, part: Part) -> SharePartition | None:
         by_group = self._partitions.get(part)
         return by_group.get(group_id) if by_group is not None else None
 
-    def led(self, part: Part, may_read: Callable[[str], bool]) -> Replica:
+    def require_leader(self, part: Part, may_read: Callable[[str], bool]) -> Replica:
         """The replica of a partition. Raises ApiError unless this broker leads it, and `may_read`
         allows the client to read its topic."""
         topic_id, index = part
@@ -212,16 +220,18 @@ class Shares:
             raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
         if not may_read(name):
             raise ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-        replica, _ = leadership.lead(self.state, name, index, NO_EPOCH)
+        replica, _ = leadership.require_leader(self.state, name, index, NO_EPOCH)
         if replica.topic_id != topic_id:
             # It belongs to a deleted topic with the same name.
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         return replica
 
-    def read_by(self, session: Session, part: Part, replica: Replica) -> SharePartition:
+    def attach_partition(
+        self, session: MemberShareSession, part: Part, replica: Replica
+    ) -> SharePartition:
         """Return the share-partition that a session reads, creating it and adding the session as a
         reader if needed. Raise ApiError if it has a newer leader."""
-        partition = self.find(session.group_id, part)
+        partition = self.find_partition(session.group_id, part)
         if partition is None:
             partition = SharePartition(self.context, ShareKey(session.group_id, *part), replica)
             self._partitions.setdefault(part, {})[session.group_id] = partition
@@ -232,20 +242,20 @@ class Shares:
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         return partition
 
-    def _drop(self, partition: SharePartition) -> None:
+    def _drop_partition(self, partition: SharePartition) -> None:
         group_id, topic_id, index = partition.key
         part = topic_id, index
-        if self.find(group_id, part) is partition:
+        if self.find_partition(group_id, part) is partition:
             del self._partitions[part][group_id]
             if not self._partitions[part]:
                 del self._partitions[part]
 
-    def role_changed(self, replica: Replica, turn: Turn) -> None:
-        self.states.role_changed(replica, turn)
+    def on_role_change(self, replica: Replica, turn: Turn) -> None:
+        self.states.on_role_change(replica, turn)
         by_group = self._partitions.get((TopicId(replica.topic_id), replica.tp.partition), {})
         for partition in list(by_group.values()):
             if partition.leader is not replica.leader:
-                self._drop(partition)
+                self._drop_partition(partition)
                 partition.close(turn)
 
     def describe(self, group_id: str | None, turn: Turn) -> list[SharePartitionState]:
@@ -261,7 +271,7 @@ class Shares:
             if partition.flight is not None and is_wanted(partition.key)
         ]
         flights += [
-            (key, InFlight(stored.start_offset, stored.state_batches), False)
+            (key, InFlightRecords(stored.start_offset, stored.state_batches), False)
             for shard in self.states.shards.values()
             for key, stored in shard.states.items()
             if is_wanted(key)

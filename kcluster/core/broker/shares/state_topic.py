@@ -18,15 +18,15 @@ from kcluster.core.broker import leadership
 from kcluster.core.broker.combined_response import CombinedResponse
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.coordinators.share_state import ShareStateShard
-from kcluster.core.purgatory import Deadlines, Later
+from kcluster.core.purgatory import Deadlines, DelayedCall
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus import share_commands
-from kcluster.wire.bus.share_commands import Command, Initialize, Result, ShareKey
+from kcluster.wire.bus.share_commands import Command, Initialize, ShareCommandResult, ShareKey
 
 if TYPE_CHECKING:
     from kcluster.core.broker.bus_requests import BusRequests
-    from kcluster.core.broker.forwards import Forwards
+    from kcluster.core.broker.forwards import RequestForwarder
     from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.pending_work import PendingWork
     from kcluster.core.broker.state import BrokerState
@@ -42,16 +42,16 @@ pause doubles while all commands for a partition of the topic fail."""
 PLACES_MAX: Final = 10_000
 """For how many share-partitions the partition of the topic is remembered."""
 
-OnResult = Callable[["Turn", Result], None]
+OnResult = Callable[["Turn", ShareCommandResult], None]
 Queued = list[tuple[Command, OnResult]]
 
 
-class StateTopic(CoordinatorTopic[ShareStateShard]):
+class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
     def __init__(
         self,
         state: BrokerState,
         pending_work: PendingWork,
-        forwards: Forwards,
+        forwards: RequestForwarder,
         peers: Peers,
         deadlines: Deadlines,
         bus_requests: BusRequests,
@@ -72,11 +72,11 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
         timeout_ms = state.settings.int("share.coordinator.write.timeout.ms")
         return ShareStateShard(log, self._deadlines, timeout_ms, lambda: state.image)
 
-    def creatable(self) -> CreatableTopic:
+    def topic_definition(self) -> CreatableTopic:
         settings = self._state.settings
         # As in Kafka, the broker's setting accepts values that are too low for a topic.
         segment_bytes = settings.int("share.coordinator.state.topic.segment.bytes")
-        return self._creatable(
+        return self._define_topic(
             settings.int("share.coordinator.state.topic.num.partitions"),
             settings.int("share.coordinator.state.topic.replication.factor"),
             min_insync_replicas=settings.text("share.coordinator.state.topic.min.isr"),
@@ -84,9 +84,9 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
             unclean_leader_election_enable="false",
         )
 
-    def _place_of(self, key: ShareKey) -> int | None:
+    def _state_partition(self, key: ShareKey) -> int | None:
         """The partition that stores a state, as in Kafka's `SharePartitionKey.asCoordinatorKey`."""
-        asked = key, self.partitions()
+        asked = key, self.partition_count()
         if asked not in self._places:
             if len(self._places) >= PLACES_MAX:
                 self._places.clear()
@@ -96,48 +96,56 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
 
     # --- sending commands -----------------------------------------------------------------
 
-    def ask(self, turn: Turn, command: Command, done: OnResult) -> None:
+    def send_command(self, turn: Turn, command: Command, done: OnResult) -> None:
         """Send a command at the end of this turn. `done` is called once, in a later turn. A command
         without a response has the error COORDINATOR_NOT_AVAILABLE, and may have been carried
         out."""
-        place = self._place_of(command.key)
+        place = self._state_partition(command.key)
         if place is None and isinstance(command, Initialize):
             self.create(turn)
         self._queued.setdefault(place, []).append((command, done))
         self._pending_work.wake(self)
 
     def ask_all(
-        self, turn: Turn, commands: Sequence[Command], done: Callable[[Turn, list[Result]], None]
+        self,
+        turn: Turn,
+        commands: Sequence[Command],
+        done: Callable[[Turn, list[ShareCommandResult]], None],
     ) -> None:
-        """Like `ask`, for several commands. `done` gets their results in the same order."""
+        """Like `send_command`, for several commands. `done` gets their results in the same
+        order."""
         combined = CombinedResponse(turn, len(commands), done)
         for index, command in enumerate(commands):
-            self.ask(turn, command, combined.part(index))
+            self.send_command(turn, command, combined.part_callback(index))
 
     def retry(self, turn: Turn) -> None:
         """Send the commands of this turn: one request for each partition of the topic."""
         queued, self._queued = self._queued, {}
         for place, commands in queued.items():
-            self._send(turn, place, commands)
+            self._send_commands(turn, place, commands)
 
-    def _send(self, turn: Turn, place: int | None, queued: Queued) -> None:
-        def responded(later: Turn, payload: memoryview | None) -> None:
-            results = [Result(ErrorCode.COORDINATOR_NOT_AVAILABLE)] * len(queued)
+    def _send_commands(self, turn: Turn, place: int | None, queued: Queued) -> None:
+        def on_response(later: Turn, payload: memoryview | None) -> None:
+            results = [ShareCommandResult(ErrorCode.COORDINATOR_NOT_AVAILABLE)] * len(queued)
             if payload is not None:
                 results = share_commands.decode_results(payload)
-            self._deliver(later, place, [done for _, done in queued], results)
+            self._deliver_results(later, place, [done for _, done in queued], results)
 
         leader = NO_LEADER
         if place is not None:
-            leader, _ = leadership.current(self._state, self._peers, self.name, place)
+            leader, _ = leadership.current_leader(self._state, self._peers, self.name, place)
         if leader == NO_LEADER:
-            responded(turn, None)
+            on_response(turn, None)
         else:
             payload = share_commands.encode([command for command, _ in queued])
-            self._bus_requests.send_commands(turn, leader, payload, responded)
+            self._bus_requests.send_commands(turn, leader, payload, on_response)
 
-    def _deliver(
-        self, turn: Turn, place: int | None, takers: list[OnResult], results: list[Result]
+    def _deliver_results(
+        self,
+        turn: Turn,
+        place: int | None,
+        takers: list[OnResult],
+        results: list[ShareCommandResult],
     ) -> None:
         failed = []
         for done, result in zip(takers, results, strict=True):
@@ -147,36 +155,38 @@ class StateTopic(CoordinatorTopic[ShareStateShard]):
                 self._pauses_ms.pop(place, None)
                 done(turn, result)
 
-        def fail(later: Turn) -> None:
+        def deliver_failures(later: Turn) -> None:
             for done, result in failed:
                 done(later, result)
 
         if failed:
             pause_ms = self._pauses_ms.get(place, FIRST_PAUSE_MS)
             self._pauses_ms[place] = min(2 * pause_ms, LONGEST_PAUSE_MS)
-            self._deadlines.add(turn, pause_ms, Later(fail))
+            self._deadlines.add(turn, pause_ms, DelayedCall(deliver_failures))
 
     # --- serving commands -----------------------------------------------------------------
 
-    def received(self, message: bus.ShareRequest, received: Received, turn: Turn) -> None:
+    def on_share_request(self, message: bus.ShareRequest, received: Received, turn: Turn) -> None:
         """Serve the commands of a request, which all belong to one partition of the topic."""
         commands = share_commands.decode_commands(received.payload[0])
         source = received.source
 
-        def respond(later: Turn, results: list[Result]) -> None:
+        def respond(later: Turn, results: list[ShareCommandResult]) -> None:
             response = bus.ShareResponse(message.correlation)
             later.send(source, response, [share_commands.encode(results)])
 
         def refuse(later: Turn, error: ErrorCode) -> None:
-            respond(later, [Result(error)] * len(commands))
+            respond(later, [ShareCommandResult(error)] * len(commands))
 
-        place = self._place_of(commands[0].key)
+        place = self._state_partition(commands[0].key)
         shard = self.shards.get(place) if place is not None else None
         if shard is None or not self._state.may_serve:
             refuse(turn, ErrorCode.NOT_COORDINATOR)
         else:
             shard.serve(
-                turn, lambda later, loaded: loaded.carry_out(later, commands, respond), refuse
+                turn,
+                lambda later, loaded: loaded.execute_commands(later, commands, respond),
+                refuse,
             )
 
     def forget_deleted_topics(self, turn: Turn) -> None:

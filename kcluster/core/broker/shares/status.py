@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
-from kcluster.core.broker.shares.in_flight import InFlight, Range
+from kcluster.core.broker.shares.in_flight import InFlightRange, InFlightRecords
 from kcluster.wire.bus.monitoring import SharePartitionState, ShareRange
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ FIRST_RANGES: Final = 4
 
 
 def describe(
-    flights: Iterable[tuple[ShareKey, InFlight, bool]],
+    flights: Iterable[tuple[ShareKey, InFlightRecords, bool]],
     names: Mapping[bytes, str],
     settings_of: Callable[[str], ShareSettings],
     turn: Turn,
@@ -29,7 +29,7 @@ def describe(
     described = []
     room = RANGES_MAX
     for key, flight, is_live in flights:
-        ranges = [_range(run, turn) for run in flight.ranges[: max(room, FIRST_RANGES)]]
+        ranges = [_describe_range(run, turn) for run in flight.ranges[: max(room, FIRST_RANGES)]]
         room -= len(ranges)
         settings = settings_of(key.group)
         described.append(
@@ -41,7 +41,7 @@ def describe(
     return described
 
 
-def _range(run: Range, turn: Turn) -> ShareRange:
+def _describe_range(run: InFlightRange, turn: Turn) -> ShareRange:
     fields = run.first, run.end - 1, run.state.name.lower(), run.count
     if run.lock is None:
         return ShareRange(*fields)

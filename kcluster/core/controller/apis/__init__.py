@@ -29,8 +29,8 @@ def decide_request(context: DecisionContext, api_key: int, api_version: int, bod
     ApiError when the request cannot be decoded or handled; the broker that forwarded it then
     responds with that error."""
     api = APIS.get(api_key)
-    decide = None if api is None else _decide_of(api.module)
-    if api is None or decide is None or not api.serves(api_version):
+    decide = None if api is None else _load_handler(api.module)
+    if api is None or decide is None or not api.supports_version(api_version):
         raise ApiError(
             ErrorCode.UNSUPPORTED_VERSION,
             f"version {api_version} of API {api_key} is not supported",
@@ -43,7 +43,7 @@ def decide_request(context: DecisionContext, api_key: int, api_version: int, bod
 
 
 @functools.cache
-def _decide_of(module: str) -> Decide | None:
+def _load_handler(module: str) -> Decide | None:
     """Import a module of this package and return its function `decide`, or None if there is no such
     module."""
     name = f"{__name__}.{module}"

@@ -32,33 +32,33 @@ WHOLE_WITHIN = 1e-6
 def decide(
     context: DecisionContext, request: wire.AlterClientQuotasRequest, version: int
 ) -> AlterClientQuotasResponse:
-    times = Counter(_sorted(entry.entity) for entry in request.entries)
+    times = Counter(_entity_key(entry.entity) for entry in request.entries)
     results = []
     for entry in request.entries:
         # Kafka responds with `client-id` before `user`, whatever the order of the request is.
         parts = sorted(entry.entity, key=lambda part: part.entity_type)
         result = EntryData(entity=parts, error_message=None)
         try:
-            if times[_sorted(entry.entity)] > 1:
-                raise _invalid("The request names an entity twice.")
-            _alter(context, entry, validate_only=request.validate_only)
+            if times[_entity_key(entry.entity)] > 1:
+                raise _invalid_request("The request names an entity twice.")
+            _alter_quotas(context, entry, validate_only=request.validate_only)
         except ApiError as error:
             result.error_code, result.error_message = error.code, error.message
         results.append(result)
     return AlterClientQuotasResponse(entries=results)
 
 
-def _alter(context: DecisionContext, entry: wire.EntryData, *, validate_only: bool) -> None:
-    entity = _entity(entry.entity)
+def _alter_quotas(context: DecisionContext, entry: wire.EntryData, *, validate_only: bool) -> None:
+    entity = _parse_entity(entry.entity)
     changes: dict[str, float | None] = {}
     for op in entry.ops:
         if op.key in changes:
-            raise _invalid(f"The request names {op.key} twice.")
-        changes[op.key] = None if op.remove else _value(op)
+            raise _invalid_request(f"The request names {op.key} twice.")
+        changes[op.key] = None if op.remove else _quota_value(op)
     quotas = context.image.quotas
     adds = any(value is not None for value in changes.values())
     if adds and entity not in quotas and len(quotas) >= LIMITS.quota_entities:
-        raise _invalid(f"{len(quotas)} entities have quotas, which is the maximum.")
+        raise _invalid_request(f"{len(quotas)} entities have quotas, which is the maximum.")
     if validate_only:
         return
     present = dict(quotas.get(entity, {}))
@@ -67,41 +67,41 @@ def _alter(context: DecisionContext, entry: wire.EntryData, *, validate_only: bo
             context.decision.add(r.QuotaChanged(entity, key, value))
 
 
-def _entity(parts: list[wire.EntityData]) -> Entity:
+def _parse_entity(parts: list[wire.EntityData]) -> Entity:
     if not parts:
-        raise _invalid("Invalid empty client quota entity")
+        raise _invalid_request("Invalid empty client quota entity")
     kinds = [part.entity_type for part in parts]
     for part in parts:
         kind = part.entity_type
         if kind == IP:
-            raise _invalid(
+            raise _invalid_request(
                 f"Quotas of an ip are refused: {NOT_HONOURED['connection_creation_rate']}."
             )
         if kind not in (USER, CLIENT_ID):
-            raise _invalid(f"Unhandled client quota entity type: {kind}")
+            raise _invalid_request(f"Unhandled client quota entity type: {kind}")
         if kinds.count(kind) > 1:
-            raise _invalid(f"The entity has two names of type {kind}.")
+            raise _invalid_request(f"The entity has two names of type {kind}.")
         if part.entity_name == "":
-            raise _invalid(f"Empty {kind} not supported")
-    return _sorted(parts)
+            raise _invalid_request(f"Empty {kind} not supported")
+    return _entity_key(parts)
 
 
-def _sorted(parts: list[wire.EntityData]) -> Entity:
+def _entity_key(parts: list[wire.EntityData]) -> Entity:
     return tuple(sorted(((part.entity_type, part.entity_name) for part in parts), key=str))
 
 
-def _value(op: wire.OpData) -> float:
+def _quota_value(op: wire.OpData) -> float:
     key, value = op.key, op.value
     if key in NOT_HONOURED:
-        raise _invalid(f"{key} is refused: {NOT_HONOURED[key]}.")
+        raise _invalid_request(f"{key} is refused: {NOT_HONOURED[key]}.")
     if key not in WHOLE_NUMBERS:
-        raise _invalid(f"Invalid configuration key {key}")
+        raise _invalid_request(f"Invalid configuration key {key}")
     if not math.isfinite(value) or value <= 0:
-        raise _invalid(f"Quota {key} must be greater than 0")
+        raise _invalid_request(f"Quota {key} must be greater than 0")
     if WHOLE_NUMBERS[key] and abs(round(value) - value) > WHOLE_WITHIN:
-        raise _invalid(f"{key} cannot be a fractional value.")
+        raise _invalid_request(f"{key} cannot be a fractional value.")
     return value
 
 
-def _invalid(why: str) -> ApiError:
+def _invalid_request(why: str) -> ApiError:
     return ApiError(ErrorCode.INVALID_REQUEST, why)

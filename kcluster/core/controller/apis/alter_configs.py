@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from kcluster.config.topics import MIN_ISR
 from kcluster.core.controller.configs import (
-    alter_each,
+    alter_resources,
     check_config,
     has_stored_min_isr,
-    refuse_nulls,
+    reject_null_values,
 )
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata.image import BROKER_RESOURCE
@@ -23,14 +23,14 @@ def decide(
     context: DecisionContext, request: AlterConfigsRequest, version: int
 ) -> AlterConfigsResponse:
     return AlterConfigsResponse(
-        responses=alter_each(context, request, AlterConfigsResourceResponse, _changes)
+        responses=alter_resources(context, request, AlterConfigsResourceResponse, _config_changes)
     )
 
 
-def _changes(context: DecisionContext, entry: AlterConfigsResource) -> dict[str, str | None]:
+def _config_changes(context: DecisionContext, entry: AlterConfigsResource) -> dict[str, str | None]:
     resource, name = entry.resource_type, entry.resource_name
-    refuse_nulls([config.name for config in entry.configs if config.value is None])
-    changes: dict[str, str | None] = dict.fromkeys(context.image.overrides(resource, name))
+    reject_null_values([config.name for config in entry.configs if config.value is None])
+    changes: dict[str, str | None] = dict.fromkeys(context.image.config_overrides(resource, name))
     if resource == BROKER_RESOURCE and not name and has_stored_min_isr(context.settings):
         changes[MIN_ISR] = None
     for config in entry.configs:

@@ -44,7 +44,7 @@ def decide(
             ReassignableTopicResponse(
                 name=topic.name,
                 partitions=[
-                    _alter(context, topic.name, partition, may_change_factor)
+                    _alter_reassignment(context, topic.name, partition, may_change_factor)
                     for partition in topic.partitions
                 ],
             )
@@ -53,24 +53,24 @@ def decide(
     )
 
 
-def _alter(
+def _alter_reassignment(
     context: DecisionContext, name: str, wanted: ReassignablePartition, may_change_factor: bool
 ) -> ReassignablePartitionResponse:
     result = ReassignablePartitionResponse(
         partition_index=wanted.partition_index, error_message=None
     )
     try:
-        topic, state = _find(context, name, wanted.partition_index)
+        topic, state = _find_partition(context, name, wanted.partition_index)
         if wanted.replicas is None:
-            _cancel(context, topic, state)
+            _cancel_reassignment(context, topic, state)
         else:
-            _reassign(context, topic, state, wanted.replicas, may_change_factor)
+            _start_reassignment(context, topic, state, wanted.replicas, may_change_factor)
     except ApiError as error:
         result.error_code, result.error_message = error.code, error.message
     return result
 
 
-def _find(
+def _find_partition(
     context: DecisionContext, name: str, partition: int
 ) -> tuple[TopicImage, PartitionChanged]:
     topic = context.image.topics.get(name)
@@ -85,7 +85,7 @@ def _find(
     return topic, state
 
 
-def _reassign(
+def _start_reassignment(
     context: DecisionContext,
     topic: TopicImage,
     state: PartitionChanged,
@@ -93,28 +93,30 @@ def _reassign(
     may_change_factor: bool,
 ) -> None:
     check_replicas(context.image, replicas)
-    factor = len(reassignment.of(state).target)
+    factor = len(reassignment.assignment_of(state).target)
     if len(replicas) != factor and not may_change_factor:
         raise ApiError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             f"The replication factor is changed from {factor} to {len(replicas)}",
         )
-    assignment = reassignment.towards(state, replicas)
+    assignment = reassignment.begin_move(state, replicas)
     context.partitions.reassign(context.decision, topic, state, assignment)
 
 
-def _cancel(context: DecisionContext, topic: TopicImage, state: PartitionChanged) -> None:
+def _cancel_reassignment(
+    context: DecisionContext, topic: TopicImage, state: PartitionChanged
+) -> None:
     if not state.is_reassigning:
         raise ApiError(
             ErrorCode.NO_REASSIGNMENT_IN_PROGRESS, "This partition is not being reassigned."
         )
     partitions = context.partitions
     min_isr = partitions.min_isr(topic)
-    if reassignment.is_needed(state, min_isr) and not partitions.allows_unclean(topic):
+    if reassignment.is_cancel_unsafe(state, min_isr) and not partitions.allows_unclean(topic):
         raise ApiError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
             "Fewer than min.insync.replicas of the original replicas are in sync. Without the added"
             f" replicas {state.adding}, committed records could be lost.",
         )
-    back = reassignment.Assignment(reassignment.of(state).original, [], [])
+    back = reassignment.ReplicaAssignment(reassignment.assignment_of(state).original, [], [])
     partitions.reassign(context.decision, topic, state, back)

@@ -14,7 +14,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.credentials import ScramMechanism
-from kcluster.core.sasl.scram import credential_of
+from kcluster.core.sasl.scram import derive_credential
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
@@ -45,20 +45,20 @@ def decide(
                     ErrorCode.DUPLICATE_RESOURCE,
                     "A user credential cannot be altered twice in the same request",
                 )
-            _alter(context, change)
+            _alter_credential(context, change)
         except ApiError as error:
             result.error_code, result.error_message = error.code, error.message
         results[change.name] = result
     return AlterUserScramCredentialsResponse(results=list(results.values()))
 
 
-def _alter(
+def _alter_credential(
     context: DecisionContext, change: ScramCredentialDeletion | ScramCredentialUpsertion
 ) -> None:
     """Add the record that sets or deletes one SCRAM credential. Raises ApiError if the change is
     invalid."""
     if not change.name:
-        raise _unacceptable("Username must not be empty")
+        raise _credential_error("Username must not be empty")
     if change.mechanism not in list(ScramMechanism):
         raise ApiError(ErrorCode.UNSUPPORTED_SASL_MECHANISM, "Unknown SCRAM mechanism")
     mechanism = ScramMechanism(change.mechanism)
@@ -72,18 +72,20 @@ def _alter(
         context.decision.add(r.ScramCredentialChanged(change.name, mechanism, None))
         return
     if change.iterations < ITERATIONS.start:
-        raise _unacceptable("Too few iterations")
+        raise _credential_error("Too few iterations")
     if change.iterations >= ITERATIONS.stop:
-        raise _unacceptable("Too many iterations")
+        raise _credential_error("Too many iterations")
     if len(change.name) > NAME_CHARACTERS or len(change.salt) > SALT_BYTES:
-        raise _unacceptable(
+        raise _credential_error(
             f"A name has at most {NAME_CHARACTERS} characters, a salt {SALT_BYTES} bytes"
         )
     if change.name not in present and len(present) >= LIMITS.users:
-        raise _unacceptable(f"{len(present)} users have credentials, which is the maximum")
-    credential = credential_of(change.salted_password, change.salt, change.iterations, mechanism)
+        raise _credential_error(f"{len(present)} users have credentials, which is the maximum")
+    credential = derive_credential(
+        change.salted_password, change.salt, change.iterations, mechanism
+    )
     context.decision.add(r.ScramCredentialChanged(change.name, mechanism, credential))
 
 
-def _unacceptable(why: str) -> ApiError:
+def _credential_error(why: str) -> ApiError:
     return ApiError(ErrorCode.UNACCEPTABLE_CREDENTIAL, why)

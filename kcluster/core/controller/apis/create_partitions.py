@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kcluster.core.controller.placement import check_assignment, place
+from kcluster.core.controller.placement import check_assignment, place_replicas
 from kcluster.core.controller.topics import DecisionContext, add_partitions, check_partition_budget
 from kcluster.core.traces import PartitionsAdded
 from kcluster.errors import ApiError, ErrorCode
@@ -30,14 +30,16 @@ def decide(
         try:
             if times[topic.name] > 1:
                 raise ApiError(ErrorCode.INVALID_REQUEST, "Duplicate topic name.")
-            _grow(context, topic, validate_only=request.validate_only)
+            _expand_topic(context, topic, validate_only=request.validate_only)
         except ApiError as error:
             result.error_code, result.error_message = error.code, error.message
         results[topic.name] = result
     return CreatePartitionsResponse(results=list(results.values()))
 
 
-def _grow(context: DecisionContext, wanted: CreatePartitionsTopic, *, validate_only: bool) -> None:
+def _expand_topic(
+    context: DecisionContext, wanted: CreatePartitionsTopic, *, validate_only: bool
+) -> None:
     topic = context.image.topics.get(wanted.name)
     if topic is None:
         raise ApiError(
@@ -57,7 +59,9 @@ def _grow(context: DecisionContext, wanted: CreatePartitionsTopic, *, validate_o
     factor = len(topic.partitions[0].target)
     if wanted.assignments is None:
         existing = [state.target for state in topic.partitions.values()]
-        assignments = place(context.image, context.random, added, factor, existing, context.load)
+        assignments = place_replicas(
+            context.image, context.random, added, factor, existing, context.load
+        )
     else:
         assignments = [list(entry.broker_ids) for entry in wanted.assignments]
         if len(assignments) != added:
@@ -70,4 +74,4 @@ def _grow(context: DecisionContext, wanted: CreatePartitionsTopic, *, validate_o
             check_assignment(context.image, replicas, factor)
     if not validate_only:
         add_partitions(context, topic.id, assignments, present)
-        context.decision.trace(PartitionsAdded(wanted.name, present, wanted.count))
+        context.decision.add_trace(PartitionsAdded(wanted.name, present, wanted.count))

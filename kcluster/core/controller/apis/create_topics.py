@@ -12,12 +12,12 @@ from collections import Counter
 
 from kcluster.basics.model import ZERO_TOPIC_ID
 from kcluster.config import Settings
-from kcluster.core.controller.configs import check_config, check_together, effective_configs
-from kcluster.core.controller.placement import check_assignment, place
+from kcluster.core.controller.configs import check_config, check_config_conflicts, effective_configs
+from kcluster.core.controller.placement import check_assignment, place_replicas
 from kcluster.core.controller.topics import (
     DecisionContext,
     add_topic,
-    check_name,
+    check_new_topic_name,
     check_partition_budget,
     default_replication_factor,
     new_topic_id,
@@ -43,14 +43,16 @@ def decide(
         try:
             if times[topic.name] > 1:
                 raise ApiError(ErrorCode.INVALID_REQUEST, "Duplicate topic name.")
-            result = _create(context, topic, config_results, validate_only=request.validate_only)
+            result = _create_topic(
+                context, topic, config_results, validate_only=request.validate_only
+            )
         except ApiError as error:
-            result = _refused(topic, error)
+            result = _error_result(topic, error)
         results[topic.name] = result
     return CreateTopicsResponse(topics=list(results.values()))
 
 
-def _refused(topic: CreatableTopic, error: ApiError) -> CreatableTopicResult:
+def _error_result(topic: CreatableTopic, error: ApiError) -> CreatableTopicResult:
     return CreatableTopicResult(
         name=topic.name, error_code=error.code, error_message=error.message, configs=None
     )
@@ -64,7 +66,7 @@ class ConfigResults:
         self._settings = settings
         self._made: dict[tuple[tuple[str, str], ...], list[CreatableTopicConfigs]] = {}
 
-    def of(self, configs: dict[str, str]) -> list[CreatableTopicConfigs]:
+    def describe_configs(self, configs: dict[str, str]) -> list[CreatableTopicConfigs]:
         key = tuple(sorted(configs.items()))
         if key not in self._made:
             self._made[key] = [
@@ -74,16 +76,16 @@ class ConfigResults:
         return self._made[key]
 
 
-def _create(
+def _create_topic(
     context: DecisionContext,
     topic: CreatableTopic,
     config_results: ConfigResults,
     *,
     validate_only: bool,
 ) -> CreatableTopicResult:
-    check_name(context, topic.name)
-    configs = _configs(context, topic)
-    assignments = _assignments(context, topic)
+    check_new_topic_name(context, topic.name)
+    configs = _validate_configs(context, topic)
+    assignments = _assign_replicas(context, topic)
     topic_id = ZERO_TOPIC_ID
     if not validate_only:
         topic_id = new_topic_id(context)
@@ -94,11 +96,11 @@ def _create(
         error_message=None,
         num_partitions=len(assignments),
         replication_factor=len(assignments[0]),
-        configs=config_results.of(configs),
+        configs=config_results.describe_configs(configs),
     )
 
 
-def _configs(context: DecisionContext, topic: CreatableTopic) -> dict[str, str]:
+def _validate_configs(context: DecisionContext, topic: CreatableTopic) -> dict[str, str]:
     """Validate and return the settings of the new topic. When the request has a setting twice, its
     last value is used."""
     requested = {entry.name: entry.value for entry in topic.configs}
@@ -112,13 +114,13 @@ def _configs(context: DecisionContext, topic: CreatableTopic) -> dict[str, str]:
         name: check_config(context.settings, TOPIC_RESOURCE, topic.name, name, value or "")
         for name, value in requested.items()
     }
-    check_together(context.settings, TOPIC_RESOURCE, configs)
+    check_config_conflicts(context.settings, TOPIC_RESOURCE, configs)
     return configs
 
 
-def _assignments(context: DecisionContext, topic: CreatableTopic) -> list[list[int]]:
+def _assign_replicas(context: DecisionContext, topic: CreatableTopic) -> list[list[int]]:
     if topic.assignments:
-        return _manual(context, topic)
+        return _manual_assignments(context, topic)
     partitions = topic.num_partitions
     if partitions == -1:
         partitions = context.settings.int("num.partitions")
@@ -136,10 +138,10 @@ def _assignments(context: DecisionContext, topic: CreatableTopic) -> list[list[i
             "Replication factor must be larger than 0, or -1 to use the default value.",
         )
     check_partition_budget(context.image, partitions)
-    return place(context.image, context.random, partitions, factor, load=context.load)
+    return place_replicas(context.image, context.random, partitions, factor, load=context.load)
 
 
-def _manual(context: DecisionContext, topic: CreatableTopic) -> list[list[int]]:
+def _manual_assignments(context: DecisionContext, topic: CreatableTopic) -> list[list[int]]:
     for value, what in (
         (topic.replication_factor, "replication factor"),
         (topic.num_partitions, "numPartitions"),

@@ -9,7 +9,7 @@ from __future__ import annotations
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
-from kcluster.wire.acl import Acl, filter_of
+from kcluster.wire.acl import Acl, filter_from_request
 from kcluster.wire.messages.delete_acls import (
     DeleteAclsFilter,
     DeleteAclsFilterResult,
@@ -22,12 +22,14 @@ from kcluster.wire.messages.delete_acls import (
 def decide(
     context: DecisionContext, request: DeleteAclsRequest, version: int
 ) -> DeleteAclsResponse:
-    return DeleteAclsResponse(filter_results=[_delete(context, asked) for asked in request.filters])
+    return DeleteAclsResponse(
+        filter_results=[_delete_matching(context, asked) for asked in request.filters]
+    )
 
 
-def _delete(context: DecisionContext, asked: DeleteAclsFilter) -> DeleteAclsFilterResult:
+def _delete_matching(context: DecisionContext, asked: DeleteAclsFilter) -> DeleteAclsFilterResult:
     try:
-        acls = context.image.acls.matching(filter_of(asked))
+        acls = context.image.acls.matching(filter_from_request(asked))
     except ValueError as error:
         return DeleteAclsFilterResult(
             error_code=ErrorCode.INVALID_REQUEST,
@@ -37,11 +39,11 @@ def _delete(context: DecisionContext, asked: DeleteAclsFilter) -> DeleteAclsFilt
     for acl in acls:
         context.decision.add(r.AclDeleted(acl))
     return DeleteAclsFilterResult(
-        error_message=None, matching_acls=[_described(acl) for acl in acls]
+        error_message=None, matching_acls=[_describe_acl(acl) for acl in acls]
     )
 
 
-def _described(acl: Acl) -> DeleteAclsMatchingAcl:
+def _describe_acl(acl: Acl) -> DeleteAclsMatchingAcl:
     return DeleteAclsMatchingAcl(
         error_message=None,
         resource_type=acl.resource,

@@ -48,7 +48,7 @@ def decide(
             )
             continue
         context.decision.add(r.TopicDeleted(id))
-        context.decision.trace(TopicDeleted(name))
+        context.decision.add_trace(TopicDeleted(name))
         results.append(DeletableTopicResult(name=name, topic_id=TopicId(id)))
     return DeleteTopicsResponse(responses=results)
 

@@ -9,7 +9,7 @@ the end of the metadata that they have applied, and their last fetch is their la
 
 from __future__ import annotations
 
-from kcluster.core.controller.brokers import Session
+from kcluster.core.controller.brokers import BrokerSession
 from kcluster.core.controller.topics import METADATA_TOPIC, DecisionContext
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.describe_quorum import (
@@ -35,22 +35,22 @@ def decide(
             TopicData(
                 topic_name=topic.topic_name,
                 partitions=[
-                    _partition(context, topic.topic_name, wanted.partition_index)
+                    _describe_partition(context, topic.topic_name, wanted.partition_index)
                     for wanted in topic.partitions
                 ],
             )
             for topic in request.topics
         ],
-        nodes=[Node(node_id=_voter(context), listeners=[])],
+        nodes=[Node(node_id=_voter_id(context), listeners=[])],
     )
 
 
-def _voter(context: DecisionContext) -> int:
+def _voter_id(context: DecisionContext) -> int:
     """Return the node id of the controller. It must differ from all broker ids."""
     return _LARGEST_ID if 0 in (*context.brokers.expected, *context.image.brokers) else 0
 
 
-def _partition(context: DecisionContext, topic: str, partition: int) -> PartitionData:
+def _describe_partition(context: DecisionContext, topic: str, partition: int) -> PartitionData:
     if (topic, partition) != (METADATA_TOPIC, 0):
         return PartitionData(
             partition_index=partition,
@@ -61,28 +61,28 @@ def _partition(context: DecisionContext, topic: str, partition: int) -> Partitio
     return PartitionData(
         partition_index=partition,
         error_message=None,
-        leader_id=_voter(context),
+        leader_id=_voter_id(context),
         leader_epoch=log.leader_epoch,
         high_watermark=log.committed_offset,
         current_voters=[
             ReplicaState(
-                replica_id=_voter(context),
+                replica_id=_voter_id(context),
                 log_end_offset=log.end_offset,
                 last_fetch_timestamp=wall_ms,
                 last_caught_up_timestamp=wall_ms,
             )
         ],
         observers=[
-            _observer(context, session)
+            _describe_observer(context, session)
             for id, session in sorted(context.brokers.sessions.items())
             if id in context.image.brokers and session.applied >= 0
         ],
     )
 
 
-def _observer(context: DecisionContext, session: Session) -> ReplicaState:
+def _describe_observer(context: DecisionContext, session: BrokerSession) -> ReplicaState:
     decision = context.decision
-    heard_ms = decision.wall_ms - (decision.now_ms - context.brokers.heard_ms(session))
+    heard_ms = decision.wall_ms - (decision.now_ms - context.brokers.last_contact_ms(session))
     is_caught_up = session.applied >= context.log.committed_offset
     return ReplicaState(
         replica_id=session.broker_id,

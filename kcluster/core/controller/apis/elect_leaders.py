@@ -34,7 +34,9 @@ def decide(
         results = [
             ReplicaElectionResult(
                 topic=topic.topic,
-                partition_result=[_elect(context, topic.topic, p, kind) for p in topic.partitions],
+                partition_result=[
+                    _elect_leader(context, topic.topic, p, kind) for p in topic.partitions
+                ],
             )
             for topic in wanted or ()
         ]
@@ -42,20 +44,24 @@ def decide(
         return ElectLeadersResponse(error_code=error, replica_election_results=results)
     results = []
     for name, image in sorted(context.image.topics.items()):
-        parts = [_elect(context, name, index, kind) for index in sorted(image.partitions)]
+        parts = [_elect_leader(context, name, index, kind) for index in sorted(image.partitions)]
         parts = [part for part in parts if part.error_code != ErrorCode.ELECTION_NOT_NEEDED]
         if parts:
             results.append(ReplicaElectionResult(topic=name, partition_result=parts))
     return ElectLeadersResponse(replica_election_results=results)
 
 
-def _elect(context: DecisionContext, topic: str, partition: int, kind: int) -> PartitionResult:
+def _elect_leader(
+    context: DecisionContext, topic: str, partition: int, kind: int
+) -> PartitionResult:
     part = PartitionResult(partition_id=partition, error_message=None)
     try:
         if kind not in _TYPES:
             raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown election type {kind}")
         is_unclean = kind == _UNCLEAN
-        context.partitions.elect_one(context.decision, topic, partition, is_unclean=is_unclean)
+        context.partitions.elect_on_request(
+            context.decision, topic, partition, is_unclean=is_unclean
+        )
     except ApiError as error:
         part.error_code, part.error_message = error.code, error.message
     return part

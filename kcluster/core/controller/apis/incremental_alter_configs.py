@@ -7,7 +7,12 @@ setting of a resource twice, the whole resource is refused.
 from __future__ import annotations
 
 from kcluster.config import Kind
-from kcluster.core.controller.configs import alter_each, check_config, definition_of, refuse_nulls
+from kcluster.core.controller.configs import (
+    alter_resources,
+    check_config,
+    definition_of,
+    reject_null_values,
+)
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.errors import ApiError, ErrorCode
@@ -27,12 +32,12 @@ def decide(
     context: DecisionContext, request: IncrementalAlterConfigsRequest, version: int
 ) -> IncrementalAlterConfigsResponse:
     return IncrementalAlterConfigsResponse(
-        responses=alter_each(context, request, AlterConfigsResourceResponse, _changes)
+        responses=alter_resources(context, request, AlterConfigsResourceResponse, _config_changes)
     )
 
 
-def _changes(context: DecisionContext, entry: AlterConfigsResource) -> dict[str, str | None]:
-    refuse_nulls(
+def _config_changes(context: DecisionContext, entry: AlterConfigsResource) -> dict[str, str | None]:
+    reject_null_values(
         [
             config.name
             for config in entry.configs
@@ -40,12 +45,12 @@ def _changes(context: DecisionContext, entry: AlterConfigsResource) -> dict[str,
         ]
     )
     return {
-        config.name: _value(context, entry.resource_type, entry.resource_name, config)
+        config.name: _new_value(context, entry.resource_type, entry.resource_name, config)
         for config in entry.configs
     }
 
 
-def _value(
+def _new_value(
     context: DecisionContext, resource: int, name: str, config: AlterableConfig
 ) -> str | None:
     """Return the new value of a setting, or None when its override is to be removed."""
@@ -64,8 +69,8 @@ def _value(
             ErrorCode.INVALID_CONFIG,
             f"Can't {_VERBS[operation]} to key {config.name} because its type is not LIST.",
         )
-    items = _items(_present(context, resource, name, config.name))
-    change = _items(value)
+    items = _split_items(_current_value(context, resource, name, config.name))
+    change = _split_items(value)
     if operation == _APPEND:
         items += [item for item in change if item not in items]
     else:
@@ -73,13 +78,13 @@ def _value(
     return check_config(context.settings, resource, name, config.name, ",".join(items))
 
 
-def _present(context: DecisionContext, resource: int, name: str, key: str) -> str:
+def _current_value(context: DecisionContext, resource: int, name: str, key: str) -> str:
     """Return the current value of a list setting: its override, or else the default."""
-    overrides = context.image.overrides(resource, name)
+    overrides = context.image.config_overrides(resource, name)
     if resource == TOPIC_RESOURCE:
         return context.settings.topic_text(key, overrides)
     return overrides[key] if key in overrides else context.settings.text(key)
 
 
-def _items(text: str) -> list[str]:
+def _split_items(text: str) -> list[str]:
     return [item.strip() for item in text.split(",") if item.strip()]

@@ -46,4 +46,4 @@ def _unregister(context: DecisionContext, id: int) -> None:
             " first.",
         )
     context.decision.add(r.BrokerUnregistered(id, broker.broker_epoch))
-    context.brokers.forget(id)
+    context.brokers.remove_broker(id)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
-from kcluster.core.metadata.features import levels, supported
+from kcluster.core.metadata.features import feature_levels, supported_features
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.update_features import (
     FeatureUpdateKey,
@@ -32,14 +32,14 @@ def decide(
         if len({update.feature for update in updates}) < len(updates):
             raise ApiError(ErrorCode.INVALID_REQUEST, "A feature is named more than once.")
         for update in updates:
-            _check(context, update, version)
+            _check_update(context, update, version)
     except ApiError as error:
         return UpdateFeaturesResponse(
             error_code=error.code, error_message=error.message, results=[]
         )
     if not request.validate_only:
         for update in updates:
-            if _level(context, update.feature) != update.max_version_level:
+            if _feature_level(context, update.feature) != update.max_version_level:
                 context.decision.add(r.FeatureChanged(update.feature, update.max_version_level))
     return UpdateFeaturesResponse(
         error_message=None,
@@ -49,14 +49,14 @@ def decide(
     )
 
 
-def _level(context: DecisionContext, name: str) -> int:
-    return levels(context.image.features, context.settings.like_kafka)[name]
+def _feature_level(context: DecisionContext, name: str) -> int:
+    return feature_levels(context.image.features, context.settings.like_kafka)[name]
 
 
-def _check(context: DecisionContext, update: FeatureUpdateKey, version: int) -> None:
+def _check_update(context: DecisionContext, update: FeatureUpdateKey, version: int) -> None:
     """Raise ApiError if the feature cannot be set to the requested level."""
     name, level = update.feature, update.max_version_level
-    features = supported(context.settings.like_kafka)
+    features = supported_features(context.settings.like_kafka)
     if name not in features:
         raise ApiError(
             ErrorCode.INVALID_UPDATE_VERSION,
@@ -72,7 +72,7 @@ def _check(context: DecisionContext, update: FeatureUpdateKey, version: int) -> 
         kind = _SAFE_DOWNGRADE if update.allow_downgrade else _UPGRADE
     if kind not in (_UPGRADE, _SAFE_DOWNGRADE, _UNSAFE_DOWNGRADE):
         raise ApiError(ErrorCode.INVALID_REQUEST, f"There is no upgrade type {kind}.")
-    present = _level(context, name)
+    present = _feature_level(context, name)
     if level < present and kind == _UPGRADE:
         raise ApiError(
             ErrorCode.INVALID_UPDATE_VERSION,

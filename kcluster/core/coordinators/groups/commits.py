@@ -14,21 +14,21 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.core.coordinators.groups import rebalance
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
-from kcluster.core.coordinators.groups.group import ClassicMember, Group
-from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
+from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicMember
+from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.consumer.member import ConsumerMember
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.coordinators.shard import Done
-    from kcluster.core.coordinators.transactions.transaction import Producer
+    from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
     from kcluster.core.turn import Turn
 
 CONSUMER_VERSION: Final = 9
 """The first version of OffsetCommit in which a request has a member epoch."""
 
-UNSTABLE: Final = Committed(-1, -1, "", -1)
+UNSTABLE: Final = OffsetAndMetadata(-1, -1, "", -1)
 """Stands for an offset that an open transaction may still change."""
 
 _OLD_GENERATION: Final = (ErrorCode.STALE_MEMBER_EPOCH, ErrorCode.REBALANCE_IN_PROGRESS)
@@ -36,13 +36,13 @@ _OLD_GENERATION: Final = (ErrorCode.STALE_MEMBER_EPOCH, ErrorCode.REBALANCE_IN_P
 transaction. These errors would be fatal for a Java producer (`TransactionManager`)."""
 
 
-def commit(
+def commit_offsets(
     shard: GroupShard,
     group_id: str,
     member_id: str,
     instance_id: str | None,
     generation: int,
-    entries: dict[TopicAndPartition, Committed],
+    entries: dict[TopicAndPartition, OffsetAndMetadata],
     turn: Turn,
     done: Done,
     *,
@@ -55,15 +55,15 @@ def commit(
     generation but the group does not exist. `version` is that of the OffsetCommit request."""
     group = shard.find_any(group_id)
     if isinstance(group, ConsumerGroup):
-        _check_consumer(shard, group, member_id, generation, entries, version)
+        _check_consumer_commit(shard, group, member_id, generation, entries, version)
         shard.commit_offsets(turn, group, entries, done)
         return
     if group is None:
         if generation >= 0:
             raise ApiError(missing)
-        group = shard.group(group_id)
+        group = shard.get_or_create_classic(group_id)
     try:
-        member = _check(group, member_id, instance_id, generation)
+        member = _check_classic_commit(group, member_id, instance_id, generation)
         if member is not None:
             rebalance.renew_session(shard, member, turn)
         shard.commit_offsets(turn, group, entries, done)
@@ -77,8 +77,8 @@ def commit_in_transaction(
     member_id: str,
     instance_id: str | None,
     generation: int,
-    producer: Producer,
-    entries: dict[TopicAndPartition, Committed],
+    producer: ProducerIdAndEpoch,
+    entries: dict[TopicAndPartition, OffsetAndMetadata],
     turn: Turn,
     done: Done,
     *,
@@ -95,13 +95,15 @@ def commit_in_transaction(
             raise ApiError(
                 ErrorCode.GROUP_ID_NOT_FOUND if has_exact_errors else ErrorCode.ILLEGAL_GENERATION
             )
-        group = shard.group(group_id)
+        group = shard.get_or_create_classic(group_id)
     try:
         if generation >= 0 or member_id or instance_id is not None:
-            if isinstance(group, Group):
-                _check(group, member_id, instance_id, generation)
+            if isinstance(group, ClassicGroup):
+                _check_classic_commit(group, member_id, instance_id, generation)
             else:
-                _check_consumer(shard, group, member_id, generation, entries, CONSUMER_VERSION)
+                _check_consumer_commit(
+                    shard, group, member_id, generation, entries, CONSUMER_VERSION
+                )
         shard.commit_offsets(turn, group, entries, done, producer)
     except ApiError as error:
         is_known = has_exact_errors and error.code == ErrorCode.STALE_MEMBER_EPOCH
@@ -112,8 +114,8 @@ def commit_in_transaction(
         shard.forget_if_unused(group)
 
 
-def _check(
-    group: Group, member_id: str, instance_id: str | None, generation: int
+def _check_classic_commit(
+    group: ClassicGroup, member_id: str, instance_id: str | None, generation: int
 ) -> ClassicMember | None:
     """Return the classic member that commits, if the request has to name one. Raises ApiError when
     it may not commit (see the table in `group.py`)."""
@@ -122,7 +124,7 @@ def _check(
     if generation < 0 and not member_id and instance_id is None:
         # While a group has members, nobody else may commit.
         raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
-    member = group.find(member_id, instance_id)
+    member = group.find_member(member_id, instance_id)
     if generation != group.generation:
         raise ApiError(ErrorCode.ILLEGAL_GENERATION)
     if group.settled != generation:
@@ -132,7 +134,7 @@ def _check(
     return member
 
 
-def _check_consumer(
+def _check_consumer_commit(
     shard: GroupShard,
     group: ConsumerGroup,
     member_id: str,
@@ -147,13 +149,13 @@ def _check_consumer(
     of streams groups may do that (`ConsumerGroup.validateOffsetCommit`)."""
     if epoch < 0 and group.is_empty:
         return
-    member = group.find(member_id)
+    member = group.find_member(member_id)
     if member.classic is None and version < CONSUMER_VERSION:
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
     if epoch == member.epoch:
         return
     if group.TYPE == ConsumerGroup.TYPE and not shard.settings.accepts_earlier_epochs:
-        raise ApiError(_stale(member))
+        raise ApiError(_stale_epoch_error(member))
     held: dict[TopicAndPartition, int] = {
         partition: since
         for part, since in (*member.assigned.items(), *member.revoking.items())
@@ -162,7 +164,7 @@ def _check_consumer(
     for partition in partitions:
         since = held.get(partition)
         if epoch > member.epoch or since is None or epoch < since:
-            raise ApiError(_stale(member))
+            raise ApiError(_stale_epoch_error(member))
 
 
 def check_fetch(shard: GroupShard, group_id: str, member_id: str | None, epoch: int) -> None:
@@ -171,23 +173,23 @@ def check_fetch(shard: GroupShard, group_id: str, member_id: str | None, epoch: 
     group = shard.find_any(group_id)
     if not isinstance(group, ConsumerGroup) or (member_id is None and epoch < 0):
         return
-    member = group.find(member_id or "")
+    member = group.find_member(member_id or "")
     if epoch != member.epoch:
-        raise ApiError(_stale(member))
+        raise ApiError(_stale_epoch_error(member))
 
 
-def _stale(member: ConsumerMember) -> ErrorCode:
+def _stale_epoch_error(member: ConsumerMember) -> ErrorCode:
     is_classic = member.classic is not None
     return ErrorCode.ILLEGAL_GENERATION if is_classic else ErrorCode.STALE_MEMBER_EPOCH
 
 
-def fetch(
+def fetch_offsets(
     shard: GroupShard,
     group_id: str,
     partitions: Iterable[TopicAndPartition],
     *,
     is_stable: bool = False,
-) -> dict[TopicAndPartition, Committed]:
+) -> dict[TopicAndPartition, OffsetAndMetadata]:
     """Return the committed offsets of these partitions. Partitions without one are left out.
 
     With `is_stable`, partitions have `UNSTABLE` when a transaction may still change their offset
@@ -199,21 +201,23 @@ def fetch(
     entries = {
         partition: UNSTABLE
         if is_stable and offsets.is_unstable(partition, high_watermark)
-        else offsets.settle(partition, high_watermark)
+        else offsets.committed_offset(partition, high_watermark)
         for partition in partitions
     }
     return {partition: entry for partition, entry in entries.items() if entry is not None}
 
 
-def fetch_all(
+def fetch_all_offsets(
     shard: GroupShard, group_id: str, *, is_stable: bool = False
-) -> dict[TopicAndPartition, Committed]:
+) -> dict[TopicAndPartition, OffsetAndMetadata]:
     """Return all committed offsets of a group. `is_stable` is as for `fetch_offsets`."""
     offsets = shard.offsets_of(group_id)
     if offsets is None:
         return {}
-    partitions = sorted(partition for partition, _ in offsets.committed(shard.log.high_watermark))
-    return fetch(shard, group_id, partitions, is_stable=is_stable)
+    partitions = sorted(
+        partition for partition, _ in offsets.committed_offsets(shard.log.high_watermark)
+    )
+    return fetch_offsets(shard, group_id, partitions, is_stable=is_stable)
 
 
 def refused_deletions(
@@ -235,7 +239,7 @@ def refused_deletions(
     }
 
 
-def delete(
+def delete_offsets(
     shard: GroupShard, group_id: str, partitions: list[TopicAndPartition], turn: Turn, done: Done
 ) -> None:
     """Delete the offsets of these partitions, and call `done` when that is committed. Partitions
@@ -246,7 +250,7 @@ def delete(
     gone = [partition for partition in dict.fromkeys(partitions) if partition in known]
     if gone:
         shard.delete_offsets(turn, group, gone, done)
-        if isinstance(group, Group):
+        if isinstance(group, ClassicGroup):
             group.outlives_offsets = True
     else:
         done(turn, ErrorCode.NONE)

@@ -41,8 +41,8 @@ from collections.abc import Callable, Iterable
 from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.coordinators.groups.handovers import Handovers
-from kcluster.core.coordinators.groups.offsets import Expiry, Offsets
+from kcluster.core.coordinators.groups.handovers import RebalanceTracker
+from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiry
 from kcluster.core.purgatory import Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
@@ -62,7 +62,7 @@ REPEATED_MAX: Final = 16
 """How often a member may repeat a waiting JoinGroup or SyncGroup. All get a response together."""
 
 
-class GroupState(enum.Enum):
+class ClassicGroupState(enum.Enum):
     EMPTY = "Empty"
     PREPARING_REBALANCE = "PreparingRebalance"
     COMPLETING_REBALANCE = "CompletingRebalance"
@@ -70,9 +70,9 @@ class GroupState(enum.Enum):
     DEAD = "Dead"
 
 
-_E, _P, _C, _S, _D = GroupState
+_E, _P, _C, _S, _D = ClassicGroupState
 
-MAY_FOLLOW: Final[dict[GroupState, frozenset[GroupState]]] = {
+MAY_FOLLOW: Final[dict[ClassicGroupState, frozenset[ClassicGroupState]]] = {
     _E: frozenset({_P, _D}),
     _P: frozenset({_E, _C, _D}),
     _C: frozenset({_P, _S, _D}),
@@ -81,7 +81,7 @@ MAY_FOLLOW: Final[dict[GroupState, frozenset[GroupState]]] = {
 }
 
 
-class Terms(NamedTuple):
+class JoinProperties(NamedTuple):
     """The properties that a client sends when it joins."""
 
     client_id: str
@@ -91,7 +91,7 @@ class Terms(NamedTuple):
     protocols: Protocols
 
 
-class MemberShard(Protocol):
+class ExpiryHandler(Protocol):
     """The part of a group's shard that is told when a member or a pending member expires."""
 
     def session_expired(self, member: ClassicMember, turn: Turn) -> None: ...
@@ -103,8 +103,8 @@ class ClassicMember(Waiter):
     """A member of a classic group. As a `Waiter`, it has a deadline, at which its session
     expires."""
 
-    shard: MemberShard
-    group: Group
+    shard: ExpiryHandler
+    group: ClassicGroup
     id: str
     instance_id: str | None
     """The id that identifies a static member after a restart (KIP-345); None for other members."""
@@ -133,15 +133,15 @@ class ClassicMember(Waiter):
     """The partitions that it goes on reading during a rebalance. None when it reads those of
     `assignment`."""
 
-    def supports(self, protocol: str | None) -> bool:
+    def supports_protocol(self, protocol: str | None) -> bool:
         return any(name == protocol for name, _ in self.protocols)
 
     def metadata(self, protocol: str | None) -> bytes:
         return next((metadata for name, metadata in self.protocols if name == protocol), b"")
 
     @property
-    def terms(self) -> Terms:
-        return Terms(
+    def join_properties(self) -> JoinProperties:
+        return JoinProperties(
             self.client_id,
             self.client_host,
             self.session_timeout_ms,
@@ -193,20 +193,20 @@ class PendingMember(Waiter):
     """A member id that was sent with MEMBER_ID_REQUIRED. The client has not joined with it yet
     (KIP-394)."""
 
-    shard: MemberShard
-    group: Group
+    shard: ExpiryHandler
+    group: ClassicGroup
     id: str
 
     def expire(self, turn: Turn) -> None:
         self.shard.pending_member_expired(self, turn)
 
 
-class Group:
+class ClassicGroup:
     TYPE: Final = "classic"
 
     def __init__(self, id: str) -> None:
         self.id = id
-        self.state = GroupState.EMPTY
+        self.state = ClassicGroupState.EMPTY
         self.state_since_ms = -1
         """When the state last changed (wall clock). The offsets of an empty group expire some time
         after that."""
@@ -239,8 +239,8 @@ class Group:
         self.has_unwritten_leave = False
         """Whether a member has left while such a record was pending. That is written when the
         record is committed."""
-        self.handovers: Handovers | None = None
-        self.offsets = Offsets()
+        self.handovers: RebalanceTracker | None = None
+        self.offsets = GroupOffsetStore()
         self.outlives_offsets = False
         """Whether OffsetDelete has removed offsets of this group. The group then stays without
         offsets until the next check for expired ones, as in Kafka, so that it can be deleted."""
@@ -252,18 +252,18 @@ class Group:
 
     # --- states ---------------------------------------------------------------------------
 
-    def enter(self, state: GroupState, wall_ms: int) -> None:
+    def transition_to(self, state: ClassicGroupState, wall_ms: int) -> None:
         assert state in MAY_FOLLOW[self.state], (self, state)
         self.state = state
         self.state_since_ms = wall_ms
 
     @property
     def is_empty(self) -> bool:
-        return self.state is GroupState.EMPTY
+        return self.state is ClassicGroupState.EMPTY
 
     @property
     def is_stable(self) -> bool:
-        return self.state is GroupState.STABLE
+        return self.state is ClassicGroupState.STABLE
 
     @property
     def is_unused(self) -> bool:
@@ -280,18 +280,18 @@ class Group:
 
     @property
     def may_rebalance(self) -> bool:
-        return GroupState.PREPARING_REBALANCE in MAY_FOLLOW[self.state]
+        return ClassicGroupState.PREPARING_REBALANCE in MAY_FOLLOW[self.state]
 
     def next_generation(self, wall_ms: int) -> None:
         """End the join phase. The members that have joined form the next generation."""
         self.generation = self.generation + 1 & 0x7FFFFFFF
         if self.members:
             self.protocol = self.choose_protocol()
-            self.enter(GroupState.COMPLETING_REBALANCE, wall_ms)
+            self.transition_to(ClassicGroupState.COMPLETING_REBALANCE, wall_ms)
         else:
             self.protocol = None
             self.leader = None
-            self.enter(GroupState.EMPTY, wall_ms)
+            self.transition_to(ClassicGroupState.EMPTY, wall_ms)
 
     # --- members --------------------------------------------------------------------------
 
@@ -312,7 +312,7 @@ class Group:
         if self.leader == member.id:
             self.leader = next(iter(self.members), None)
 
-    def change_terms(self, member: ClassicMember, terms: Terms) -> None:
+    def update_member(self, member: ClassicMember, terms: JoinProperties) -> None:
         self._supporters.subtract({name for name, _ in member.protocols})
         member.client_id, member.client_host = terms.client_id, terms.client_host
         member.session_timeout_ms = terms.session_timeout_ms
@@ -333,7 +333,7 @@ class Group:
             self.leader = new_id
         return member
 
-    def find(self, member_id: str, instance_id: str | None) -> ClassicMember:
+    def find_member(self, member_id: str, instance_id: str | None) -> ClassicMember:
         """Return the member that a request names. Raises ApiError with UNKNOWN_MEMBER_ID, or with
         FENCED_INSTANCE_ID when another client uses its instance id now (KIP-345)."""
         if instance_id is not None:
@@ -369,17 +369,17 @@ class Group:
 
     # --- protocols ------------------------------------------------------------------------
 
-    def supports(self, protocol_type: str, protocols: Protocols) -> bool:
+    def accepts_protocols(self, protocol_type: str, protocols: Protocols) -> bool:
         """Whether a member that supports these protocols can join the group."""
         if not protocol_type or not protocols:
             return False
         if not self.members:
             return True
         return protocol_type == self.protocol_type and any(
-            self._is_common(name) for name, _ in protocols
+            self._is_supported_by_all(name) for name, _ in protocols
         )
 
-    def _is_common(self, protocol: str) -> bool:
+    def _is_supported_by_all(self, protocol: str) -> bool:
         return self._supporters[protocol] == len(self.members)
 
     def choose_protocol(self) -> str:
@@ -387,7 +387,7 @@ class Group:
         its list that all members support. With equal votes, the one with the first vote wins."""
         votes: dict[str, int] = {}
         for member in self.members.values():
-            choice = next(name for name, _ in member.protocols if self._is_common(name))
+            choice = next(name for name, _ in member.protocols if self._is_supported_by_all(name))
             votes[choice] = votes.get(choice, 0) + 1
         return max(votes, key=votes.__getitem__)
 
@@ -406,7 +406,7 @@ class Group:
                 return None
         return topics
 
-    def expiry(self) -> Expiry | None:
+    def offset_expiry(self) -> OffsetExpiry | None:
         """Return which offsets may expire now, and from when their retention time counts (KIP-211).
 
         In a stable group, these are the offsets of topics that no member subscribes to. In an empty
@@ -416,7 +416,7 @@ class Group:
         if subscribed is None:
             return None
         is_left = self.is_empty and bool(self.protocol_type)
-        return Expiry(subscribed, self.state_since_ms if is_left else -1)
+        return OffsetExpiry(subscribed, self.state_since_ms if is_left else -1)
 
     # --- waiting requests -----------------------------------------------------------------
 

@@ -27,7 +27,7 @@ NUMBERS_MAX: Final = 100
 """How many partitions one `PartitionsMoved` lists."""
 
 
-class Named(Protocol):
+class TracedMember(Protocol):
     """The ids by which traces name a member of a classic or a consumer group."""
 
     @property
@@ -38,21 +38,21 @@ class Named(Protocol):
     def instance_id(self) -> str | None: ...
 
 
-class Stop(NamedTuple):
+class LastReader(NamedTuple):
     """Which member has read a partition last, and until when."""
 
     member: str
     at_ms: int
 
 
-NEVER_READ: Final = Stop("", -1)
+NEVER_READ: Final = LastReader("", -1)
 
 
-def name_of(member: Named) -> str:
-    return traces.clipped(member_name(member.id, member.client_id, member.instance_id))
+def name_of(member: TracedMember) -> str:
+    return traces.shorten_text(member_name(member.id, member.client_id, member.instance_id))
 
 
-def leaving(reason: str) -> tuple[str, str]:
+def classify_leave(reason: str) -> tuple[str, str]:
     """Return the `MemberChange` that the reason of a request to leave stands for, and the detail
     for its trace. After `max.poll.interval.ms`, which a classic member has sent as its rebalance
     timeout (KIP-62), Java's consumer says "consumer poll timeout has expired."."""
@@ -69,13 +69,13 @@ def leaving_cause(reason: str) -> str:
     return f"it left: {reason}" if reason else "it left"
 
 
-class Handovers:
+class RebalanceTracker:
     """Collects the member changes and partition moves of one rebalance, and traces them. A group
     has one only while it rebalances."""
 
     def __init__(self, group_id: str) -> None:
-        self._group = traces.clipped(group_id)
-        self._unread: dict[TopicPartition, Stop] = {}
+        self._group = traces.shorten_text(group_id)
+        self._unread: dict[TopicPartition, LastReader] = {}
         self._resumed: dict[TopicPartition, int] = {}
         """The partitions that members have got, with the ms for which nobody has read them; -1 when
         no member is known to have had them before."""
@@ -84,29 +84,33 @@ class Handovers:
         self._unlisted = 0
         """The number of partitions that have moved without a trace."""
 
-    def change(
-        self, turn: Turn, member: Named, kind: str, detail: str = "", waited_ms: int = -1
+    def trace_change(
+        self, turn: Turn, member: TracedMember, kind: str, detail: str = "", waited_ms: int = -1
     ) -> None:
         """Trace what a member has done: see `traces.MemberChanged`."""
         self._changes[kind] += 1
         if self._changes[kind] <= CHANGES_MAX:
-            id, detail = traces.clipped(member.id), traces.clipped(detail)
+            id, detail = traces.shorten_text(member.id), traces.shorten_text(detail)
             turn.trace(
                 traces.MemberChanged(self._group, name_of(member), id, kind, detail, waited_ms)
             )
 
-    def stop(self, member: Named, partitions: Iterable[TopicPartition], at_ms: int) -> None:
+    def record_stop(
+        self, member: TracedMember, partitions: Iterable[TopicPartition], at_ms: int
+    ) -> None:
         """Record that the member has read these partitions until `at_ms`."""
-        stop = Stop(name_of(member), at_ms)
+        stop = LastReader(name_of(member), at_ms)
         for tp in partitions:
             self._unread.setdefault(tp, stop)
 
-    def has_stopped(self, member: Named) -> bool:
+    def has_stopped(self, member: TracedMember) -> bool:
         """Whether the member has stopped reading partitions that no member has got yet."""
         name = name_of(member)
         return any(stop.member == name for stop in self._unread.values())
 
-    def resume(self, turn: Turn, member: Named, partitions: Iterable[TopicPartition]) -> None:
+    def record_resume(
+        self, turn: Turn, member: TracedMember, partitions: Iterable[TopicPartition]
+    ) -> None:
         """Record that the member has got these partitions, and trace those that have moved to
         it."""
         name, resumed = name_of(member), self._resumed
@@ -121,7 +125,7 @@ class Handovers:
                 moved[tp] = stop
         self._trace_moves(turn, moved, name)
 
-    def settle(
+    def trace_end(
         self, turn: Turn, generation: int, members: int, partitions: int, offsets_partition: int
     ) -> None:
         """Trace the end of the rebalance, with a summary of its pauses. The members have
@@ -145,11 +149,13 @@ class Handovers:
             )
         )
 
-    def _trace_moves(self, turn: Turn, moved: dict[TopicPartition, Stop], to_member: str) -> None:
+    def _trace_moves(
+        self, turn: Turn, moved: dict[TopicPartition, LastReader], to_member: str
+    ) -> None:
         if self._moves >= MOVES_MAX:
             self._unlisted += len(moved)
             return
-        numbers: dict[tuple[Stop, str], list[int]] = {}
+        numbers: dict[tuple[LastReader, str], list[int]] = {}
         for (topic, number), stop in moved.items():
             numbers.setdefault((stop, topic), []).append(number)
         for (stop, topic), indexes in sorted(numbers.items()):
@@ -161,20 +167,21 @@ class Handovers:
             listed = sorted(indexes)[:NUMBERS_MAX]
             turn.trace(
                 traces.PartitionsMoved(
-                    self._group, stop.member, to_member, traces.clipped(topic), listed, len(indexes),
+                    self._group, stop.member, to_member, traces.shorten_text(topic), listed,
+                    len(indexes),
                     unread_ms,
                 )
             )  # fmt: skip
 
 
-class Rebalancing(Protocol):
+class TracedGroup(Protocol):
     """A classic or a consumer group whose rebalances are traced."""
 
     id: str
-    handovers: Handovers | None
+    handovers: RebalanceTracker | None
 
 
-def handovers_of(group: Rebalancing) -> Handovers:
+def rebalance_tracker(group: TracedGroup) -> RebalanceTracker:
     if group.handovers is None:
-        group.handovers = Handovers(group.id)
+        group.handovers = RebalanceTracker(group.id)
     return group.handovers

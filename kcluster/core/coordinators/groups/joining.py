@@ -24,12 +24,12 @@ from kcluster.core.coordinators.groups.consumer import classic, conversion
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
 from kcluster.core.coordinators.groups.group import (
+    ClassicGroup,
+    ClassicGroupState,
     ClassicMember,
-    Group,
-    GroupState,
+    JoinProperties,
     PendingMember,
     RespondToJoin,
-    Terms,
     add_repetition,
     is_repeated_too_often,
     join_error,
@@ -50,7 +50,7 @@ REQUIRES_ID_VERSION: Final = 4
 SKIPS_ASSIGNMENT_VERSION: Final = 9
 
 
-def join(
+def handle_join(
     shard: GroupShard,
     request: JoinGroupRequest,
     version: int,
@@ -71,43 +71,43 @@ def join(
     # Requests of version 0 have no rebalance timeout; the session timeout is used instead.
     rebalance_ms = request.rebalance_timeout_ms if request.rebalance_timeout_ms >= 0 else session_ms
     protocols = tuple((protocol.name, bytes(protocol.metadata)) for protocol in request.protocols)
-    terms = Terms(client_id, client_host, session_ms, rebalance_ms, protocols)
+    terms = JoinProperties(client_id, client_host, session_ms, rebalance_ms, protocols)
     consumer_group = shard.find_any(request.group_id)
     if isinstance(consumer_group, ConsumerGroup):
         if not consumer_group.is_empty:
             if consumer_group.TYPE != ConsumerGroup.TYPE:
                 raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
             requires_id = version >= REQUIRES_ID_VERSION
-            classic.join(
+            classic.handle_join(
                 shard, consumer_group, request, terms, turn, respond, sees, requires_id=requires_id
             )
             return
         conversion.become_classic(shard, consumer_group, turn)
-    group = shard.find(request.group_id)
+    group = shard.find_classic(request.group_id)
     if group is None:
         if request.member_id:
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
-        group = shard.group(request.group_id)
+        group = shard.get_or_create_classic(request.group_id)
     try:
-        _join(shard, group, request, version, terms, turn, respond)
+        _join_classic_group(shard, group, request, version, terms, turn, respond)
     finally:
         shard.forget_if_unused(group)
 
 
-def _join(
+def _join_classic_group(
     shard: GroupShard,
-    group: Group,
+    group: ClassicGroup,
     request: JoinGroupRequest,
     version: int,
-    terms: Terms,
+    terms: JoinProperties,
     turn: Turn,
     respond: RespondToJoin,
 ) -> None:
-    if not group.supports(request.protocol_type, terms.protocols):
+    if not group.accepts_protocols(request.protocol_type, terms.protocols):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     instance_id = request.group_instance_id
     member_id = request.member_id
-    _check_room(shard, group, request, turn)
+    _check_group_size(shard, group, request, turn)
     if member_id and member_id not in group.pending:
         _join_again(shard, group, request, terms, turn, respond)
         return
@@ -135,11 +135,13 @@ def _join(
     group.protocol_type = request.protocol_type
     group.add(member)
     shard.deadlines.add(turn, NEW_MEMBER_JOIN_MS, member)
-    tracing.joined(member, turn)
-    rebalance.rebalance_or_join(shard, group, turn, f"{member_id} joined")
+    tracing.trace_join(member, turn)
+    rebalance.advance_rebalance(shard, group, turn, f"{member_id} joined")
 
 
-def _check_room(shard: GroupShard, group: Group, request: JoinGroupRequest, turn: Turn) -> None:
+def _check_group_size(
+    shard: GroupShard, group: ClassicGroup, request: JoinGroupRequest, turn: Turn
+) -> None:
     """Raise ApiError when the group has as many members as `group.max.size` allows.
 
     During a rebalance, only members that have joined count. So if the limit was lowered, the last
@@ -150,7 +152,7 @@ def _check_room(shard: GroupShard, group: Group, request: JoinGroupRequest, turn
     id = request.member_id or group.static.get(request.group_instance_id or "", "")
     member = group.members.get(id)
     has_room = member is not None
-    if group.state is GroupState.PREPARING_REBALANCE:
+    if group.state is ClassicGroupState.PREPARING_REBALANCE:
         joined = sum(other.join is not None for other in group.members.values())
         has_room = joined < max_size or (member is not None and member.join is not None)
     if has_room:
@@ -158,53 +160,57 @@ def _check_room(shard: GroupShard, group: Group, request: JoinGroupRequest, turn
     pending = group.pending.pop(id, None)
     if pending is not None:
         shard.deadlines.remove(pending)
-        rebalance.join_if_complete(shard, group, turn)
+        rebalance.try_complete_join(shard, group, turn)
     elif member is not None:
-        tracing.removed(member, MemberChange.NO_ROOM, turn)
-        rebalance.remove(shard, group, member, turn, "the group has too many members")
+        tracing.trace_removal(member, MemberChange.NO_ROOM, turn)
+        rebalance.remove_and_rebalance(shard, group, member, turn, "the group has too many members")
     raise ApiError(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
 
 def _new_member_id(shard: GroupShard, prefix: str) -> str:
-    return f"{prefix}-{shard.new_id()}"
+    return f"{prefix}-{shard.new_member_id()}"
 
 
 def _join_again(
     shard: GroupShard,
-    group: Group,
+    group: ClassicGroup,
     request: JoinGroupRequest,
-    terms: Terms,
+    terms: JoinProperties,
     turn: Turn,
     respond: RespondToJoin,
 ) -> None:
     """Handle JoinGroup of an existing member."""
-    member = group.find(request.member_id, request.group_instance_id)
+    member = group.find_member(request.member_id, request.group_instance_id)
     is_same = member.protocols == terms.protocols
     match group.state:
-        case GroupState.COMPLETING_REBALANCE if is_same:
+        case ClassicGroupState.COMPLETING_REBALANCE if is_same:
             # The first response may have been lost.
-            respond(turn, rebalance.joined(group, member))
-        case GroupState.STABLE if is_same and member.id != group.leader:
-            respond(turn, rebalance.joined(group, member))
-        case GroupState.STABLE | GroupState.COMPLETING_REBALANCE | GroupState.PREPARING_REBALANCE:
+            respond(turn, rebalance.join_response(group, member))
+        case ClassicGroupState.STABLE if is_same and member.id != group.leader:
+            respond(turn, rebalance.join_response(group, member))
+        case (
+            ClassicGroupState.STABLE
+            | ClassicGroupState.COMPLETING_REBALANCE
+            | ClassicGroupState.PREPARING_REBALANCE
+        ):
             # A leader that joins again wants to change the assignment.
             terms = terms._replace(client_id=member.client_id, client_host=member.client_host)
-            tracing.joined_again(member, terms.protocols, request.reason or "", turn)
-            group.change_terms(member, terms)
+            tracing.trace_rejoin(member, terms.protocols, request.reason or "", turn)
+            group.update_member(member, terms)
             if is_repeated_too_often(member.join):
                 rebalance.refuse_join(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
             member.join = add_repetition(member.join, respond)
-            rebalance.rebalance_or_join(shard, group, turn, f"{member.id} joined again")
+            rebalance.advance_rebalance(shard, group, turn, f"{member.id} joined again")
         case _:
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
 
 
 def _replace_static(
     shard: GroupShard,
-    group: Group,
+    group: ClassicGroup,
     request: JoinGroupRequest,
     version: int,
-    terms: Terms,
+    terms: JoinProperties,
     turn: Turn,
     respond: RespondToJoin,
 ) -> None:
@@ -220,26 +226,26 @@ def _replace_static(
     rebalance.respond_to_sync(member, turn, ErrorCode.FENCED_INSTANCE_ID)
     # Its session timeout applies from now on, not the longer limit for new members.
     member.is_new = False
-    before = member.terms
-    group.change_terms(member, terms)
-    tracing.came_back(member, turn)
+    before = member.join_properties
+    group.update_member(member, terms)
+    tracing.trace_static_rejoin(member, turn)
     rebalance.renew_session(shard, member, turn)
     # If a rebalance begins or another client takes its place before the write is committed, that
     # responds to this request.
     member.join = respond
     if not group.is_stable or group.choose_protocol() != group.protocol:
-        rebalance.rebalance_or_join(shard, group, turn, f"static member {instance_id} came back")
+        rebalance.advance_rebalance(shard, group, turn, f"static member {instance_id} came back")
         return
 
-    def done(later: Turn, error: ErrorCode) -> None:
+    def send_response(later: Turn, error: ErrorCode) -> None:
         if member.join is not respond or not group.is_stable:
             return
         if error:
             rebalance.refuse_join(member, later, error)
             return
         member.join = None
-        tracing.assigned(shard, group, later)
-        response = rebalance.joined(group, member)
+        tracing.trace_assignment(shard, group, later)
+        response = rebalance.join_response(group, member)
         if version >= SKIPS_ASSIGNMENT_VERSION:
             # The response says that the member leads the group, but has nothing to assign
             # (KIP-814).
@@ -252,11 +258,11 @@ def _replace_static(
 
     assignments = {other.id: other.assignment for other in group.members.values()}
     try:
-        shard.append(turn, [records.group_record(group, assignments, turn.wall_ms)], done)
+        shard.append(turn, [records.group_record(group, assignments, turn.wall_ms)], send_response)
     except ApiError:
         # Nothing was written, so the former id stays the member.
         member.join = None
         group.replace_static(instance_id, old_id)
-        group.change_terms(member, before)
+        group.update_member(member, before)
         rebalance.renew_session(shard, member, turn)
         raise

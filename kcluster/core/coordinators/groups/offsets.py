@@ -25,7 +25,7 @@ DELETED: Final = -(1 << 63) - 1
 negative offset, which is stored unchanged (KafkaJS uses -1 and -2 for purposes of its own)."""
 
 
-class Committed(msgspec.Struct, frozen=True, gc=False):
+class OffsetAndMetadata(msgspec.Struct, frozen=True, gc=False):
     """An offset that a client has committed."""
 
     offset: int
@@ -46,15 +46,15 @@ class Committed(msgspec.Struct, frozen=True, gc=False):
         return self.log_offset < high_watermark and self.marker_offset < high_watermark
 
 
-def deletion(log_offset: int) -> Committed:
-    return Committed(DELETED, -1, "", -1, -1, log_offset)
+def deletion_entry(log_offset: int) -> OffsetAndMetadata:
+    return OffsetAndMetadata(DELETED, -1, "", -1, -1, log_offset)
 
 
 TopicAndPartition = tuple[str, int]
 """(topic, partition)."""
 
 
-class Expiry(NamedTuple):
+class OffsetExpiry(NamedTuple):
     """Which offsets of a group may expire."""
 
     subscribed: set[str]
@@ -64,12 +64,12 @@ class Expiry(NamedTuple):
     -1 means always from the commit."""
 
 
-class Offsets:
+class GroupOffsetStore:
     __slots__ = ("_pending", "_slots")
 
     def __init__(self) -> None:
-        self._slots: dict[TopicAndPartition, list[Committed]] = {}
-        self._pending: dict[TopicAndPartition, dict[int, Committed]] = {}
+        self._slots: dict[TopicAndPartition, list[OffsetAndMetadata]] = {}
+        self._pending: dict[TopicAndPartition, dict[int, OffsetAndMetadata]] = {}
         """The offsets of open transactions, by producer id. No partition has an empty dict."""
 
     def __bool__(self) -> bool:
@@ -79,21 +79,25 @@ class Offsets:
             slot[-1].offset != DELETED for slot in self._slots.values()
         )
 
-    def replay(self, partition: TopicAndPartition, entry: Committed, high_watermark: int) -> None:
+    def replay(
+        self, partition: TopicAndPartition, entry: OffsetAndMetadata, high_watermark: int
+    ) -> None:
         self._slots.setdefault(partition, []).append(entry)
-        self.settle(partition, high_watermark)
+        self.committed_offset(partition, high_watermark)
 
     def delete(self, partition: TopicAndPartition, log_offset: int, high_watermark: int) -> None:
         """Apply a deletion, whose record is at `log_offset`."""
         self._pending.pop(partition, None)
-        self.replay(partition, deletion(log_offset), high_watermark)
+        self.replay(partition, deletion_entry(log_offset), high_watermark)
 
-    def load(self, partition: TopicAndPartition, entry: Committed) -> None:
+    def load(self, partition: TopicAndPartition, entry: OffsetAndMetadata) -> None:
         """Set the last entry of a partition that the log has. It is committed before the shard
         serves requests."""
         self._slots[partition] = [entry]
 
-    def settle(self, partition: TopicAndPartition, high_watermark: int) -> Committed | None:
+    def committed_offset(
+        self, partition: TopicAndPartition, high_watermark: int
+    ) -> OffsetAndMetadata | None:
         """Return the committed offset of a partition, or None. Also removes the entries that it has
         replaced."""
         slot = self._slots.get(partition)
@@ -110,19 +114,21 @@ class Offsets:
             return None
         return first
 
-    def committed(self, high_watermark: int) -> Iterator[tuple[TopicAndPartition, Committed]]:
+    def committed_offsets(
+        self, high_watermark: int
+    ) -> Iterator[tuple[TopicAndPartition, OffsetAndMetadata]]:
         for partition in list(self._slots):
-            entry = self.settle(partition, high_watermark)
+            entry = self.committed_offset(partition, high_watermark)
             if entry is not None:
                 yield partition, entry
 
-    def is_forgotten(self, high_watermark: int) -> bool:
+    def has_no_entries(self, high_watermark: int) -> bool:
         """Whether there are no entries, not even offsets whose deletion is not committed yet."""
         for partition in list(self._slots):
-            self.settle(partition, high_watermark)
+            self.committed_offset(partition, high_watermark)
         return not self._slots and not self._pending
 
-    def last_record(self, partition: TopicAndPartition) -> int:
+    def last_log_offset(self, partition: TopicAndPartition) -> int:
         """Return the offset in `__consumer_offsets` of a partition's last commit record, even if
         that is pending or still being replicated."""
         entries = [*self._slots.get(partition, ()), *self._pending.get(partition, {}).values()]
@@ -137,8 +143,8 @@ class Offsets:
         }
         return sorted(stored.union(self._pending))
 
-    def expired(
-        self, expiry: Expiry | None, now_ms: int, retention_ms: int
+    def expired_partitions(
+        self, expiry: OffsetExpiry | None, now_ms: int, retention_ms: int
     ) -> list[TopicAndPartition]:
         """Return the partitions whose offsets have expired (KIP-211). `now_ms` is the wall
         clock."""
@@ -160,7 +166,9 @@ class Offsets:
 
     # --- transactions ---------------------------------------------------------------------
 
-    def add_pending(self, producer_id: int, partition: TopicAndPartition, entry: Committed) -> None:
+    def add_pending(
+        self, producer_id: int, partition: TopicAndPartition, entry: OffsetAndMetadata
+    ) -> None:
         """Add an offset to the open transaction of a producer."""
         self._pending.setdefault(partition, {})[producer_id] = entry
 

@@ -14,13 +14,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.core import traces
 from kcluster.core.coordinators.groups import records, tracing
 from kcluster.core.coordinators.groups.group import (
+    ClassicGroup,
+    ClassicGroupState,
     ClassicMember,
-    Group,
-    GroupState,
     PendingMember,
     RespondToSync,
     add_repetition,
@@ -42,11 +42,11 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable
 
 
-class JoinDue(Waiter):
+class JoinDeadline(Waiter):
     """Ends the join phase after the rebalance timeout, or the initial wait for more members."""
 
     shard: GroupTable
-    group: Group
+    group: ClassicGroup
     ends_ms: int = 0
     """When the initial join phase ends at the latest, even if more members are joining."""
     seen: int = 0
@@ -59,17 +59,17 @@ class JoinDue(Waiter):
         group.deadline = None
         if group.is_initial and len(group.members) > self.seen and turn.now_ms < self.ends_ms:
             # More members have joined. Wait for further ones (KIP-134).
-            _wait_for_more(self.shard, group, turn, self.ends_ms)
+            _wait_for_more_members(self.shard, group, turn, self.ends_ms)
             return
         group.is_initial = False
         _complete_join(self.shard, group, turn)
 
 
-class SyncDue(Waiter):
+class SyncDeadline(Waiter):
     """Removes members that have not sent SyncGroup in time."""
 
     shard: GroupTable
-    group: Group
+    group: ClassicGroup
 
     def expire(self, turn: Turn) -> None:
         group = self.group
@@ -79,20 +79,24 @@ class SyncDue(Waiter):
         late = [group.members[id] for id in sorted(group.not_synced) if id in group.members]
         waited_ms = group.rebalance_timeout_ms
         for member in late:
-            tracing.removed(member, MemberChange.SYNCED_TOO_LATE, turn, waited_ms=waited_ms)
-            _take_out(self.shard, group, member, turn)
+            tracing.trace_removal(member, MemberChange.SYNCED_TOO_LATE, turn, waited_ms=waited_ms)
+            _remove_member(self.shard, group, member, turn)
         if late:
-            _rebalance(self.shard, group, turn, f"{counted(len(late), 'member')} did not sync")
+            _prepare_rebalance(
+                self.shard, group, turn, f"{pluralize(len(late), 'member')} did not sync"
+            )
             _write_members(self.shard, group, turn)
 
 
-def _arm(shard: GroupTable, group: Group, turn: Turn, wait_ms: int, due: Waiter) -> None:
-    _disarm(shard, group)
+def _set_deadline(
+    shard: GroupTable, group: ClassicGroup, turn: Turn, wait_ms: int, due: Waiter
+) -> None:
+    _cancel_deadline(shard, group)
     group.deadline = due
     shard.deadlines.add(turn, wait_ms, due)
 
 
-def _disarm(shard: GroupTable, group: Group) -> None:
+def _cancel_deadline(shard: GroupTable, group: ClassicGroup) -> None:
     if group.deadline is not None:
         shard.deadlines.remove(group.deadline)
         group.deadline = None
@@ -105,46 +109,50 @@ def renew_session(shard: GroupTable, member: ClassicMember, turn: Turn) -> None:
     """Begin a new session, because the member has sent a request."""
     member.heard_ms = turn.now_ms
     shard.deadlines.remove(member)
-    silence_ms = shard.deadlines.silence_ms(turn, member.session_timeout_ms, member.heartbeat_ms)
+    silence_ms = shard.deadlines.remaining_session_ms(
+        turn, member.session_timeout_ms, member.heartbeat_ms
+    )
     shard.deadlines.add(turn, silence_ms, member)
 
 
-def session_expired(shard: GroupTable, group: Group, member: ClassicMember, turn: Turn) -> None:
+def session_expired(
+    shard: GroupTable, group: ClassicGroup, member: ClassicMember, turn: Turn
+) -> None:
     if group.members.get(member.id) is not member:
         return
     if not member.is_new and (member.join is not None or member.sync is not None):
         # The member waits for a response, and sends no heartbeats meanwhile.
         renew_session(shard, member, turn)
         return
-    tracing.removed(member, MemberChange.SESSION_EXPIRED, turn)
-    remove(shard, group, member, turn, "its session has expired")
+    tracing.trace_removal(member, MemberChange.SESSION_EXPIRED, turn)
+    remove_and_rebalance(shard, group, member, turn, "its session has expired")
 
 
 def pending_member_expired(
-    shard: GroupTable, group: Group, member: PendingMember, turn: Turn
+    shard: GroupTable, group: ClassicGroup, member: PendingMember, turn: Turn
 ) -> None:
     if group.pending.get(member.id) is member:
         del group.pending[member.id]
-        join_if_complete(shard, group, turn)
+        try_complete_join(shard, group, turn)
         shard.forget_if_unused(group)
 
 
-def abandon(
-    shard: GroupTable, group: Group, turn: Turn, error: ErrorCode = ErrorCode.NOT_COORDINATOR
+def unload_group(
+    shard: GroupTable, group: ClassicGroup, turn: Turn, error: ErrorCode = ErrorCode.NOT_COORDINATOR
 ) -> None:
     """Shut a group down on this broker, because another broker coordinates it from now on, or
     because another group replaces it. Responds to all waiting requests with `error`."""
-    _disarm(shard, group)
+    _cancel_deadline(shard, group)
     for pending in group.pending.values():
         shard.deadlines.remove(pending)
     for member in group.members.values():
         shard.deadlines.remove(member)
         refuse_join(member, turn, error)
         respond_to_sync(member, turn, error)
-    group.enter(GroupState.DEAD, turn.wall_ms)
+    group.transition_to(ClassicGroupState.DEAD, turn.wall_ms)
 
 
-def joined(group: Group, member: ClassicMember) -> JoinGroupResponse:
+def join_response(group: ClassicGroup, member: ClassicMember) -> JoinGroupResponse:
     """Build the JoinGroup response for a member of the current generation."""
     members: list[JoinGroupResponseMember] = []
     if member.id == group.leader:
@@ -175,14 +183,14 @@ def refuse_join(member: ClassicMember, turn: Turn, error: ErrorCode) -> None:
 # --- the join phase -----------------------------------------------------------------------
 
 
-def rebalance_or_join(shard: GroupTable, group: Group, turn: Turn, cause: str) -> None:
+def advance_rebalance(shard: GroupTable, group: ClassicGroup, turn: Turn, cause: str) -> None:
     if group.may_rebalance:
-        _rebalance(shard, group, turn, cause)
+        _prepare_rebalance(shard, group, turn, cause)
     else:
-        join_if_complete(shard, group, turn)
+        try_complete_join(shard, group, turn)
 
 
-def _rebalance(shard: GroupTable, group: Group, turn: Turn, cause: str) -> None:
+def _prepare_rebalance(shard: GroupTable, group: ClassicGroup, turn: Turn, cause: str) -> None:
     """Begin the join phase of the next generation."""
     if not group.may_rebalance:
         return
@@ -191,46 +199,50 @@ def _rebalance(shard: GroupTable, group: Group, turn: Turn, cause: str) -> None:
         respond_to_sync(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
     group.not_synced.clear()
     was_empty = group.is_empty
-    group.enter(GroupState.PREPARING_REBALANCE, turn.wall_ms)
-    turn.trace(traces.GroupRebalancing(group.id, group.generation, traces.clipped(cause)))
+    group.transition_to(ClassicGroupState.PREPARING_REBALANCE, turn.wall_ms)
+    turn.trace(traces.GroupRebalancing(group.id, group.generation, traces.shorten_text(cause)))
     delay_ms = shard.settings.initial_rebalance_delay_ms
     if was_empty and delay_ms > 0:
         group.is_initial = True
-        _wait_for_more(shard, group, turn, turn.now_ms + group.rebalance_timeout_ms)
+        _wait_for_more_members(shard, group, turn, turn.now_ms + group.rebalance_timeout_ms)
         return
     group.is_initial = False
-    _arm(shard, group, turn, group.rebalance_timeout_ms, JoinDue(shard, group))
-    join_if_complete(shard, group, turn)
+    _set_deadline(shard, group, turn, group.rebalance_timeout_ms, JoinDeadline(shard, group))
+    try_complete_join(shard, group, turn)
 
 
-def _wait_for_more(shard: GroupTable, group: Group, turn: Turn, ends_ms: int) -> None:
+def _wait_for_more_members(
+    shard: GroupTable, group: ClassicGroup, turn: Turn, ends_ms: int
+) -> None:
     wait_ms = min(shard.settings.initial_rebalance_delay_ms, max(ends_ms - turn.now_ms, 0))
-    _arm(shard, group, turn, wait_ms, JoinDue(shard, group, ends_ms, len(group.members)))
+    _set_deadline(
+        shard, group, turn, wait_ms, JoinDeadline(shard, group, ends_ms, len(group.members))
+    )
 
 
-def join_if_complete(shard: GroupTable, group: Group, turn: Turn) -> None:
+def try_complete_join(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None:
     if (
-        group.state is GroupState.PREPARING_REBALANCE
+        group.state is ClassicGroupState.PREPARING_REBALANCE
         and not group.is_initial
         and group.has_all_joined
     ):
         _complete_join(shard, group, turn)
 
 
-def _complete_join(shard: GroupTable, group: Group, turn: Turn) -> None:
+def _complete_join(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None:
     """End the join phase. The members that have joined form the next generation; static members
     stay in it until their sessions expire."""
-    if group.state is not GroupState.PREPARING_REBALANCE:
+    if group.state is not ClassicGroupState.PREPARING_REBALANCE:
         return
-    _disarm(shard, group)
+    _cancel_deadline(shard, group)
     late = [m for m in group.members.values() if m.join is None and m.instance_id is None]
     waited_ms = group.rebalance_timeout_ms
     for member in late:
-        tracing.removed(member, MemberChange.JOINED_TOO_LATE, turn, waited_ms=waited_ms)
-        _take_out(shard, group, member, turn)
+        tracing.trace_removal(member, MemberChange.JOINED_TOO_LATE, turn, waited_ms=waited_ms)
+        _remove_member(shard, group, member, turn)
     if group.members and not group.elect_joined_leader():
         # Only absent static members are left. They return, or their sessions expire.
-        _arm(shard, group, turn, group.rebalance_timeout_ms, JoinDue(shard, group))
+        _set_deadline(shard, group, turn, group.rebalance_timeout_ms, JoinDeadline(shard, group))
         return
     group.next_generation(turn.wall_ms)
     turn.trace(
@@ -240,9 +252,9 @@ def _complete_join(shard: GroupTable, group: Group, turn: Turn) -> None:
         member.is_new = False
         member.is_absent = member.join is None
         if member.is_absent:
-            tracing.absent(member, waited_ms, turn)
+            tracing.trace_absence(member, waited_ms, turn)
     if group.is_empty:
-        tracing.assigned(shard, group, turn)
+        tracing.trace_assignment(shard, group, turn)
     if late or group.is_empty:
         _write_members(shard, group, turn)
     for member in group.members.values():
@@ -251,21 +263,21 @@ def _complete_join(shard: GroupTable, group: Group, turn: Turn) -> None:
         group.not_synced.add(member.id)
         renew_session(shard, member, turn)
         if respond is not None:
-            respond(turn, joined(group, member))
+            respond(turn, join_response(group, member))
     if group.members:
-        _arm(shard, group, turn, group.rebalance_timeout_ms, SyncDue(shard, group))
+        _set_deadline(shard, group, turn, group.rebalance_timeout_ms, SyncDeadline(shard, group))
 
 
-def _write_members(shard: GroupTable, group: Group, turn: Turn) -> None:
+def _write_members(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None:
     """Write the current members to the log. Otherwise its last record would have members that have
     left, and the next coordinator would wait until their sessions expire, as Kafka's does."""
 
-    def done(later: Turn, _: ErrorCode) -> None:
+    def on_members_written(later: Turn, _: ErrorCode) -> None:
         group.member_writes -= 1
         is_assigned = group.assigned == group.generation
         if group.has_unwritten_leave and (
-            group.state is GroupState.PREPARING_REBALANCE
-            or (group.state is GroupState.COMPLETING_REBALANCE and not is_assigned)
+            group.state is ClassicGroupState.PREPARING_REBALANCE
+            or (group.state is ClassicGroupState.COMPLETING_REBALANCE and not is_assigned)
         ):
             _write_members(shard, group, later)
 
@@ -274,7 +286,7 @@ def _write_members(shard: GroupTable, group: Group, turn: Turn) -> None:
     group.member_writes += 1
     try:
         record = records.group_record(group, assignments, turn.wall_ms, is_settled=group.is_empty)
-        shard.append(turn, [record], done)
+        shard.append(turn, [record], on_members_written)
     except ApiError as error:
         group.member_writes -= 1
         # The next coordinator then removes them when their sessions expire.
@@ -284,13 +296,15 @@ def _write_members(shard: GroupTable, group: Group, turn: Turn) -> None:
 # --- sync ---------------------------------------------------------------------------------
 
 
-def sync(shard: GroupTable, request: SyncGroupRequest, turn: Turn, respond: RespondToSync) -> None:
+def handle_sync(
+    shard: GroupTable, request: SyncGroupRequest, turn: Turn, respond: RespondToSync
+) -> None:
     """Handle a SyncGroup request. `respond` is called now, or when the assignment is committed.
     Raises ApiError when the request is refused."""
-    group = shard.find(request.group_id)
+    group = shard.find_classic(request.group_id)
     if group is None:
         raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
-    member = group.find(request.member_id, request.group_instance_id)
+    member = group.find_member(request.member_id, request.group_instance_id)
     if request.generation_id != group.generation:
         raise ApiError(ErrorCode.ILLEGAL_GENERATION)
     if (request.protocol_type is not None and request.protocol_type != group.protocol_type) or (
@@ -298,35 +312,37 @@ def sync(shard: GroupTable, request: SyncGroupRequest, turn: Turn, respond: Resp
     ):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     match group.state:
-        case GroupState.PREPARING_REBALANCE:
+        case ClassicGroupState.PREPARING_REBALANCE:
             raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
-        case GroupState.COMPLETING_REBALANCE:
+        case ClassicGroupState.COMPLETING_REBALANCE:
             group.not_synced.discard(member.id)
             if is_repeated_too_often(member.sync):
                 respond_to_sync(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
             member.sync = add_repetition(member.sync, respond)
             if member.id == group.leader and group.assigned != group.generation:
-                _assign(shard, group, request, turn)
-        case GroupState.STABLE:
+                _store_assignment(shard, group, request, turn)
+        case ClassicGroupState.STABLE:
             group.not_synced.discard(member.id)
             renew_session(shard, member, turn)
-            respond(turn, _synced(group, member))
+            respond(turn, _sync_response(group, member))
         case _:
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
 
 
-def _assign(shard: GroupTable, group: Group, request: SyncGroupRequest, turn: Turn) -> None:
+def _store_assignment(
+    shard: GroupTable, group: ClassicGroup, request: SyncGroupRequest, turn: Turn
+) -> None:
     """Write the leader's assignment to the log, and send it to the members when it is committed. A
     member that is not in it has no partitions."""
     generation = group.assigned = group.generation
     sent = {entry.member_id: bytes(entry.assignment) for entry in request.assignments}
     assignments = {id: sent.get(id, b"") for id in group.members}
 
-    def done(later: Turn, error: ErrorCode) -> None:
+    def on_assignment_written(later: Turn, error: ErrorCode) -> None:
         if (
-            group.state is not GroupState.COMPLETING_REBALANCE
+            group.state is not ClassicGroupState.COMPLETING_REBALANCE
             or group.generation != generation
-            or shard.find(group.id) is not group
+            or shard.find_classic(group.id) is not group
         ):
             # The next rebalance has begun, and has responded to the waiting requests.
             return
@@ -334,26 +350,30 @@ def _assign(shard: GroupTable, group: Group, request: SyncGroupRequest, turn: Tu
             for member in group.members.values():
                 member.assignment = b""
                 respond_to_sync(member, later, error)
-            _rebalance(shard, group, later, f"the assignment was not committed: {error.name}")
+            _prepare_rebalance(
+                shard, group, later, f"the assignment was not committed: {error.name}"
+            )
             return
         for member in group.members.values():
             member.assignment = assignments.get(member.id, b"")
         group.settled = generation
-        group.enter(GroupState.STABLE, later.wall_ms)
+        group.transition_to(ClassicGroupState.STABLE, later.wall_ms)
         later.trace(traces.GroupStable(group.id, generation, len(group.members)))
-        tracing.assigned(shard, group, later)
+        tracing.trace_assignment(shard, group, later)
         for member in group.members.values():
             if member.sync is not None:
                 renew_session(shard, member, later)
                 respond_to_sync(member, later, ErrorCode.NONE)
 
     try:
-        shard.append(turn, [records.group_record(group, assignments, turn.wall_ms)], done)
+        shard.append(
+            turn, [records.group_record(group, assignments, turn.wall_ms)], on_assignment_written
+        )
     except ApiError as error:
-        done(turn, error.code)
+        on_assignment_written(turn, error.code)
 
 
-def _synced(group: Group, member: ClassicMember) -> SyncGroupResponse:
+def _sync_response(group: ClassicGroup, member: ClassicMember) -> SyncGroupResponse:
     return SyncGroupResponse(
         protocol_type=group.protocol_type,
         protocol_name=group.protocol,
@@ -365,14 +385,15 @@ def respond_to_sync(member: ClassicMember, turn: Turn, error: ErrorCode) -> None
     respond, member.sync = member.sync, None
     if respond is not None:
         respond(
-            turn, SyncGroupResponse(error_code=error) if error else _synced(member.group, member)
+            turn,
+            SyncGroupResponse(error_code=error) if error else _sync_response(member.group, member),
         )
 
 
 # --- heartbeat and leave ------------------------------------------------------------------
 
 
-def heartbeat(
+def handle_heartbeat(
     shard: GroupTable,
     group_id: str,
     member_id: str,
@@ -381,21 +402,21 @@ def heartbeat(
     turn: Turn,
 ) -> None:
     """Handle a Heartbeat request. Raises ApiError with the error for the member."""
-    group = shard.find(group_id)
+    group = shard.find_classic(group_id)
     if group is None:
         raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
-    member = group.find(member_id, instance_id)
+    member = group.find_member(member_id, instance_id)
     if generation != group.generation:
         raise ApiError(ErrorCode.ILLEGAL_GENERATION)
-    if member.heartbeat_at_ms and shard.deadlines.is_sure(turn):
+    if member.heartbeat_at_ms and shard.deadlines.are_requests_fresh(turn):
         member.heartbeat_ms = turn.now_ms - member.heartbeat_at_ms
     member.heartbeat_at_ms = turn.now_ms
     renew_session(shard, member, turn)
-    if group.state is GroupState.PREPARING_REBALANCE:
+    if group.state is ClassicGroupState.PREPARING_REBALANCE:
         raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
 
 
-def leave(
+def handle_leave(
     shard: GroupTable,
     group_id: str,
     member_id: str,
@@ -404,27 +425,29 @@ def leave(
     turn: Turn,
 ) -> None:
     """Remove one member on request. Raises ApiError."""
-    group = shard.find(group_id)
+    group = shard.find_classic(group_id)
     if group is None:
         raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
     pending = group.pending.get(member_id)
     if pending is not None and instance_id is None:
         shard.deadlines.remove(pending)
         del group.pending[member_id]
-        join_if_complete(shard, group, turn)
+        try_complete_join(shard, group, turn)
         shard.forget_if_unused(group)
         return
     if instance_id is not None and not member_id:
         # An administrator names a static member by its instance (KIP-345).
         member_id = group.static.get(instance_id, "")
-    member = group.find(member_id, instance_id)
-    tracing.removed(member, MemberChange.LEFT, turn, reason)
-    remove(shard, group, member, turn, leaving_cause(reason))
+    member = group.find_member(member_id, instance_id)
+    tracing.trace_removal(member, MemberChange.LEFT, turn, reason)
+    remove_and_rebalance(shard, group, member, turn, leaving_cause(reason))
 
 
-def remove(shard: GroupTable, group: Group, member: ClassicMember, turn: Turn, cause: str) -> None:
-    _take_out(shard, group, member, turn)
-    rebalance_or_join(shard, group, turn, f"{member.id}: {cause}")
+def remove_and_rebalance(
+    shard: GroupTable, group: ClassicGroup, member: ClassicMember, turn: Turn, cause: str
+) -> None:
+    _remove_member(shard, group, member, turn)
+    advance_rebalance(shard, group, turn, f"{member.id}: {cause}")
     if group.members and group.member_writes:
         # The record has all members. One for each member that leaves would take quadratic time.
         group.has_unwritten_leave = True
@@ -432,7 +455,9 @@ def remove(shard: GroupTable, group: Group, member: ClassicMember, turn: Turn, c
         _write_members(shard, group, turn)
 
 
-def _take_out(shard: GroupTable, group: Group, member: ClassicMember, turn: Turn) -> None:
+def _remove_member(
+    shard: GroupTable, group: ClassicGroup, member: ClassicMember, turn: Turn
+) -> None:
     shard.deadlines.remove(member)
     refuse_join(member, turn, ErrorCode.UNKNOWN_MEMBER_ID)
     respond_to_sync(member, turn, ErrorCode.UNKNOWN_MEMBER_ID)

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.consumer.records import records_of
-from kcluster.core.coordinators.groups.group import ClassicMember, Group, GroupState
-from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
+from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicGroupState, ClassicMember
+from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.group_records import (
     SHARE_TYPES,
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 def group_record(
-    group: Group, assignments: dict[str, bytes], wall_ms: int, *, is_settled: bool = True
+    group: ClassicGroup, assignments: dict[str, bytes], wall_ms: int, *, is_settled: bool = True
 ) -> Record:
     """Build the record of a classic group, with these assignments of its members.
 
@@ -39,7 +39,7 @@ def group_record(
     members = [
         member
         for member in group.members.values()
-        if not member.is_new and member.supports(group.protocol)
+        if not member.is_new and member.supports_protocol(group.protocol)
     ]
     value = GroupMetadataValue(
         protocol_type=group.protocol_type,
@@ -69,7 +69,7 @@ def group_tombstone(group_id: str, wall_ms: int) -> Record:
 
 
 def offset_record(
-    group_id: str, partition: TopicAndPartition, entry: Committed, wall_ms: int
+    group_id: str, partition: TopicAndPartition, entry: OffsetAndMetadata, wall_ms: int
 ) -> Record:
     value = OffsetCommitValue(
         offset=entry.offset,
@@ -103,7 +103,7 @@ def replay(
     match key:
         case OffsetCommitKey(group_id, topic, partition):
             assert isinstance(value, OffsetCommitValue)
-            entry = Committed(
+            entry = OffsetAndMetadata(
                 value.offset,
                 value.leader_epoch,
                 value.metadata,
@@ -111,16 +111,16 @@ def replay(
                 value.expire_timestamp,
                 offset,
             )
-            group = _known(shard, group_id)
+            group = _get_or_create_group(shard, group_id)
             if producer_id >= 0:
                 shard.add_pending(producer_id, group, (topic, partition), entry)
             else:
                 group.offsets.load((topic, partition), entry)
         case GroupMetadataKey(group_id):
             assert isinstance(value, GroupMetadataValue)
-            fresh = Group(group_id)
-            fresh.offsets = _known(shard, group_id).offsets
-            _restore(shard, fresh, value)
+            fresh = ClassicGroup(group_id)
+            fresh.offsets = _get_or_create_group(shard, group_id).offsets
+            _restore_group(shard, fresh, value)
             shard.groups[group_id] = fresh
         case _ if key.KEY in SHARE_TYPES:
             shard.share_table().replay(key, value)
@@ -131,27 +131,27 @@ def replay(
 
                 kind = StreamsGroup
             # Offsets that come first in a compacted log have made the group a classic one (STR-3).
-            group = _known(shard, key.group_id)
+            group = _get_or_create_group(shard, key.group_id)
             if type(group) is not kind:
                 group = shard.groups[group.id] = kind(group.id, group.offsets)
             records_of(kind.TYPE).replay(group, key, value)
 
 
-def _known(shard: GroupTable, group_id: str) -> Group | ConsumerGroup:
+def _get_or_create_group(shard: GroupTable, group_id: str) -> ClassicGroup | ConsumerGroup:
     group = shard.groups.get(group_id)
     if group is None:
-        group = shard.groups[group_id] = Group(group_id)
+        group = shard.groups[group_id] = ClassicGroup(group_id)
     return group
 
 
-def _restore(shard: GroupTable, group: Group, value: GroupMetadataValue) -> None:
+def _restore_group(shard: GroupTable, group: ClassicGroup, value: GroupMetadataValue) -> None:
     group.protocol_type = value.protocol_type
     group.generation = group.settled = value.generation
     group.protocol = value.protocol
     group.leader = value.leader
     group.state_since_ms = value.current_state_timestamp
     if value.members:
-        group.state = GroupState.STABLE
+        group.state = ClassicGroupState.STABLE
     for stored in value.members:
         member = ClassicMember(
             shard,

@@ -35,7 +35,7 @@ LOOK: Final = SessionsExpired(0)
 """An event without sessions, by which the broker checks whether it may serve requests again."""
 
 
-class Sessions(Deadlines):
+class SessionDeadlines(Deadlines):
     def __init__(self) -> None:
         super().__init__(SessionsExpired)
         self._is_not_serving = False
@@ -43,12 +43,12 @@ class Sessions(Deadlines):
         self._sure_from_ms = 0
         """Requests that arrive from this time on were sent after the broker last stood still."""
 
-    def stood_still(self, turn: Turn) -> None:
+    def on_stall(self, turn: Turn) -> None:
         self._is_not_serving = True
         self._sure_from_ms = LONG_MAX
         turn.after(NOT_SERVING_MS, LOOK)
 
-    def look(self, event: SessionsExpired, turn: Turn, *, may_serve: bool) -> None:
+    def expire_sessions(self, event: SessionsExpired, turn: Turn, *, may_serve: bool) -> None:
         """Expire the sessions that are due. `may_serve` says that the broker serves requests, so
         that members can renew their sessions."""
         if self._is_not_serving:
@@ -58,16 +58,16 @@ class Sessions(Deadlines):
                 self._sure_from_ms = turn.now_ms + GRACE_MS
             elif event is LOOK:
                 turn.after(NOT_SERVING_MS, LOOK)
-        self.expired(event, turn)
+        self.expire_due(event, turn)
 
-    def is_sure(self, turn: Turn) -> bool:
+    def are_requests_fresh(self, turn: Turn) -> bool:
         """Whether a request that arrives now proves that its member is running now."""
         return turn.now_ms >= self._sure_from_ms
 
-    def silence_ms(self, turn: Turn, session_ms: int, heartbeat_ms: int) -> int:
+    def remaining_session_ms(self, turn: Turn, session_ms: int, heartbeat_ms: int) -> int:
         """Return how long a member stays in the group after a request that arrives now.
         `heartbeat_ms` is the time between its heartbeats; 0 when it is not known."""
-        if self.is_sure(turn):
+        if self.are_requests_fresh(turn):
             return session_ms
         # Kafka recommends three heartbeats in a session (`heartbeat.interval.ms`).
         overdue_ms = 2 * heartbeat_ms or session_ms // 3

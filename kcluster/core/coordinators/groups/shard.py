@@ -17,19 +17,24 @@ from kcluster.basics.limits import LIMITS
 from kcluster.core import traces
 from kcluster.core.coordinators.groups import rebalance, records
 from kcluster.core.coordinators.groups.consumer import transitions
-from kcluster.core.coordinators.groups.consumer.clocks import stop_all as stop_clocks
-from kcluster.core.coordinators.groups.consumer.group import Clock, ConsumerGroup
+from kcluster.core.coordinators.groups.consumer.clocks import stop_for_group as stop_clocks
+from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, MemberDeadline
 from kcluster.core.coordinators.groups.consumer.records import records_of
-from kcluster.core.coordinators.groups.group import ClassicMember, Group, GroupState, PendingMember
-from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
+from kcluster.core.coordinators.groups.group import (
+    ClassicGroup,
+    ClassicGroupState,
+    ClassicMember,
+    PendingMember,
+)
+from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.core.coordinators.groups.table import AnyGroup, GroupTable
-from kcluster.core.coordinators.shard import Done, Phase
+from kcluster.core.coordinators.shard import Done, ShardPhase
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.records.group_records import encoded
+from kcluster.wire.records.group_records import encode_records
 
 if TYPE_CHECKING:
-    from kcluster.core.coordinators.transactions.transaction import Producer
+    from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 
 EXPIRED_PER_TURN: Final = 200
 """From how many groups something is deleted in one turn. Clients are served between turns."""
@@ -47,30 +52,30 @@ class GroupShard(GroupTable):
     def replay(self, key: bytes, value: bytes, offset: int, producer_id: int) -> None:
         records.replay(self, key, value, offset, producer_id)
 
-    def loaded(self, turn: Turn, took_ms: int) -> None:
+    def on_loaded(self, turn: Turn, took_ms: int) -> None:
         self.renew_sessions(turn)
         for known in list(self.groups.values()):
             self.forget_if_unused(known)
         for consumer_group in self.consumer_groups():
-            transitions.loaded(self, consumer_group, turn)
+            transitions.restart_deadlines(self, consumer_group, turn)
         for group in self.classic_groups():
             if group.members and group.leader is None:
-                rebalance.rebalance_or_join(self, group, turn, "the last rebalance was interrupted")
+                rebalance.advance_rebalance(self, group, turn, "the last rebalance was interrupted")
             elif len(group.members) > self.settings.max_size:
                 # The limit was lowered. The first members to join again stay.
-                rebalance.rebalance_or_join(self, group, turn, "the group has too many members")
+                rebalance.advance_rebalance(self, group, turn, "the group has too many members")
         self._forget_deleted_topics(turn)
         count = len(self.groups)
         if self.shares is not None:
             from kcluster.core.coordinators.groups.share import members  # noqa: PLC0415 - rare
 
             count += len(self.shares.groups)
-            members.loaded(self.shares, turn)
+            members.resume_after_load(self.shares, turn)
         turn.trace(traces.GroupsLoaded(self.log.tp.partition, count, took_ms))
 
     def discard(self, turn: Turn) -> None:
         for group in self.classic_groups():
-            rebalance.abandon(self, group, turn)
+            rebalance.unload_group(self, group, turn)
         for consumer_group in self.consumer_groups():
             stop_clocks(self, consumer_group)
             consumer_group.is_dead = True
@@ -96,11 +101,11 @@ class GroupShard(GroupTable):
             refuse(turn, ErrorCode.GROUP_ID_NOT_FOUND, f"Group {id} is not a {group_type} group.")
             return
 
-        def committed(later: Turn, error: ErrorCode) -> None:
+        def on_committed(later: Turn, error: ErrorCode) -> None:
             message = None if error else f"Group {id} not found."
             refuse(later, error or ErrorCode.GROUP_ID_NOT_FOUND, message)
 
-        self.when_committed(turn, self.deletions_end, committed)
+        self.when_committed(turn, self.deletions_end, on_committed)
 
     def session_expired(self, member: ClassicMember, turn: Turn) -> None:
         rebalance.session_expired(self, member.group, member, turn)
@@ -108,7 +113,7 @@ class GroupShard(GroupTable):
     def pending_member_expired(self, member: PendingMember, turn: Turn) -> None:
         rebalance.pending_member_expired(self, member.group, member, turn)
 
-    def deadline_missed(self, clock: Clock, turn: Turn) -> None:
+    def deadline_missed(self, clock: MemberDeadline, turn: Turn) -> None:
         transitions.deadline_missed(self, clock, turn)
 
     def renew_sessions(self, turn: Turn) -> None:
@@ -139,9 +144,9 @@ class GroupShard(GroupTable):
         self,
         turn: Turn,
         group: AnyGroup,
-        entries: dict[TopicAndPartition, Committed],
+        entries: dict[TopicAndPartition, OffsetAndMetadata],
         done: Done,
-        producer: Producer | None = None,
+        producer: ProducerIdAndEpoch | None = None,
     ) -> None:
         """Commit offsets, or add them to the transaction of a producer. Raises ApiError."""
         if not entries:
@@ -195,7 +200,7 @@ class GroupShard(GroupTable):
             records.offset_tombstone(group.id, partition, turn.wall_ms) for partition in partitions
         ]
         if isinstance(group, ConsumerGroup):
-            batch += encoded(records_of(group.TYPE).group_tombstones(group), turn.wall_ms)
+            batch += encode_records(records_of(group.TYPE).group_tombstones(group), turn.wall_ms)
         else:
             batch.append(records.group_tombstone(group.id, turn.wall_ms))
         base_offset = self.append(turn, batch, done)
@@ -207,9 +212,9 @@ class GroupShard(GroupTable):
         else:
             for pending in group.pending.values():
                 self.deadlines.remove(pending)
-            group.enter(GroupState.DEAD, turn.wall_ms)
+            group.transition_to(ClassicGroupState.DEAD, turn.wall_ms)
         # Keep the offsets until the deletion is committed, because clients see them until then.
-        rest = self.groups[group.id] = Group(group.id)
+        rest = self.groups[group.id] = ClassicGroup(group.id)
         rest.offsets = group.offsets
         self.log.when_committed(turn, end_offset, lambda _, error: self.forget_if_unused(rest))
         turn.trace(traces.GroupDeleted(group.id))
@@ -217,7 +222,7 @@ class GroupShard(GroupTable):
     def expire(self, turn: Turn) -> bool:
         """Delete expired offsets, and groups without members and offsets. Returns whether there may
         be more; the caller should then call this again soon."""
-        if self.phase is not Phase.ACTIVE:
+        if self.phase is not ShardPhase.ACTIVE:
             return False
         self._forget_deleted_topics(turn)
         touched = 0
@@ -227,13 +232,15 @@ class GroupShard(GroupTable):
             if group.is_unused:
                 self.forget_if_unused(group)
                 continue
-            due = group.offsets.expired(group.expiry(), turn.wall_ms, self.settings.retention_ms)
+            due = group.offsets.expired_partitions(
+                group.offset_expiry(), turn.wall_ms, self.settings.retention_ms
+            )
             try:
                 if due:
                     touched += 1
                     self.delete_offsets(turn, group, due, None)
                     turn.trace(traces.OffsetsExpired(group.id, len(due)))
-                is_pending = isinstance(group, Group) and bool(group.pending)
+                is_pending = isinstance(group, ClassicGroup) and bool(group.pending)
                 if group.is_empty and not is_pending and not group.offsets:
                     touched += 1
                     self.delete_group(turn, group, None)
@@ -250,13 +257,14 @@ class GroupShard(GroupTable):
         self._forget_deleted_topics(turn)
 
     def _forget_deleted_topics(self, turn: Turn) -> None:
-        if not self._deleted_topics or self.phase is not Phase.ACTIVE:
+        if not self._deleted_topics or self.phase is not ShardPhase.ACTIVE:
             return
         for group in list(self.groups.values()):
             gone = [
                 partition
                 for partition in group.offsets.partitions()
-                if group.offsets.last_record(partition) < self._deleted_topics.get(partition[0], -1)
+                if group.offsets.last_log_offset(partition)
+                < self._deleted_topics.get(partition[0], -1)
             ]
             try:
                 self.delete_offsets(turn, group, gone, None)

@@ -12,10 +12,14 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.coordinators.groups.consumer.group import Clock, ConsumerGroup
-from kcluster.core.coordinators.groups.group import ClassicMember, Group, PendingMember
-from kcluster.core.coordinators.groups.offsets import Committed, Offsets, TopicAndPartition
-from kcluster.core.coordinators.groups.sessions import Sessions
+from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, MemberDeadline
+from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicMember, PendingMember
+from kcluster.core.coordinators.groups.offsets import (
+    GroupOffsetStore,
+    OffsetAndMetadata,
+    TopicAndPartition,
+)
+from kcluster.core.coordinators.groups.sessions import SessionDeadlines
 from kcluster.core.coordinators.groups.settings import GroupSettings
 from kcluster.core.coordinators.shard import Shard, ShardLog
 from kcluster.core.metadata.image import ClusterImage
@@ -23,23 +27,23 @@ from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
-    from kcluster.core.coordinators.groups.share.table import Broker, ShareTable
+    from kcluster.core.coordinators.groups.share.table import ShareGroupHost, ShareTable
 
-AnyGroup = Group | ConsumerGroup
+AnyGroup = ClassicGroup | ConsumerGroup
 """A group that may have committed offsets. Share groups have none, and a table of their own."""
 
 
 class GroupTable(Shard):
-    deadlines: Sessions
+    deadlines: SessionDeadlines
 
     def __init__(
         self,
         log: ShardLog,
-        deadlines: Sessions,
+        deadlines: SessionDeadlines,
         random: Random,
         settings: GroupSettings,
         image: Callable[[], ClusterImage] = ClusterImage,
-        broker: Callable[[], Broker] | None = None,
+        broker: Callable[[], ShareGroupHost] | None = None,
     ) -> None:
         """Create a table without groups. `broker` is only needed for share groups."""
         super().__init__(log, deadlines)
@@ -74,28 +78,28 @@ class GroupTable(Shard):
     def pending_member_expired(self, member: PendingMember, turn: Turn) -> None: ...
 
     @abstractmethod
-    def deadline_missed(self, clock: Clock, turn: Turn) -> None: ...
+    def deadline_missed(self, clock: MemberDeadline, turn: Turn) -> None: ...
 
     # --- groups ---------------------------------------------------------------------------
 
-    def classic_groups(self) -> list[Group]:
-        return [group for group in self.groups.values() if isinstance(group, Group)]
+    def classic_groups(self) -> list[ClassicGroup]:
+        return [group for group in self.groups.values() if isinstance(group, ClassicGroup)]
 
     def consumer_groups(self) -> list[ConsumerGroup]:
         """Return the consumer groups and the streams groups."""
         return [group for group in self.groups.values() if isinstance(group, ConsumerGroup)]
 
-    def group(self, group_id: str) -> Group:
+    def get_or_create_classic(self, group_id: str) -> ClassicGroup:
         """Return the classic group with this id, and create it if it does not exist. Raises
         ApiError if `check_may_create` does."""
-        self.check_room_for(group_id)
+        self.check_may_create(group_id)
         group = self.groups.get(group_id)
         if group is None:
-            group = self.groups[group_id] = Group(group_id)
-        assert isinstance(group, Group)
+            group = self.groups[group_id] = ClassicGroup(group_id)
+        assert isinstance(group, ClassicGroup)
         return group
 
-    def check_room_for(self, group_id: str) -> None:
+    def check_may_create(self, group_id: str) -> None:
         """Raise ApiError when the group does not exist and there are too many groups, or when a
         share group has its id."""
         if self.is_share_group(group_id):
@@ -127,22 +131,22 @@ class GroupTable(Shard):
         group = self.groups.get(group_id)
         return None if group is None or group.is_unused else group
 
-    def find(self, group_id: str) -> Group | None:
+    def find_classic(self, group_id: str) -> ClassicGroup | None:
         """Return the group with this id if it uses the classic protocol, otherwise None."""
         group = self.find_any(group_id)
-        return group if isinstance(group, Group) else None
+        return group if isinstance(group, ClassicGroup) else None
 
     def find_consumer(self, group_id: str) -> ConsumerGroup | None:
         """Return the group with this id if it uses the consumer protocol, otherwise None."""
         group = self.find_any(group_id)
         return group if type(group) is ConsumerGroup else None
 
-    def new_id(self) -> str:
+    def new_member_id(self) -> str:
         """Return a random member id in the form of a UUID."""
         text = f"{self.random.getrandbits(128):032x}"
         return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
 
-    def offsets_of(self, group_id: str) -> Offsets | None:
+    def offsets_of(self, group_id: str) -> GroupOffsetStore | None:
         """Return the offsets of a group. They exist until the deletion of the group is
         committed."""
         group = self.groups.get(group_id)
@@ -152,14 +156,18 @@ class GroupTable(Shard):
         if (
             group.is_unused
             and self.groups.get(group.id) is group
-            and group.offsets.is_forgotten(self.log.high_watermark)
+            and group.offsets.has_no_entries(self.log.high_watermark)
         ):
             del self.groups[group.id]
 
     # --- offsets in transactions ----------------------------------------------------------
 
     def add_pending(
-        self, producer_id: int, group: AnyGroup, partition: TopicAndPartition, entry: Committed
+        self,
+        producer_id: int,
+        group: AnyGroup,
+        partition: TopicAndPartition,
+        entry: OffsetAndMetadata,
     ) -> None:
         group.offsets.add_pending(producer_id, partition, entry)
         places, place = self._transactions.setdefault(producer_id, {}), (group.id, partition)

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.coordinators.groups.group import ClassicMember, Group, Protocols
-from kcluster.core.coordinators.groups.handovers import handovers_of, leaving
+from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicMember, Protocols
+from kcluster.core.coordinators.groups.handovers import classify_leave, rebalance_tracker
 from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn
 from kcluster.errors import RemoteProtocolError
@@ -29,44 +29,48 @@ EAGER: Final = frozenset({"range", "roundrobin", "sticky"})
 """With these assignors, members give up all partitions, whichever they name as owned."""
 
 
-def joined(member: ClassicMember, turn: Turn) -> None:
-    handovers_of(member.group).change(turn, member, MemberChange.JOINED)
+def trace_join(member: ClassicMember, turn: Turn) -> None:
+    rebalance_tracker(member.group).trace_change(turn, member, MemberChange.JOINED)
     member.reads, member.heard_ms = set(), turn.now_ms
 
 
-def joined_again(member: ClassicMember, protocols: Protocols, reason: str, turn: Turn) -> None:
+def trace_rejoin(member: ClassicMember, protocols: Protocols, reason: str, turn: Turn) -> None:
     """Trace why a member joins again, and which partitions it stops reading. Call this before the
     member gets its new `protocols`. `reason` is that of KIP-800."""
     group = member.group
-    handovers = handovers_of(group)
+    handovers = rebalance_tracker(group)
     before = member.metadata(group.protocol)
     after = next((data for name, data in protocols if name == group.protocol), before)
     topics = consumer_protocol.subscribed_topics
-    if after != before and (new := _read(group, topics, after)) != _read(group, topics, before):
-        handovers.change(turn, member, MemberChange.SUBSCRIBED, ", ".join(sorted(new)))
+    if after != before and (new := _decode_or_empty(group, topics, after)) != _decode_or_empty(
+        group, topics, before
+    ):
+        handovers.trace_change(turn, member, MemberChange.SUBSCRIBED, ", ".join(sorted(new)))
     elif group.is_stable and handovers.has_stopped(member):
-        handovers.change(turn, member, MemberChange.GAVE_UP)
+        handovers.trace_change(turn, member, MemberChange.GAVE_UP)
     elif group.may_rebalance:
-        handovers.change(turn, member, MemberChange.JOINED_AGAIN, reason)
-    owned = set() if group.protocol in EAGER else _read(group, _owned, after)
-    _stop(member, turn.now_ms, owned)
+        handovers.trace_change(turn, member, MemberChange.JOINED_AGAIN, reason)
+    owned = set() if group.protocol in EAGER else _decode_or_empty(group, _owned_partitions, after)
+    _record_stop(member, turn.now_ms, owned)
 
 
-def came_back(member: ClassicMember, turn: Turn) -> None:
+def trace_static_rejoin(member: ClassicMember, turn: Turn) -> None:
     """Trace that a static member has restarted. Call this before its session is renewed."""
     waited_ms = turn.now_ms - member.heard_ms
-    handovers_of(member.group).change(turn, member, MemberChange.CAME_BACK, "", waited_ms)
-    _stop(member, member.heard_ms)
+    rebalance_tracker(member.group).trace_change(
+        turn, member, MemberChange.CAME_BACK, "", waited_ms
+    )
+    _record_stop(member, member.heard_ms)
     member.is_absent = False
 
 
-def absent(member: ClassicMember, waited_ms: int, turn: Turn) -> None:
+def trace_absence(member: ClassicMember, waited_ms: int, turn: Turn) -> None:
     """Trace that a static member stays in the group, although it has not joined again."""
-    handovers_of(member.group).change(turn, member, MemberChange.ABSENT, "", waited_ms)
-    _stop(member, min(member.heard_ms, turn.now_ms - waited_ms))
+    rebalance_tracker(member.group).trace_change(turn, member, MemberChange.ABSENT, "", waited_ms)
+    _record_stop(member, min(member.heard_ms, turn.now_ms - waited_ms))
 
 
-def removed(
+def trace_removal(
     member: ClassicMember, kind: str, turn: Turn, reason: str = "", waited_ms: int = -1
 ) -> None:
     """Trace that a member has left or was removed. `waited_ms` is the timeout that it has missed,
@@ -74,55 +78,61 @@ def removed(
     if kind == MemberChange.SESSION_EXPIRED:
         waited_ms = turn.now_ms - member.heard_ms
     elif kind == MemberChange.LEFT:
-        kind, reason = leaving(reason)
+        kind, reason = classify_leave(reason)
         if kind == MemberChange.POLLED_TOO_LATE:
             waited_ms = member.rebalance_timeout_ms
-    handovers_of(member.group).change(turn, member, kind, reason, waited_ms)
+    rebalance_tracker(member.group).trace_change(turn, member, kind, reason, waited_ms)
     until_ms = turn.now_ms if waited_ms < 0 else min(member.heard_ms, turn.now_ms - waited_ms)
-    _stop(member, until_ms)
+    _record_stop(member, until_ms)
 
 
-def assigned(shard: GroupTable, group: Group, turn: Turn) -> None:
+def trace_assignment(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None:
     """Trace the new assignment of a group that has become stable or empty. Its rebalance ends,
     unless partitions still wait for a second round of the cooperative protocol, or for an absent
     member."""
-    handovers = handovers_of(group)
+    handovers = rebalance_tracker(group)
     count, is_over = 0, True
     gains = []
     for member in group.members.values():
-        assigned = _read(group, consumer_protocol.decode_assignment, member.assignment)
+        assigned = _decode_or_empty(group, consumer_protocol.decode_assignment, member.assignment)
         count += len(assigned)
         if member.is_absent:
             is_over = False
             continue
         if member.reads is not None:
             if lost := member.reads - assigned:
-                handovers.stop(member, lost, turn.now_ms)
+                handovers.record_stop(member, lost, turn.now_ms)
                 is_over = False
             gains.append((member, assigned - member.reads))
             member.reads = None
     for member, gained in gains:
-        handovers.resume(turn, member, gained)
+        handovers.record_resume(turn, member, gained)
     if is_over:
-        handovers.settle(turn, group.generation, len(group.members), count, shard.log.tp.partition)
+        handovers.trace_end(
+            turn, group.generation, len(group.members), count, shard.log.tp.partition
+        )
         group.handovers = None
 
 
-def _stop(member: ClassicMember, at_ms: int, kept: Iterable[TopicPartition] = ()) -> None:
+def _record_stop(member: ClassicMember, at_ms: int, kept: Iterable[TopicPartition] = ()) -> None:
     """Record that the member has read until `at_ms`, and goes on only with the partitions
     `kept`."""
     reads = member.reads
     if reads is None:
-        reads = _read(member.group, consumer_protocol.decode_assignment, member.assignment)
+        reads = _decode_or_empty(
+            member.group, consumer_protocol.decode_assignment, member.assignment
+        )
     member.reads = reads.intersection(kept)
-    handovers_of(member.group).stop(member, reads - member.reads, at_ms)
+    rebalance_tracker(member.group).record_stop(member, reads - member.reads, at_ms)
 
 
-def _owned(subscription: bytes) -> list[TopicPartition]:
+def _owned_partitions(subscription: bytes) -> list[TopicPartition]:
     return consumer_protocol.decode_subscription(subscription).owned
 
 
-def _read(group: Group, decode: Callable[[bytes], list[T]], data: bytes) -> set[T]:
+def _decode_or_empty(
+    group: ClassicGroup, decode: Callable[[bytes], list[T]], data: bytes
+) -> set[T]:
     if group.protocol_type != consumer_protocol.PROTOCOL_TYPE:
         return set()
     try:

@@ -16,10 +16,10 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import NO_LEADER, TopicPartition, by_topic
-from kcluster.core.coordinators.transactions.transaction import State, Transaction
+from kcluster.basics.model import NO_LEADER, TopicPartition, partitions_by_topic
+from kcluster.core.coordinators.transactions.transaction import State, TransactionMetadata
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.purgatory import Deadlines, Later
+from kcluster.core.purgatory import Deadlines, DelayedCall
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.write_txn_markers import (
@@ -41,12 +41,12 @@ Send = Callable[[Turn, int, WriteTxnMarkersRequest, OnResponse], None]
 there is no response."""
 
 
-class Decided:
+class DecidedTransaction:
     """A transaction whose outcome is stored, and the partitions that have no marker yet."""
 
     __slots__ = ("id", "sent", "transaction", "unsent")
 
-    def __init__(self, id: str, transaction: Transaction) -> None:
+    def __init__(self, id: str, transaction: TransactionMetadata) -> None:
         self.id = id
         self.transaction = transaction
         self.unsent = set(transaction.partitions)
@@ -54,32 +54,32 @@ class Decided:
         """The partitions in requests that have no response yet."""
 
 
-class Markers(msgspec.Struct, eq=False, dict=True):
+class MarkerSender(msgspec.Struct, eq=False, dict=True):
     _coordinator_epoch: int
     _image: Callable[[], ClusterImage]
     _send: Send
-    _complete: Callable[[Turn, str, Transaction], None]
+    _complete: Callable[[Turn, str, TransactionMetadata], None]
     """`_complete(turn, id, transaction)` is called when all partitions have their marker. When it
     raises ApiError, it is called again later."""
     _deadlines: Deadlines
-    _decided: dict[str, Decided] = {}
+    _decided: dict[str, DecidedTransaction] = {}
     """The transactions that still need markers, by transactional id."""
-    _due: dict[Decided, None] = {}
-    _later: dict[Decided, None] = {}
+    _due: dict[DecidedTransaction, None] = {}
+    _later: dict[DecidedTransaction, None] = {}
     """The transactions that wait for the next attempt."""
     _requests: int = 0
     _is_closed: bool = False
 
     def __post_init__(self) -> None:
-        self._retry = Later(self.retry)
+        self._retry = DelayedCall(self.retry)
 
-    def write(self, turn: Turn, id: str, transaction: Transaction) -> None:
+    def write(self, turn: Turn, id: str, transaction: TransactionMetadata) -> None:
         """Write the markers of a transaction whose outcome is committed to this shard's log."""
-        decided = self._decided[id] = Decided(id, transaction)
+        decided = self._decided[id] = DecidedTransaction(id, transaction)
         self._due[decided] = None
         self._send_due_markers(turn)
 
-    def missing(self, id: str) -> frozenset[TopicPartition] | None:
+    def unmarked_partitions(self, id: str) -> frozenset[TopicPartition] | None:
         """Return the partitions of a transaction that have no marker yet, or None unless it is
         being ended."""
         decided = self._decided.get(id)
@@ -106,7 +106,7 @@ class Markers(msgspec.Struct, eq=False, dict=True):
             if not decided.sent:
                 self._complete_or_retry(turn, decided)
 
-    def _send_markers(self, turn: Turn, decided: Decided) -> None:
+    def _send_markers(self, turn: Turn, decided: DecidedTransaction) -> None:
         """Send the missing markers to those leaders that are known."""
         image = self._image()
         by_leader: dict[int, list[TopicPartition]] = {}
@@ -123,14 +123,14 @@ class Markers(msgspec.Struct, eq=False, dict=True):
             self._send(
                 turn,
                 leader,
-                self._request(decided.transaction, partitions),
-                lambda later, response, sent=partitions: self._responded(  # type: ignore[misc]
+                self._build_request(decided.transaction, partitions),
+                lambda later, response, sent=partitions: self._handle_response(  # type: ignore[misc]
                     later, decided, sent, response
                 ),
             )
 
-    def _request(
-        self, transaction: Transaction, partitions: list[TopicPartition]
+    def _build_request(
+        self, transaction: TransactionMetadata, partitions: list[TopicPartition]
     ) -> WriteTxnMarkersRequest:
         marker = WritableTxnMarker(
             producer_id=transaction.producer.id,
@@ -138,17 +138,17 @@ class Markers(msgspec.Struct, eq=False, dict=True):
             transaction_result=transaction.state is State.PREPARE_COMMIT,
             topics=[
                 WritableTxnMarkerTopic(name=topic, partition_indexes=indexes)
-                for topic, indexes in by_topic(partitions).items()
+                for topic, indexes in partitions_by_topic(partitions).items()
             ],
             coordinator_epoch=self._coordinator_epoch,
             transaction_version=transaction.version,
         )
         return WriteTxnMarkersRequest(markers=[marker])
 
-    def _responded(
+    def _handle_response(
         self,
         turn: Turn,
-        decided: Decided,
+        decided: DecidedTransaction,
         partitions: list[TopicPartition],
         response: WriteTxnMarkersResponse | None,
     ) -> None:
@@ -168,7 +168,7 @@ class Markers(msgspec.Struct, eq=False, dict=True):
             self._complete_or_retry(turn, decided)
         self._send_due_markers(turn)
 
-    def _complete_or_retry(self, turn: Turn, decided: Decided) -> None:
+    def _complete_or_retry(self, turn: Turn, decided: DecidedTransaction) -> None:
         """Complete a transaction whose marker requests all have their responses, or try again
         later."""
         if not decided.unsent:

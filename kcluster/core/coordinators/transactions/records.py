@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
-from kcluster.basics.model import TopicPartition, by_topic
-from kcluster.core.coordinators.transactions.transaction import Producer, State, Transaction
+from kcluster.basics.model import TopicPartition, partitions_by_topic
+from kcluster.core.coordinators.transactions.transaction import (
+    ProducerIdAndEpoch,
+    State,
+    TransactionMetadata,
+)
 from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.transaction_records import (
@@ -15,10 +19,10 @@ from kcluster.wire.records.transaction_records import (
 )
 
 
-def record(id: str, transaction: Transaction) -> Record:
+def state_record(id: str, transaction: TransactionMetadata) -> Record:
     partitions = [
         PartitionsSchema(topic=topic, partition_ids=indexes)
-        for topic, indexes in by_topic(transaction.partitions).items()
+        for topic, indexes in partitions_by_topic(transaction.partitions).items()
     ]
     value = TransactionLogValue(
         producer_id=transaction.producer.id,
@@ -39,13 +43,13 @@ def tombstone(id: str, wall_ms: int) -> Record:
     return Record(None, encode_key(id), timestamp=wall_ms)
 
 
-def restore(value_bytes: bytes) -> Transaction:
+def decode_transaction(value_bytes: bytes) -> TransactionMetadata:
     """Decode the value of a `__transaction_state` record. Raises CorruptLogError."""
     value = decode_value(value_bytes)
     if not State.EMPTY <= value.transaction_status < State.DEAD:
         raise CorruptLogError(f"{value.transaction_status} is no stored state of a transaction")
-    return Transaction(
-        producer=Producer(value.producer_id, value.producer_epoch),
+    return TransactionMetadata(
+        producer=ProducerIdAndEpoch(value.producer_id, value.producer_epoch),
         timeout_ms=value.transaction_timeout_ms,
         state=State(value.transaction_status),
         updated_ms=value.transaction_last_update_timestamp_ms,

@@ -2,9 +2,9 @@
 
 Each request becomes a record with the next state of its id, see `transaction.py`. Until the record
 is committed, all other requests for the id get CONCURRENT_TRANSACTIONS, so that no response depends
-on a state that may be lost. When the outcome of a transaction is committed, `Markers` ends it in
-the logs of its partitions. A new coordinator does that again for every transaction that is decided
-and not complete, because it does not know which markers were written.
+on a state that may be lost. When the outcome of a transaction is committed, `MarkerSender` ends it
+in the logs of its partitions. A new coordinator does that again for every transaction that is
+decided and not complete, because it does not know which markers were written.
 
 After the cluster was restored from a snapshot, all producers from before are fenced: the snapshot
 may lack records of their transactions, and epochs that they have got since. Their open transactions
@@ -22,18 +22,18 @@ from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import TopicPartition
 from kcluster.config.releases import Release
 from kcluster.core import traces
-from kcluster.core.coordinators.shard import Done, Phase, Shard, ShardLog
+from kcluster.core.coordinators.shard import Done, Shard, ShardLog, ShardPhase
 from kcluster.core.coordinators.transactions import records, transaction
-from kcluster.core.coordinators.transactions.markers import RETRY_MS, Markers, Send
+from kcluster.core.coordinators.transactions.markers import RETRY_MS, MarkerSender, Send
 from kcluster.core.coordinators.transactions.transaction import (
-    Event,
-    Producer,
+    ProducerIdAndEpoch,
     State,
-    Transaction,
+    TransactionEvent,
+    TransactionMetadata,
 )
-from kcluster.core.metadata.features import TRANSACTION_VERSION, levels
+from kcluster.core.metadata.features import TRANSACTION_VERSION, feature_levels
 from kcluster.core.metadata.image import ClusterImage
-from kcluster.core.purgatory import Deadlines, Later
+from kcluster.core.purgatory import Deadlines, DelayedCall
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.transaction_records import decode_key
@@ -48,7 +48,7 @@ ABORTED_AT_LOAD: Final = 100
 EXPIRED_PER_TURN: Final = 200
 """How many ids are deleted in one turn. Clients are served between turns."""
 
-OnProducer = Callable[[Turn, ErrorCode, Producer | None], None]
+OnProducer = Callable[[Turn, ErrorCode, ProducerIdAndEpoch | None], None]
 """(turn, error, producer). The producer is None if there is an error."""
 
 OnEnd = Callable[[Turn, str, int, bool], None]
@@ -66,21 +66,21 @@ class TransactionSettings(msgspec.Struct, frozen=True):
     like_kafka: Release | None = None
 
 
-class Entry(msgspec.Struct, eq=False):
+class TransactionEntry(msgspec.Struct, eq=False):
     """The state of one transactional id, with its deadline and the request that waits for it."""
 
-    transaction: Transaction
+    transaction: TransactionMetadata
     end_offset: int = 0
     """The end (exclusive) of its last record."""
     deadline_ms: int = 0
-    """When the ongoing transaction is aborted, by `_passed_ms`."""
+    """When the ongoing transaction is aborted, by `_deadline_clock_ms`."""
     has_next: bool = False
     """Whether the producer has tried to add partitions to its next transaction. It then knows
     the outcome of the last one."""
     waiting: Callable[[Turn], None] | None = None
     """The callback that waits until the id is idle: see `TransactionShard.when_idle`."""
 
-    def wake(self, turn: Turn) -> None:
+    def notify_waiter(self, turn: Turn) -> None:
         tell, self.waiting = self.waiting, None
         if tell is not None:
             tell(turn)
@@ -101,28 +101,28 @@ class TransactionShard(Shard):
     ) -> None:
         super().__init__(log, deadlines)
         self.settings = settings
-        self.entries: dict[str, Entry] = {}
+        self.entries: dict[str, TransactionEntry] = {}
         """The entry of each transactional id."""
-        self.open: dict[str, Entry] = {}
+        self.open: dict[str, TransactionEntry] = {}
         """The ids whose transaction is not complete."""
         self._image = image
         self._new_producer_id = new_producer_id
         self._on_end = on_end
-        self._markers = Markers(log.leader_epoch, image, send, self._complete, deadlines)
+        self._markers = MarkerSender(log.leader_epoch, image, send, self._complete, deadlines)
 
     # --- loading and closing --------------------------------------------------------------
 
     def replay(self, key: bytes, value: bytes, offset: int, producer_id: int) -> None:
         id = decode_key(key)
         if id is not None:
-            stored = records.restore(value)
+            stored = records.decode_transaction(value)
             if self.settings.like_kafka and stored.state is State.EMPTY:
                 # Kafka's TransactionLog does not store the last epoch, so a new coordinator does
                 # not recognize a repeated InitProducerId.
                 stored = msgspec.structs.replace(stored, previous_producer_id=-1)
-            self.entries[id] = Entry(stored)
+            self.entries[id] = TransactionEntry(stored)
 
-    def loaded(self, turn: Turn, took_ms: int) -> None:
+    def on_loaded(self, turn: Turn, took_ms: int) -> None:
         has_fenced = False
         for id, entry in self.entries.items():
             stored = entry.transaction
@@ -132,32 +132,34 @@ class TransactionShard(Shard):
                 self.open[id] = entry
             # The clock of the last coordinator may have been another one.
             left_ms = 0 if is_fenced else stored.started_ms + stored.timeout_ms - turn.wall_ms
-            entry.deadline_ms = _passed_ms(turn) + min(max(left_ms, 0), stored.timeout_ms)
+            entry.deadline_ms = _deadline_clock_ms(turn) + min(max(left_ms, 0), stored.timeout_ms)
             if stored.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
-                self._decide_again(turn, id)
+                self._rewrite_decision(turn, id)
         if has_fenced:
             self.abort_overdue(turn, ABORTED_AT_LOAD)
 
-    def _decide_again(self, turn: Turn, id: str) -> None:
+    def _rewrite_decision(self, turn: Turn, id: str) -> None:
         """Store a loaded decision again. Its markers are sent when that is committed (TXN-1).
 
         The previous coordinator may have an uncommitted record that completes the transaction.
         Until this epoch has a committed record, that broker can lead again and commit it. A late
         marker from here could then end the producer's next transaction."""
-        if self.phase is not Phase.ACTIVE:
+        if self.phase is not ShardPhase.ACTIVE:
             return
         try:
-            self._write(turn, id, self.entries[id].transaction, None)
+            self._store_state(turn, id, self.entries[id].transaction, None)
         except ApiError:
             # Too few replicas are in sync.
-            self.deadlines.add(turn, RETRY_MS, Later(lambda later: self._decide_again(later, id)))
+            self.deadlines.add(
+                turn, RETRY_MS, DelayedCall(lambda later: self._rewrite_decision(later, id))
+            )
 
     def discard(self, turn: Turn) -> None:
         self._markers.close()
         entries, self.entries = self.entries, {}
         self.open.clear()
         for entry in entries.values():
-            entry.wake(turn)
+            entry.notify_waiter(turn)
 
     # --- requests -------------------------------------------------------------------------
 
@@ -165,7 +167,7 @@ class TransactionShard(Shard):
         self,
         turn: Turn,
         id: str,
-        expected: Producer | None,
+        expected: ProducerIdAndEpoch | None,
         timeout_ms: int,
         respond: OnProducer,
         new_id: int | None = None,
@@ -173,20 +175,20 @@ class TransactionShard(Shard):
         """Give a producer its id and epoch (InitProducerId). Raises ApiError."""
         if not 0 < timeout_ms <= self.settings.max_timeout_ms:
             raise ApiError(ErrorCode.INVALID_TRANSACTION_TIMEOUT)
-        old = self._settled(id, expected)
+        old = self._committed_state(id, expected)
         if old is None and len(self.entries) >= LIMITS.transactional_ids_per_shard:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "too many transactional ids")
         if (
             old is not None
             and self._is_fenced(old.producer)
-            and transaction.next_state(Event.INITIALIZE, old) is State.EMPTY
+            and transaction.next_state(TransactionEvent.INITIALIZE, old) is State.EMPTY
         ):
             old = None  # a fenced producer may have the next epochs of this producer id
-        new = transaction.initialize(
-            old, expected, timeout_ms, new_id, turn.wall_ms, self._version()
+        new = transaction.init_producer(
+            old, expected, timeout_ms, new_id, turn.wall_ms, self._protocol_version()
         )
         if new is None:
-            self._ask_for_id(
+            self._request_producer_id(
                 turn,
                 lambda later, shard, allocated: shard.initialize(
                     later, id, expected, timeout_ms, respond, allocated
@@ -196,7 +198,7 @@ class TransactionShard(Shard):
             return
         # A transaction is aborted first, so the client has to repeat its request.
         result = ErrorCode.NONE if new.state is State.EMPTY else ErrorCode.CONCURRENT_TRANSACTIONS
-        self._write(
+        self._store_state(
             turn,
             id,
             new,
@@ -205,7 +207,7 @@ class TransactionShard(Shard):
         if new.state is State.PREPARE_ABORT and expected is None:
             turn.trace(traces.ProducerFenced(id))
 
-    def _ask_for_id(
+    def _request_producer_id(
         self,
         turn: Turn,
         again: Callable[[Turn, TransactionShard, int], None],
@@ -217,54 +219,56 @@ class TransactionShard(Shard):
         def refuse(later: Turn, error: ErrorCode) -> None:
             respond(later, error, None)
 
-        def given(later: Turn, error: ErrorCode, new_id: int) -> None:
+        def on_producer_id(later: Turn, error: ErrorCode, new_id: int) -> None:
             if error:
                 refuse(later, error)
             else:
                 self.serve(later, lambda now, shard: again(now, shard, new_id), refuse)
 
-        self._new_producer_id(turn, given)
+        self._new_producer_id(turn, on_producer_id)
 
     def add_partitions(
         self,
         turn: Turn,
         id: str,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
         partitions: Set[TopicPartition],
         done: Done,
         version: int = 0,
     ) -> None:
         """Add partitions to the transaction, which this may begin. `version` is that of the
         client's protocol. Raises ApiError."""
-        old = transaction.check_producer(self._settled(id, producer), producer)
+        old = transaction.check_producer(self._committed_state(id, producer), producer)
         self.entries[id].has_next = old.state >= State.PREPARE_COMMIT
         new = transaction.add_partitions(old, partitions, turn.wall_ms, version)
-        self._write(turn, id, new, done)
+        self._store_state(turn, id, new, done)
 
-    def describe(self, id: str) -> Transaction | None:
+    def describe(self, id: str) -> TransactionMetadata | None:
         """Return the state of a transactional id, as users see it. While a transaction is being
         ended, it has only those partitions that have no marker yet, as in Kafka."""
         entry = self.entries.get(id)
         if entry is None:
             return None
-        missing = self._markers.missing(id)
+        missing = self._markers.unmarked_partitions(id)
         if missing is None:
             return entry.transaction
         return msgspec.structs.replace(entry.transaction, partitions=missing)
 
-    def partitions_of(self, id: str, producer: Producer) -> Set[TopicPartition]:
+    def partitions_of(self, id: str, producer: ProducerIdAndEpoch) -> Set[TopicPartition]:
         """Return the partitions in the ongoing transaction of a producer. Raises ApiError, also
         while the transaction ends, or while more partitions are being added."""
-        current = transaction.check_producer(self._settled(id, producer), producer)
+        current = transaction.check_producer(self._committed_state(id, producer), producer)
         if current.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
             raise ApiError(ErrorCode.CONCURRENT_TRANSACTIONS)
         return current.partitions
 
-    def end(self, turn: Turn, id: str, producer: Producer, done: Done, *, commits: bool) -> None:
+    def end_transaction(
+        self, turn: Turn, id: str, producer: ProducerIdAndEpoch, done: Done, *, commits: bool
+    ) -> None:
         """Commit or abort the transaction. `done` is called when the decision is committed. The
         markers follow. Raises ApiError."""
-        old = self._settled(id, producer)
-        new = transaction.end(
+        old = self._committed_state(id, producer)
+        new = transaction.end_transaction(
             old,
             producer,
             commits=commits,
@@ -274,13 +278,13 @@ class TransactionShard(Shard):
         )
         # For a repeated request, the old state is stored again. That fails if another broker is the
         # coordinator by now, where the producer may have begun its next transaction.
-        self._write(turn, id, new or old, done, is_end=new is not None)
+        self._store_state(turn, id, new or old, done, is_end=new is not None)
 
-    def end_2(
+    def end_transaction_v2(
         self,
         turn: Turn,
         id: str,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
         respond: OnProducer,
         *,
         commits: bool,
@@ -289,19 +293,21 @@ class TransactionShard(Shard):
         """Commit or abort the transaction in version 2 of the protocol, whose response has the
         producer's next epoch. Raises ApiError."""
         if producer.epoch >= transaction.LAST_EPOCH and new_id < 0:
-            self._ask_for_id(
+            self._request_producer_id(
                 turn,
-                lambda later, shard, allocated: shard.end_2(
+                lambda later, shard, allocated: shard.end_transaction_v2(
                     later, id, producer, respond, commits=commits, new_id=allocated
                 ),
                 respond,
             )
             return
-        old = self._settled(id, producer)
-        new = transaction.end_2(old, producer, commits=commits, wall_ms=turn.wall_ms, new_id=new_id)
+        old = self._committed_state(id, producer)
+        new = transaction.end_transaction_v2(
+            old, producer, commits=commits, wall_ms=turn.wall_ms, new_id=new_id
+        )
         known = new or old
         assert known is not None
-        self._write(
+        self._store_state(
             turn, id, new, lambda later, error: respond(later, error, known.successor), is_end=True
         )
 
@@ -320,18 +326,18 @@ class TransactionShard(Shard):
         """Abort up to `most` transactions that have lasted for longer than their timeout. Returns
         how many."""
         aborted = 0
-        if self.phase is not Phase.ACTIVE:
+        if self.phase is not ShardPhase.ACTIVE:
             return aborted
         for id, entry in list(self.open.items()):
             if aborted == most:
                 break
-            if entry.deadline_ms > _passed_ms(turn) or self._is_pending(entry):
+            if entry.deadline_ms > _deadline_clock_ms(turn) or self._is_pending(entry):
                 continue
-            new = transaction.time_out(entry.transaction, turn.wall_ms, self._version())
+            new = transaction.time_out(entry.transaction, turn.wall_ms, self._protocol_version())
             if new is None:
                 continue
             try:
-                self._write(turn, id, new, None)
+                self._store_state(turn, id, new, None)
             except ApiError:
                 # Too few replicas are in sync. This is tried again in the next round.
                 break
@@ -344,20 +350,20 @@ class TransactionShard(Shard):
 
     def has_overdue(self, turn: Turn) -> bool:
         """Whether a transaction has lasted for longer than its timeout and is not complete."""
-        return self.phase is Phase.ACTIVE and any(
-            entry.deadline_ms <= _passed_ms(turn) for entry in self.open.values()
+        return self.phase is ShardPhase.ACTIVE and any(
+            entry.deadline_ms <= _deadline_clock_ms(turn) for entry in self.open.values()
         )
 
-    def expire(self, turn: Turn) -> bool:
+    def expire_ids(self, turn: Turn) -> bool:
         """Delete ids that no producer has used for long. Returns whether there may be more; the
         caller should then call this again soon."""
-        if self.phase is not Phase.ACTIVE:
+        if self.phase is not ShardPhase.ACTIVE:
             return False
         due = [
             id
             for id, entry in self.entries.items()
             if turn.wall_ms - entry.transaction.updated_ms >= self.settings.expiration_ms
-            and transaction.next_state(Event.EXPIRE, entry.transaction) is State.DEAD
+            and transaction.next_state(TransactionEvent.EXPIRE, entry.transaction) is State.DEAD
             and not self._is_pending(entry)
         ]
         if not due:
@@ -374,20 +380,24 @@ class TransactionShard(Shard):
 
     # --- decisions ------------------------------------------------------------------------
 
-    def _version(self) -> int:
+    def _protocol_version(self) -> int:
         """Return the version of the transaction protocol for what the coordinator does on its
         own."""
-        return levels(self._image().features, self.settings.like_kafka).get(TRANSACTION_VERSION, 1)
+        return feature_levels(self._image().features, self.settings.like_kafka).get(
+            TRANSACTION_VERSION, 1
+        )
 
-    def _is_pending(self, entry: Entry) -> bool:
+    def _is_pending(self, entry: TransactionEntry) -> bool:
         """Whether the last record of an id is not committed yet."""
         return entry.end_offset > self.log.high_watermark
 
-    def _is_fenced(self, producer: Producer) -> bool:
+    def _is_fenced(self, producer: ProducerIdAndEpoch) -> bool:
         """Whether the producer began before the cluster was restored from a snapshot (TXN-5)."""
         return 0 <= producer.id < self._image().fenced_producer_ids_end
 
-    def _settled(self, id: str, producer: Producer | None) -> Transaction | None:
+    def _committed_state(
+        self, id: str, producer: ProducerIdAndEpoch | None
+    ) -> TransactionMetadata | None:
         """Return the committed state of a transactional id. Raises ApiError while its last record
         is not committed, and when the producer that makes the request began before a restore."""
         if producer is not None and self._is_fenced(producer):
@@ -399,11 +409,11 @@ class TransactionShard(Shard):
             raise ApiError(ErrorCode.CONCURRENT_TRANSACTIONS)
         return entry.transaction
 
-    def _write(
+    def _store_state(
         self,
         turn: Turn,
         id: str,
-        new: Transaction | None,
+        new: TransactionMetadata | None,
         done: Done | None,
         *,
         is_end: bool = False,
@@ -415,12 +425,12 @@ class TransactionShard(Shard):
             if done is not None:
                 done(turn, ErrorCode.NONE)
             return
-        base_offset = self.append(turn, [records.record(id, new)], done)
+        base_offset = self.append(turn, [records.state_record(id, new)], done)
         entry = self.entries.get(id)
         if entry is None:
-            entry = self.entries[id] = Entry(new)
+            entry = self.entries[id] = TransactionEntry(new)
         if new.state is State.ONGOING and entry.transaction.state is not State.ONGOING:
-            entry.deadline_ms = _passed_ms(turn) + new.timeout_ms
+            entry.deadline_ms = _deadline_clock_ms(turn) + new.timeout_ms
         entry.transaction = new
         entry.has_next &= new.state in (State.COMPLETE_COMMIT, State.COMPLETE_ABORT)
         if new.partitions:
@@ -429,7 +439,7 @@ class TransactionShard(Shard):
             self.open.pop(id, None)
         entry.end_offset = base_offset + 1
 
-        def committed(later: Turn, error: ErrorCode) -> None:
+        def on_committed(later: Turn, error: ErrorCode) -> None:
             if error:
                 return
             if new.state in (State.PREPARE_COMMIT, State.PREPARE_ABORT):
@@ -438,18 +448,18 @@ class TransactionShard(Shard):
                     is_commit = new.state is State.PREPARE_COMMIT
                     self._on_end(later, id, len(new.partitions), is_commit)
             else:
-                entry.wake(later)
+                entry.notify_waiter(later)
 
-        self.log.when_committed(turn, entry.end_offset, committed)
+        self.log.when_committed(turn, entry.end_offset, on_committed)
 
-    def _complete(self, turn: Turn, id: str, marked: Transaction) -> None:
+    def _complete(self, turn: Turn, id: str, marked: TransactionMetadata) -> None:
         """Store that a transaction is complete, now that all its partitions have their marker.
         Raises ApiError."""
         assert self.entries[id].transaction is marked, "only this may follow its decision"
-        self._write(turn, id, transaction.complete(marked, turn.wall_ms), None)
+        self._store_state(turn, id, transaction.complete(marked, turn.wall_ms), None)
 
 
-def _passed_ms(turn: Turn) -> int:
+def _deadline_clock_ms(turn: Turn) -> int:
     """Return the time for transaction timeouts: the monotonic clock plus the jumps of the cluster's
     clock. So setting the real time forward or back ends no transaction."""
     return turn.now_ms + turn.clock.ahead_ms

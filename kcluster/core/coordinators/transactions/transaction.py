@@ -53,7 +53,7 @@ class State(enum.IntEnum):
         return self.name.title().replace("_", "")
 
 
-class Event(enum.Enum):
+class TransactionEvent(enum.Enum):
     INITIALIZE = "InitProducerId"
     ADD = "AddPartitionsToTxn"
     COMMIT = "EndTxn with a commit"
@@ -75,21 +75,21 @@ _BUSY, _WRONG = ErrorCode.CONCURRENT_TRANSACTIONS, ErrorCode.INVALID_TXN_STATE
 _FENCED = ErrorCode.PRODUCER_FENCED
 
 # fmt: off
-TABLE: Final[dict[Event, tuple[State | ErrorCode | None, ...]]] = {
+TABLE: Final[dict[TransactionEvent, tuple[State | ErrorCode | None, ...]]] = {
     #                    Empty     Ongoing   Prepare:           Complete:
     #                                        Commit    Abort    Commit   Abort
-    Event.INITIALIZE:   (_E,       _PA,      _BUSY,    _BUSY,   _E,      _E),
-    Event.ADD:          (_O,       _O,       _BUSY,    _BUSY,   _O,      _O),
-    Event.COMMIT:       (_WRONG,   _PC,      _BUSY,    _WRONG,  None,    _WRONG),
-    Event.ABORT:        (None,     _PA,      _WRONG,   _BUSY,   _WRONG,  None),
-    Event.ABORT_NEXT:   (None,     _PA,      _BUSY,    _BUSY,   None,    None),
-    Event.COMMIT_2:     (_WRONG,   _PC,      _BUSY,    _BUSY,   _WRONG,  _WRONG),
-    Event.ABORT_2:      (_PA,      _PA,      _BUSY,    _BUSY,   _PA,     _PA),
-    Event.COMMIT_AGAIN: (_FENCED,  _FENCED,  _BUSY,    _FENCED, None,    _FENCED),
-    Event.ABORT_AGAIN:  (_FENCED,  _FENCED,  _WRONG,   _BUSY,   _WRONG,  None),
-    Event.MARKED:       (None,     None,     _CC,      _CA,     None,    None),
-    Event.TIME_OUT:     (None,     _PA,      None,     None,    None,    None),
-    Event.EXPIRE:       (_DEAD,    None,     None,     None,    _DEAD,   _DEAD),
+    TransactionEvent.INITIALIZE:   (_E,       _PA,      _BUSY,    _BUSY,   _E,      _E),
+    TransactionEvent.ADD:          (_O,       _O,       _BUSY,    _BUSY,   _O,      _O),
+    TransactionEvent.COMMIT:       (_WRONG,   _PC,      _BUSY,    _WRONG,  None,    _WRONG),
+    TransactionEvent.ABORT:        (None,     _PA,      _WRONG,   _BUSY,   _WRONG,  None),
+    TransactionEvent.ABORT_NEXT:   (None,     _PA,      _BUSY,    _BUSY,   None,    None),
+    TransactionEvent.COMMIT_2:     (_WRONG,   _PC,      _BUSY,    _BUSY,   _WRONG,  _WRONG),
+    TransactionEvent.ABORT_2:      (_PA,      _PA,      _BUSY,    _BUSY,   _PA,     _PA),
+    TransactionEvent.COMMIT_AGAIN: (_FENCED,  _FENCED,  _BUSY,    _FENCED, None,    _FENCED),
+    TransactionEvent.ABORT_AGAIN:  (_FENCED,  _FENCED,  _WRONG,   _BUSY,   _WRONG,  None),
+    TransactionEvent.MARKED:       (None,     None,     _CC,      _CA,     None,    None),
+    TransactionEvent.TIME_OUT:     (None,     _PA,      None,     None,    None,    None),
+    TransactionEvent.EXPIRE:       (_DEAD,    None,     None,     None,    _DEAD,   _DEAD),
 }
 # fmt: on
 """The next state, or the error for the client. None when the event changes nothing: a repeated
@@ -107,15 +107,15 @@ PRODUCER_FENCED to COMMIT_2 and ABORT_2 while the last transaction ends, althoug
 the current one."""
 
 
-class Producer(NamedTuple):
+class ProducerIdAndEpoch(NamedTuple):
     id: int
     epoch: int
 
 
-class Transaction(msgspec.Struct, frozen=True):
+class TransactionMetadata(msgspec.Struct, frozen=True):
     """The state of a transactional id, which one record stores."""
 
-    producer: Producer
+    producer: ProducerIdAndEpoch
     timeout_ms: int
     state: State
     updated_ms: int
@@ -132,25 +132,25 @@ class Transaction(msgspec.Struct, frozen=True):
     """The version of the protocol in which the last request came. 0 stands for 1, as in Kafka."""
 
     @property
-    def previous(self) -> Producer | None:
+    def previous(self) -> ProducerIdAndEpoch | None:
         """The producer id and epoch in the InitProducerId or EndTxn request that got a response
         with `producer`. If a request has them again, it is a retry, because the first response was
         lost (KIP-360). None when the request had none, or when `producer` has been used since."""
         if self.previous_producer_id < 0:
             return None
         if self.previous_producer_id != self.producer.id:
-            return Producer(self.previous_producer_id, LAST_EPOCH)
-        return Producer(self.producer.id, self.producer.epoch - 1)
+            return ProducerIdAndEpoch(self.previous_producer_id, LAST_EPOCH)
+        return ProducerIdAndEpoch(self.producer.id, self.producer.epoch - 1)
 
     @property
-    def successor(self) -> Producer:
+    def successor(self) -> ProducerIdAndEpoch:
         """The producer id and epoch that the client uses for its next transaction."""
         if self.next_producer_id >= 0:
-            return Producer(self.next_producer_id, 0)
+            return ProducerIdAndEpoch(self.next_producer_id, 0)
         return self.producer
 
 
-def next_state(event: Event, transaction: Transaction) -> State | None:
+def next_state(event: TransactionEvent, transaction: TransactionMetadata) -> State | None:
     """Look up in `TABLE` the state after `event`, or None if nothing changes. Raises ApiError if
     the event is refused."""
     outcome = TABLE[event][transaction.state]
@@ -159,7 +159,9 @@ def next_state(event: Event, transaction: Transaction) -> State | None:
     return outcome
 
 
-def check_producer(transaction: Transaction | None, producer: Producer) -> Transaction:
+def check_producer(
+    transaction: TransactionMetadata | None, producer: ProducerIdAndEpoch
+) -> TransactionMetadata:
     """Raise ApiError unless this is the current producer of the transactional id."""
     if transaction is not None and producer == transaction.successor != transaction.producer:
         # This producer got a new id from EndTxn. Its last transaction has not all markers yet.
@@ -171,14 +173,14 @@ def check_producer(transaction: Transaction | None, producer: Producer) -> Trans
     return transaction
 
 
-def initialize(
-    old: Transaction | None,
-    expected: Producer | None,
+def init_producer(
+    old: TransactionMetadata | None,
+    expected: ProducerIdAndEpoch | None,
     timeout_ms: int,
     new_id: int | None,
     wall_ms: int,
     version: int = 1,
-) -> Transaction | None:
+) -> TransactionMetadata | None:
     """Return the state after InitProducerId, which fences all earlier producers of the id. An
     ongoing transaction is aborted first, and the client has to repeat its request.
 
@@ -188,28 +190,30 @@ def initialize(
     if old is None:
         if new_id is None:
             return None
-        return Transaction(Producer(new_id, 0), timeout_ms, State.EMPTY, wall_ms)
-    state = next_state(Event.INITIALIZE, old)
+        return TransactionMetadata(ProducerIdAndEpoch(new_id, 0), timeout_ms, State.EMPTY, wall_ms)
+    state = next_state(TransactionEvent.INITIALIZE, old)
     if expected is not None and expected not in (old.producer, old.previous):
         raise ApiError(ErrorCode.PRODUCER_FENCED)
     if state is State.PREPARE_ABORT:
-        return _fence(old, wall_ms, version, expected)
+        return _abort_and_fence(old, wall_ms, version, expected)
     producer, previous_id = old.producer, expected.id if expected else -1
     is_retry = expected is not None and expected == old.previous
     if not is_retry or producer.epoch > LAST_EPOCH:
         if producer.epoch < LAST_EPOCH:
-            producer = Producer(producer.id, producer.epoch + 1)
+            producer = ProducerIdAndEpoch(producer.id, producer.epoch + 1)
         elif new_id is None:
             return None
         else:
-            producer = Producer(new_id, 0)
-    return Transaction(producer, timeout_ms, State.EMPTY, wall_ms, previous_producer_id=previous_id)
+            producer = ProducerIdAndEpoch(new_id, 0)
+    return TransactionMetadata(
+        producer, timeout_ms, State.EMPTY, wall_ms, previous_producer_id=previous_id
+    )
 
 
 def add_partitions(
-    old: Transaction, partitions: Set[TopicPartition], wall_ms: int, version: int = 0
-) -> Transaction | None:
-    next_state(Event.ADD, old)
+    old: TransactionMetadata, partitions: Set[TopicPartition], wall_ms: int, version: int = 0
+) -> TransactionMetadata | None:
+    next_state(TransactionEvent.ADD, old)
     is_new = old.state is not State.ONGOING
     if not is_new and partitions <= old.partitions:
         return None
@@ -224,15 +228,15 @@ def add_partitions(
     )
 
 
-def end(
-    old: Transaction | None,
-    producer: Producer,
+def end_transaction(
+    old: TransactionMetadata | None,
+    producer: ProducerIdAndEpoch,
     *,
     commits: bool,
     wall_ms: int,
     is_next: bool = False,
     is_like_kafka: bool = False,
-) -> Transaction | None:
+) -> TransactionMetadata | None:
     """Return the state after EndTxn in version 1 of the protocol.
 
     `is_next` says that the producer has begun another transaction since the last one was decided.
@@ -242,28 +246,35 @@ def end(
     old = check_producer(old, producer)
     if is_like_kafka and old.state is State.EMPTY:
         raise ApiError(ErrorCode.INVALID_TXN_STATE)
-    abort = Event.ABORT_NEXT if is_next and not is_like_kafka else Event.ABORT
-    return _enter(old, next_state(Event.COMMIT if commits else abort, old), wall_ms, version=0)
+    abort = TransactionEvent.ABORT_NEXT if is_next and not is_like_kafka else TransactionEvent.ABORT
+    return _with_state(
+        old, next_state(TransactionEvent.COMMIT if commits else abort, old), wall_ms, version=0
+    )
 
 
-def end_2(
-    old: Transaction | None, producer: Producer, *, commits: bool, wall_ms: int, new_id: int
-) -> Transaction | None:
+def end_transaction_v2(
+    old: TransactionMetadata | None,
+    producer: ProducerIdAndEpoch,
+    *,
+    commits: bool,
+    wall_ms: int,
+    new_id: int,
+) -> TransactionMetadata | None:
     """Return the state after EndTxn in version 2 of the protocol. `new_id` is the next producer id
     if this was the last epoch."""
     if old is not None and old.previous == producer and old.state >= State.PREPARE_COMMIT:
-        next_state(Event.COMMIT_AGAIN if commits else Event.ABORT_AGAIN, old)
+        next_state(TransactionEvent.COMMIT_AGAIN if commits else TransactionEvent.ABORT_AGAIN, old)
         if old.producer.epoch > LAST_EPOCH:
             # The coordinator has aborted this transaction, and there was no new producer id yet.
             # The producer gets one with InitProducerId.
             raise ApiError(ErrorCode.PRODUCER_FENCED)
         return None
     old = check_producer(old, producer)
-    return _enter(
+    return _with_state(
         old,
-        next_state(Event.COMMIT_2 if commits else Event.ABORT_2, old),
+        next_state(TransactionEvent.COMMIT_2 if commits else TransactionEvent.ABORT_2, old),
         wall_ms,
-        producer=Producer(producer.id, producer.epoch + 1),
+        producer=ProducerIdAndEpoch(producer.id, producer.epoch + 1),
         started_ms=old.started_ms if old.state is State.ONGOING else wall_ms,
         previous_producer_id=producer.id,
         next_producer_id=new_id if producer.epoch == LAST_EPOCH else -1,
@@ -271,7 +282,7 @@ def end_2(
     )
 
 
-def complete(old: Transaction, wall_ms: int) -> Transaction | None:
+def complete(old: TransactionMetadata, wall_ms: int) -> TransactionMetadata | None:
     """Return the state of a transaction after all its partitions have got their markers."""
     changes: dict[str, object] = {"partitions": frozenset()}
     if old.next_producer_id >= 0:
@@ -280,26 +291,32 @@ def complete(old: Transaction, wall_ms: int) -> Transaction | None:
             "previous_producer_id": old.producer.id,
             "next_producer_id": -1,
         }
-    return _enter(old, next_state(Event.MARKED, old), wall_ms, **changes)
+    return _with_state(old, next_state(TransactionEvent.MARKED, old), wall_ms, **changes)
 
 
-def time_out(old: Transaction, wall_ms: int, version: int = 1) -> Transaction | None:
+def time_out(
+    old: TransactionMetadata, wall_ms: int, version: int = 1
+) -> TransactionMetadata | None:
     """Return the state that aborts a timed-out transaction and fences its producer. From version 2
     of the protocol on, the producer may get the next epoch and go on."""
-    if next_state(Event.TIME_OUT, old) is None:
+    if next_state(TransactionEvent.TIME_OUT, old) is None:
         return None
-    return _fence(old, wall_ms, version, old.producer if version >= EPOCH_FOR_EACH else None)
+    return _abort_and_fence(
+        old, wall_ms, version, old.producer if version >= EPOCH_FOR_EACH else None
+    )
 
 
-def _enter(
-    old: Transaction, state: State | None, wall_ms: int, **changes: object
-) -> Transaction | None:
+def _with_state(
+    old: TransactionMetadata, state: State | None, wall_ms: int, **changes: object
+) -> TransactionMetadata | None:
     if state is None:
         return None
     return msgspec.structs.replace(old, state=state, updated_ms=wall_ms, **changes)
 
 
-def _fence(old: Transaction, wall_ms: int, version: int, heir: Producer | None) -> Transaction:
+def _abort_and_fence(
+    old: TransactionMetadata, wall_ms: int, version: int, heir: ProducerIdAndEpoch | None
+) -> TransactionMetadata:
     """Return the state that aborts the transaction with the next producer epoch.
 
     The markers carry the higher epoch, so that the logs refuse the fenced producer as well. `heir`
@@ -308,7 +325,7 @@ def _fence(old: Transaction, wall_ms: int, version: int, heir: Producer | None) 
     assert old.producer.epoch <= LAST_EPOCH, "no client has a higher epoch"
     return msgspec.structs.replace(
         old,
-        producer=Producer(old.producer.id, old.producer.epoch + 1),
+        producer=ProducerIdAndEpoch(old.producer.id, old.producer.epoch + 1),
         state=State.PREPARE_ABORT,
         updated_ms=wall_ms,
         previous_producer_id=heir.id if heir is not None else -1,

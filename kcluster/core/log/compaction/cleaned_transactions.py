@@ -34,7 +34,7 @@ class CleanedTransactions:
         self.needed_markers: set[int] = set()
         """Offsets of the markers whose transactions have records in the log."""
 
-    def look(self, header: Header) -> None:
+    def observe_batch(self, header: Header) -> None:
         """Record a transactional batch, to find the markers that are still needed. Call this for
         each such batch, in order."""
         producer_id = header[Field.PRODUCER_ID]

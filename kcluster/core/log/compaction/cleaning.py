@@ -22,8 +22,9 @@ The last batches of each producer stay, too, if need be without records, so that
 producers can still be computed from the log (INV-14). Each replica compacts its own log below its
 high watermark. Two replicas may differ in which old records they still have, but never in content.
 
-`carry_out` yields disk operations. Its caller carries out each one before it requests the next. All
-batches are checked before they are copied, because a copy of damaged data would get a valid CRC.
+`run_compactor` yields disk operations. Its caller carries out each one before it requests the next.
+All batches are checked before they are copied, because a copy of damaged data would get a valid
+CRC.
 
 Sources: Kafka's LogCleaner and Cleaner, KIP-354 (max.compaction.lag.ms), KIP-534 (tombstones).
 """
@@ -44,7 +45,7 @@ from kcluster.core.log.compaction.job import (
     CompactionResult,
     Job,
     SegmentGroup,
-    Source,
+    SourceSegment,
     cleaned_paths,
     encode,
     read_job,
@@ -71,7 +72,7 @@ from kcluster.wire.records.batches import (
     HEADER_BYTES,
     TRANSACTIONAL,
 )
-from kcluster.wire.records.walk import Walk, Walked, empty_batch, with_records
+from kcluster.wire.records.walk import RecordWalker, Walked, empty_batch, rebuild_batch
 
 ENTRY_BYTES: Final = 150
 """Memory for one key beside its own bytes: a dict entry and two objects."""
@@ -82,24 +83,24 @@ WRITE_BYTES: Final = 1 << 18
 Operations = Iterator[DiskOperation]
 
 
-def carry_out(files: Files) -> Operations:
+def run_compactor(files: Files) -> Operations:
     """Yield the disk operations of one compactor run, which reads the job, compacts, and writes the
     outcome."""
     job = read_job(files)
     try:
-        outcome = yield from clean(job, files)
+        outcome = yield from compact_segments(job, files)
     except CorruptLogError as error:
         outcome = CompactionResult(job.number, damage=str(error))
     yield Replace(OUTCOME_FILE, encode(outcome), durable=True)
 
 
-def clean(job: Job, files: Files) -> Generator[DiskOperation, None, CompactionResult]:
+def compact_segments(job: Job, files: Files) -> Generator[DiskOperation, None, CompactionResult]:
     """Yield the disk operations that compact a job's segments, and return the result. Raises
     CorruptLogError when the log is damaged."""
-    return (yield from Cleaning(job, files).run())
+    return (yield from Cleaner(job, files).run())
 
 
-class Cleaning:
+class Cleaner:
     def __init__(self, job: Job, files: Files) -> None:
         self.job = job
         self.files = files
@@ -121,19 +122,19 @@ class Cleaning:
         self.markers_removed = 0
 
     def run(self) -> Generator[DiskOperation, None, CompactionResult]:
-        self._look()
+        self._build_offset_map()
         sources = [s for s in self.job.sources if s.base_offset < self.mapped_end]
         groups: list[SegmentGroup] = []
         bytes_before, bytes_after = sum(source.size for source in sources), 0
         while sources:
-            output = Output(self.job, self.files, sources[0].base_offset)
-            yield from output.begin()
-            members: list[Source] = []
+            output = CleanedSegment(self.job, self.files, sources[0].base_offset)
+            yield from output.create_file()
+            members: list[SourceSegment] = []
             is_changed = False
             while sources and (not members or output.has_room_for(sources[0])):
                 members.append(sources.pop(0))
-                is_changed |= yield from self._rewrite(members[-1], output)
-            yield from output.end()
+                is_changed |= yield from self._rewrite_segment(members[-1], output)
+            yield from output.finish()
             is_changed |= output.joined or len(members) > 1
             assert output.segment.end_offset == members[-1].end_offset, output.segment
             bytes_after += output.segment.size
@@ -153,13 +154,17 @@ class Cleaning:
             self.markers_removed,
         )
 
-    def _batches(self, source: Source) -> Iterator[tuple[int, Header]]:
+    def _batch_headers(self, source: SourceSegment) -> Iterator[tuple[int, Header]]:
         return checked_batches(
-            self.files, _path(self.job, source), (0, source.size), source.base_offset, self.epochs
+            self.files,
+            _source_path(self.job, source),
+            (0, source.size),
+            source.base_offset,
+            self.epochs,
         )
 
-    def _read(self, source: Source, position: int, header: Header) -> bytes:
-        path, size = _path(self.job, source), size_of(header)
+    def _read_batch(self, source: SourceSegment, position: int, header: Header) -> bytes:
+        path, size = _source_path(self.job, source), size_of(header)
         data = self.files.read(path, position, size)
         if len(data) != size:
             raise CorruptLogError(f"{path}: the batch at {position} is cut short")
@@ -167,7 +172,7 @@ class Cleaning:
 
     # --- pass 1 ---------------------------------------------------------------------------
 
-    def _look(self) -> None:
+    def _build_offset_map(self) -> None:
         active = set(self.job.producers)
         last: dict[int, tuple[int, deque[int]]] = {}
         """{producer id: (epoch, base offsets of its last batches)}"""
@@ -176,10 +181,10 @@ class Cleaning:
         room = self.job.map_bytes
         for source in self.job.sources:
             end = source.base_offset
-            for position, header in self._batches(source):
+            for position, header in self._batch_headers(source):
                 end = last_offset_of(header) + 1
                 if header[Field.ATTRIBUTES] & TRANSACTIONAL and header[Field.RECORD_COUNT]:
-                    self.transactions.look(header)
+                    self.transactions.observe_batch(header)
                 if header[Field.ATTRIBUTES] & CONTROL:
                     if header[Field.PRODUCER_ID] in active:
                         last_markers[header[Field.PRODUCER_ID]] = header[Field.BASE_OFFSET]
@@ -192,17 +197,17 @@ class Cleaning:
                     bases.append(header[Field.BASE_OFFSET])
                     last[header[Field.PRODUCER_ID]] = header[Field.PRODUCER_EPOCH], bases
                 if end > self.mapped_end and room > 0:
-                    room -= self._map(source, position, header)
+                    room -= self._map_keys(source, position, header)
                     self.mapped_end = end
             if end != source.end_offset:
                 raise CorruptLogError(
-                    f"{_path(self.job, source)} ends at {end}, not at {source.end_offset}"
+                    f"{_source_path(self.job, source)} ends at {end}, not at {source.end_offset}"
                 )
         self.kept_bases = {base for _, bases in last.values() for base in bases}
         self.kept_bases.update(last_markers.values())
         self.remaining = sorted(self.latest.values())
 
-    def _map(self, source: Source, position: int, header: Header) -> int:
+    def _map_keys(self, source: SourceSegment, position: int, header: Header) -> int:
         """Add the keys of one batch to the offset map. Returns how much memory that takes, in
         bytes."""
         if (
@@ -216,7 +221,7 @@ class Cleaning:
         # Read all records first. If one is unreadable, the batch stays and replaces no others.
         last_of_batch: dict[bytes, int] = {}
         try:
-            for _, walked in Walk(header, self._read(source, position, header)):
+            for _, walked in RecordWalker(header, self._read_batch(source, position, header)):
                 for _, _, _, delta, key, _ in walked:
                     if key is not None:
                         last_of_batch[key] = base_offset + delta
@@ -231,10 +236,12 @@ class Cleaning:
 
     # --- pass 2 ---------------------------------------------------------------------------
 
-    def _rewrite(self, source: Source, output: Output) -> Generator[DiskOperation, None, bool]:
+    def _rewrite_segment(
+        self, source: SourceSegment, output: CleanedSegment
+    ) -> Generator[DiskOperation, None, bool]:
         """Add the remaining part of `source` to `output`. Returns whether any batch has changed."""
         is_changed = False
-        for position, header in self._batches(source):
+        for position, header in self._batch_headers(source):
             count = header[Field.RECORD_COUNT]
             self.records_before += count
             data: bytes | None = None
@@ -242,14 +249,14 @@ class Cleaning:
                 is_changed = True
                 count = 0
             elif count or header[Field.BASE_OFFSET] in self.kept_bases:
-                data = whole = self._read(source, position, header)
+                data = whole = self._read_batch(source, position, header)
                 is_mapped = last_offset_of(header) < self.mapped_end
                 if header[Field.ATTRIBUTES] & CONTROL:
-                    data, count = self._sift_marker(header, whole)
+                    data, count = self._filter_marker(header, whole)
                 elif self.transactions.is_aborted(header):
                     data, count = None, 0
                 elif count and is_mapped:
-                    data, count = self._sift(header, whole)
+                    data, count = self._filter_batch(header, whole)
                 if data is None and header[Field.BASE_OFFSET] in self.kept_bases:
                     data = _without_records(header)
                 is_changed |= data is not whole
@@ -257,11 +264,11 @@ class Cleaning:
                 is_changed |= header[Field.PRODUCER_ID] >= 0
             self.records_after += count
             if data is None:
-                output.leave_out(header)
+                output.drop_batch(header)
             else:
                 output.add(header, data)
             if output.waiting_bytes >= WRITE_BYTES:
-                yield from output.write()
+                yield from output.write_buffered()
         return is_changed
 
     def _is_replaced(self, header: Header) -> bool:
@@ -279,19 +286,19 @@ class Cleaning:
         at = bisect_left(self.remaining, first)
         return at == len(self.remaining) or self.remaining[at] > last
 
-    def _sift(self, header: Header, whole: bytes) -> tuple[bytes | None, int]:
+    def _filter_batch(self, header: Header, whole: bytes) -> tuple[bytes | None, int]:
         """Remove the obsolete records from a batch. Returns what remains of it, or None, and the
         number of its records."""
         horizon = (
             header[Field.BASE_TIMESTAMP] if header[Field.ATTRIBUTES] & DELETE_HORIZON else None
         )
         is_over = horizon is not None and self.job.wall_ms >= horizon
-        walk = Walk(header, whole)
+        walk = RecordWalker(header, whole)
         count = 0
         has_tombstone = False
         try:
             for _, walked in walk:
-                kept = self._kept(header[Field.BASE_OFFSET], walked, is_over)
+                kept = self._retained_records(header[Field.BASE_OFFSET], walked, is_over)
                 count += len(kept)
                 has_tombstone = has_tombstone or not all(has_value for *_, has_value in kept)
         except RemoteProtocolError:
@@ -305,11 +312,12 @@ class Cleaning:
         elif count == header[Field.RECORD_COUNT]:
             return whole, count
         parts = (
-            (body, self._kept(header[Field.BASE_OFFSET], walked, is_over)) for body, walked in walk
+            (body, self._retained_records(header[Field.BASE_OFFSET], walked, is_over))
+            for body, walked in walk
         )
-        return with_records(header, parts, new_horizon), count
+        return rebuild_batch(header, parts, new_horizon), count
 
-    def _sift_marker(self, header: Header, whole: bytes) -> tuple[bytes | None, int]:
+    def _filter_marker(self, header: Header, whole: bytes) -> tuple[bytes | None, int]:
         """Decide whether a control batch stays. Returns the batch or None, and the number of its
         records."""
         base_offset, attributes = header[Field.BASE_OFFSET], header[Field.ATTRIBUTES]
@@ -321,13 +329,17 @@ class Cleaning:
             return whole, header[Field.RECORD_COUNT]
         if not attributes & DELETE_HORIZON:
             horizon = min(self.job.wall_ms + self.job.delete_retention_ms, LONG_MAX)
-            return with_records(header, Walk(header, whole), horizon), header[Field.RECORD_COUNT]
+            return rebuild_batch(header, RecordWalker(header, whole), horizon), header[
+                Field.RECORD_COUNT
+            ]
         if self.job.wall_ms < header[Field.BASE_TIMESTAMP]:
             return whole, header[Field.RECORD_COUNT]
         self.markers_removed += 1
         return None, 0
 
-    def _kept(self, base_offset: int, walked: list[Walked], is_over: bool) -> list[Walked]:
+    def _retained_records(
+        self, base_offset: int, walked: list[Walked], is_over: bool
+    ) -> list[Walked]:
         """Return the records that compaction keeps. `is_over` means that the batch's tombstones
         have expired."""
         latest, kept = self.latest, []
@@ -356,11 +368,11 @@ def _without_records(header: Header) -> bytes:
     )
 
 
-def _path(job: Job, source: Source) -> str:
+def _source_path(job: Job, source: SourceSegment) -> str:
     return f"{job.directory}/{file_name(source.base_offset, LOG)}"
 
 
-class Run(msgspec.Struct):
+class EmptiedBatches(msgspec.Struct):
     """Consecutive batches of one leader epoch that lose all records."""
 
     base_offset: int
@@ -369,7 +381,7 @@ class Run(msgspec.Struct):
     max_timestamp: int
 
 
-class Output:
+class CleanedSegment:
     """A compacted segment that is being written."""
 
     def __init__(self, job: Job, files: Files, base_offset: int) -> None:
@@ -386,13 +398,13 @@ class Output:
         self.joined = False
         """Whether an empty batch has replaced more than one batch."""
         self._waiting: list[Buffer] = []
-        self._run: Run | None = None
+        self._run: EmptiedBatches | None = None
 
-    def begin(self) -> Operations:
+    def create_file(self) -> Operations:
         # An earlier compactor may have left a longer file.
         yield Replace(self.paths[2], b"")
 
-    def has_room_for(self, source: Source) -> bool:
+    def has_room_for(self, source: SourceSegment) -> bool:
         """Whether `source` fits into this segment, even if no record of it is removed. Merging
         avoids many small segments. Kafka compares the sizes before compaction instead."""
         job, segment = self._job, self.segment
@@ -408,12 +420,12 @@ class Output:
 
     def add(self, header: Header, data: bytes) -> None:
         """Add `data`, which replaces the batch with this `header`."""
-        self._end_run()
+        self._append_empty_batch()
         # Compaction may have changed the largest timestamp, so it is read from `data`.
         max_timestamp = HEADER.unpack_from(data)[Field.MAX_TIMESTAMP]
         self._append(data, last_offset_of(header), max_timestamp)
 
-    def leave_out(self, header: Header) -> None:
+    def drop_batch(self, header: Header) -> None:
         base_offset, last_offset = header[Field.BASE_OFFSET], last_offset_of(header)
         run = self._run
         if (
@@ -425,12 +437,12 @@ class Output:
             run.max_timestamp = max(run.max_timestamp, header[Field.MAX_TIMESTAMP])
             self.joined = True
         else:
-            self._end_run()
-            self._run = Run(
+            self._append_empty_batch()
+            self._run = EmptiedBatches(
                 base_offset, last_offset, header[Field.LEADER_EPOCH], header[Field.MAX_TIMESTAMP]
             )
 
-    def _end_run(self) -> None:
+    def _append_empty_batch(self) -> None:
         run, self._run = self._run, None
         if run is not None:
             data = empty_batch(
@@ -443,27 +455,27 @@ class Output:
         segment.add(last_offset, len(data), max_timestamp)
         # The batch counts as written, so that its position need not be kept in memory.
         segment.written_size = segment.size
-        segment.bound_known()
+        segment.trim_position_cache()
         self._waiting.append(data)
         self.waiting_bytes += len(data)
 
-    def write(self) -> Operations:
+    def write_buffered(self) -> Operations:
         buffers, size = self._waiting, self.waiting_bytes
         if buffers:
             self._waiting, self.waiting_bytes = [], 0
             yield Append(self.paths[2], self.segment.size - size, NOBODY, buffers, size)
 
-    def end(self) -> Operations:
+    def finish(self) -> Operations:
         """Write the rest, and sync the files."""
-        self._end_run()
-        yield from self.write()
+        self._append_empty_batch()
+        yield from self.write_buffered()
         offsets, times = self.segment.indexes.encode()
         yield Replace(self.paths[0], offsets)
         yield Replace(self.paths[1], times)
         yield Sync(self.paths[2], 0)
 
 
-class Nobody:
+class NoAppendOwner:
     """A placeholder for the owner of appends in a compactor, which reports errors in another
     way."""
 
@@ -474,4 +486,4 @@ class Nobody:
         raise AssertionError("a compactor has no turns")
 
 
-NOBODY: Final = Nobody()
+NOBODY: Final = NoAppendOwner()

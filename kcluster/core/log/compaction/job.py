@@ -27,7 +27,7 @@ SWAP: Final = ".swap"
 offsets, even after a crash."""
 
 
-class Source(msgspec.Struct, frozen=True):
+class SourceSegment(msgspec.Struct, frozen=True):
     """A segment that is to be compacted."""
 
     base_offset: int
@@ -41,7 +41,7 @@ class Job(msgspec.Struct, frozen=True):
     number: int
     """Identifies the job among those of one broker process."""
     directory: str
-    sources: list[Source]
+    sources: list[SourceSegment]
     """Consecutive segments, from the start of the log."""
     first_dirty_offset: int
     """Exclusive end of the part that is already compacted."""
@@ -109,16 +109,16 @@ def encode(value: Job | CompactionResult) -> bytes:
 def read_job(files: Files) -> Job:
     """Read the compactor's job from its file. Raises CorruptLogError if that is missing or
     damaged."""
-    return _read(files, JOB_FILE, msgspec.msgpack.Decoder(Job))
+    return _decode_file(files, JOB_FILE, msgspec.msgpack.Decoder(Job))
 
 
 def read_outcome(files: Files) -> CompactionResult:
     """Read the result of a compaction from its file. Raises CorruptLogError if that is missing or
     damaged."""
-    return _read(files, OUTCOME_FILE, msgspec.msgpack.Decoder(CompactionResult))
+    return _decode_file(files, OUTCOME_FILE, msgspec.msgpack.Decoder(CompactionResult))
 
 
-def _read(files: Files, path: str, decoder: msgspec.msgpack.Decoder[T]) -> T:
+def _decode_file(files: Files, path: str, decoder: msgspec.msgpack.Decoder[T]) -> T:
     try:
         return decoder.decode(files.read(path, 0, max(files.size(path), 0)))
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

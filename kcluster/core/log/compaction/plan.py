@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kcluster.config import LONG_MAX
 from kcluster.core.log import ages
-from kcluster.core.log.compaction.job import Job, Source
+from kcluster.core.log.compaction.job import Job, SourceSegment
 from kcluster.core.log.segment import Segment
 from kcluster.core.turn import Turn
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from kcluster.core.log.partition_log import PartitionLog
 
 
-class Plan(NamedTuple):
+class CompactionPlan(NamedTuple):
     log: PartitionLog
     segments: list[Segment]
     """Consecutive segments from the start of the log. The last one is dirty."""
@@ -39,12 +39,12 @@ class Plan(NamedTuple):
         config = self.log.config
         return self.is_overdue or self.dirty_ratio > config.min_cleanable_dirty_ratio
 
-    def job(self, number: int, wall_ms: int, map_bytes: int) -> Job:
+    def make_job(self, number: int, wall_ms: int, map_bytes: int) -> Job:
         log, config = self.log, self.log.config
         return Job(
             number,
             log.directory,
-            [Source(s.base_offset, s.end_offset, s.size) for s in self.segments],
+            [SourceSegment(s.base_offset, s.end_offset, s.size) for s in self.segments],
             self.first_dirty_offset,
             wall_ms,
             config.delete_retention_ms,
@@ -63,7 +63,7 @@ class Plan(NamedTuple):
         )
 
 
-def plan(log: PartitionLog, turn: Turn) -> Plan | None:
+def plan_compaction(log: PartitionLog, turn: Turn) -> CompactionPlan | None:
     """Choose the segments of one log to compact. Returns None when there is nothing to compact now.
     Starts a sync if a segment waits for one. Raises CorruptLogError."""
     if not log.config.is_compacted or log.failure or log.swap is not None:
@@ -74,10 +74,10 @@ def plan(log: PartitionLog, turn: Turn) -> Plan | None:
     for segment in log.chain.items[:-1]:
         if segment.end_offset > min(log.last_stable_offset, log.written_end):
             break
-        if segment.end_offset > first_dirty and _is_young(log, segment, turn):
+        if segment.end_offset > first_dirty and _is_too_new(log, segment, turn):
             break
         if segment.synced_end < segment.end_offset:
-            log.syncs.sync(turn, segment)
+            log.syncs.sync_segment(turn, segment)
             break
         segments.append(segment)
         if segment.end_offset > first_dirty:
@@ -88,7 +88,7 @@ def plan(log: PartitionLog, turn: Turn) -> Plan | None:
         return None
     ratio = dirty_bytes / (clean_bytes + dirty_bytes)
     is_overdue = _is_overdue(log, segments, first_dirty, turn)
-    return Plan(log, segments, first_dirty, ratio, is_overdue)
+    return CompactionPlan(log, segments, first_dirty, ratio, is_overdue)
 
 
 def waits_for_sync(log: PartitionLog) -> bool:
@@ -99,9 +99,9 @@ def waits_for_sync(log: PartitionLog) -> bool:
     )
 
 
-def _is_young(log: PartitionLog, segment: Segment, turn: Turn) -> bool:
+def _is_too_new(log: PartitionLog, segment: Segment, turn: Turn) -> bool:
     lag_ms = log.config.min_compaction_lag_ms
-    return bool(lag_ms) and turn.wall_ms - ages.latest(log, turn, segment) < lag_ms
+    return bool(lag_ms) and turn.wall_ms - ages.last_write_ms(log, turn, segment) < lag_ms
 
 
 def _is_overdue(log: PartitionLog, segments: list[Segment], first_dirty: int, turn: Turn) -> bool:
@@ -110,5 +110,5 @@ def _is_overdue(log: PartitionLog, segments: list[Segment], first_dirty: int, tu
         return False
     for segment in segments:
         if segment.end_offset > first_dirty:
-            return turn.wall_ms - ages.first(log, turn, segment) > lag_ms
+            return turn.wall_ms - ages.first_write_ms(log, turn, segment) > lag_ms
     return False

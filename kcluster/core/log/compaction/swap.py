@@ -4,12 +4,12 @@
     replace   rename the old files to *.deleted, and *.swap to their final names
     finish    sync; then the log counts as compacted up to `cleaned_end`
 
-Each step is a turn of the broker. Before `replace`, the old segments are still read, and the
+Each step is a turn of the broker. Before `replace_files`, the old segments are still read, and the
 compaction can be cancelled. After a crash, recovery completes it: it removes the files whose
 offsets a `.swap` file contains.
 
-The segments in memory must change after the files, but before the next read. So `replace` is called
-at the end of a round of `settle`, and `replaced` at the beginning of the next one.
+The segments in memory must change after the files, but before the next read. So `replace_files` is
+called at the end of a round of `settle`, and `replace_segments` at the beginning of the next one.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState
 
 
-class Stage(enum.IntEnum):
+class SwapStage(enum.IntEnum):
     PREPARING = 0
     READY = 1
     REPLACING = 2
@@ -45,12 +45,12 @@ class Stage(enum.IntEnum):
     FAILED = 6
 
 
-class Swap:
+class SegmentSwap:
     def __init__(
         self, log: LogState, outcome: CompactionResult, sources: Sequence[Segment]
     ) -> None:
         """Create the swap for a finished compaction. `sources` are the original segments."""
-        self.stage = Stage.PREPARING
+        self.stage = SwapStage.PREPARING
         self.outcome = outcome
         self._log = log
         self._sources = {segment.base_offset: segment for segment in sources}
@@ -63,8 +63,8 @@ class Swap:
         job started, cancel the compaction instead."""
         log = self._log
         assert log.swap is None
-        if log.failure or not all(self._fits(group) for group in self.outcome.groups):
-            self.stage = Stage.CANCELLED
+        if log.failure or not all(self._still_matches_log(group) for group in self.outcome.groups):
+            self.stage = SwapStage.CANCELLED
             delete_cleaned(log.files, log.directory, turn)
             return
         log.swap = self
@@ -72,21 +72,23 @@ class Swap:
             # For these snapshots, the transactions that the markers have ended are still open.
             log.snapshots.delete_below(turn, self.outcome.cleaned_end)
         for group in self.outcome.groups:
-            paths = self._paths(group)
+            paths = self._final_paths(group)
             for path in paths:
                 turn.disk.append(Rename(path + CLEANED, path + SWAP))
-            self._tokens.add(log.syncs.start(turn, paths[-1] + SWAP))
+            self._tokens.add(log.syncs.sync_file(turn, paths[-1] + SWAP))
         # Delete the compacted files of segments in which nothing has changed.
-        kept = {path + CLEANED for group in self.outcome.groups for path in self._paths(group)}
+        kept = {
+            path + CLEANED for group in self.outcome.groups for path in self._final_paths(group)
+        }
         delete_cleaned(log.files, log.directory, turn, kept)
         if not self._tokens:
             self._finish()
 
-    def _fits(self, group: SegmentGroup) -> bool:
+    def _still_matches_log(self, group: SegmentGroup) -> bool:
         log = self._log
-        if log.files.size(self._paths(group)[-1] + CLEANED) != group.size:
+        if log.files.size(self._final_paths(group)[-1] + CLEANED) != group.size:
             return False
-        first = self._number(group)
+        first = self._first_segment_index(group)
         current = log.chain.items[first : first + len(group.sources)]
         return (
             [self._sources.get(base) for base in group.sources] == current
@@ -94,23 +96,23 @@ class Swap:
             and current[-1].end_offset == group.end_offset
         )
 
-    def _paths(self, group: SegmentGroup) -> list[str]:
+    def _final_paths(self, group: SegmentGroup) -> list[str]:
         """Return the final paths of a new segment's offset index, time index and log."""
         cleaned = cleaned_paths(self._log.directory, group.base_offset)
         return [path.removesuffix(CLEANED) for path in cleaned]
 
-    def _number(self, group: SegmentGroup) -> int:
-        return self._log.chain.locate(group.base_offset)
+    def _first_segment_index(self, group: SegmentGroup) -> int:
+        return self._log.chain.index_of(group.base_offset)
 
     def cancel(self, turn: Turn) -> None:
         """Give up the compaction and delete its files, because the log is about to remove or
         truncate segments."""
-        if self.stage in (Stage.PREPARING, Stage.READY, Stage.FAILED):
+        if self.stage in (SwapStage.PREPARING, SwapStage.READY, SwapStage.FAILED):
             for group in self.outcome.groups:
                 # The log comes first: recovery looks for it, and ignores indexes without a log.
-                turn.disk.extend(Delete(path + SWAP) for path in reversed(self._paths(group)))
-        assert self.stage is not Stage.REPLACING
-        self.stage = Stage.CANCELLED
+                turn.disk.extend(Delete(path + SWAP) for path in reversed(self._final_paths(group)))
+        assert self.stage is not SwapStage.REPLACING
+        self.stage = SwapStage.CANCELLED
         self._log.swap = None
 
     def synced(self, event: Synced) -> bool:
@@ -118,56 +120,58 @@ class Swap:
         if event.token not in self._tokens:
             return False
         self._tokens.discard(event.token)
-        if event.errno and self.stage is Stage.PREPARING:
+        if event.errno and self.stage is SwapStage.PREPARING:
             # Only the new file is affected; the old ones are complete, and stay in use.
             self._tokens.clear()
-            self.stage = Stage.FAILED
+            self.stage = SwapStage.FAILED
         elif event.errno:
-            self._log.fail(f"sync of {event.path}: {errno_name(event.errno)}", is_damage=True)
-        elif not self._tokens and self.stage is Stage.PREPARING:
-            self.stage = Stage.READY
-        elif not self._tokens and self.stage is Stage.FINISHING:
+            self._log.mark_failed(
+                f"sync of {event.path}: {errno_name(event.errno)}", is_damage=True
+            )
+        elif not self._tokens and self.stage is SwapStage.PREPARING:
+            self.stage = SwapStage.READY
+        elif not self._tokens and self.stage is SwapStage.FINISHING:
             self._finish()
         return True
 
     # --- replace --------------------------------------------------------------------------
 
-    def replace(self, turn: Turn) -> None:
+    def replace_files(self, turn: Turn) -> None:
         """Rename the files, as the last disk operations of a round. A crash in between is harmless,
         because the `.swap` file has all offsets of the old segments."""
-        assert self.stage is Stage.READY
-        self.stage = Stage.REPLACING
+        assert self.stage is SwapStage.READY
+        self.stage = SwapStage.REPLACING
         for group in self.outcome.groups:
             for base_offset in reversed(group.sources):
                 for path in self._sources[base_offset].paths():
                     turn.rename(path, path + DELETED)
-            for path in self._paths(group):
+            for path in self._final_paths(group):
                 turn.rename(path + SWAP, path)
 
-    def replaced(self, turn: Turn) -> None:
+    def replace_segments(self, turn: Turn) -> None:
         """Replace the segments in memory, now that their files are renamed."""
-        assert self.stage is Stage.REPLACING
+        assert self.stage is SwapStage.REPLACING
         log = self._log
         if log.failure:
             # A rename has failed. The log is offline, and recovery will complete the compaction.
             return
-        self.stage = Stage.FINISHING
+        self.stage = SwapStage.FINISHING
         deleted: list[str] = []
         for group in self.outcome.groups:
-            deleted += self._change_chain(turn, group)
-            self._tokens.add(log.syncs.start(turn, self._paths(group)[-1]))
+            deleted += self._insert_segment(turn, group)
+            self._tokens.add(log.syncs.sync_file(turn, self._final_paths(group)[-1]))
         if deleted:
             turn.after(log.config.file_delete_delay_ms, DeletionDue(tuple(deleted)))
         log.compactions += 1
 
-    def _change_chain(self, turn: Turn, group: SegmentGroup) -> list[str]:
+    def _insert_segment(self, turn: Turn, group: SegmentGroup) -> list[str]:
         """Put the new segment into the log. Returns the paths to delete."""
         log = self._log
-        first, count = self._number(group), len(group.sources)
+        first, count = self._first_segment_index(group), len(group.sources)
         old = log.chain.items[first : first + count]
         segment = Segment(log.files, log.directory, group.base_offset, log.config, turn.real_ms)
         segment.created_ms = max(source.created_ms for source in old)
-        segment.adopt(group.size, group.end_offset)
+        segment.use_compacted_files(group.size, group.end_offset)
         log.chain.replace(first, count, segment)
         gone = set(group.sources[1:])
         newest = log.snapshots.newest
@@ -177,12 +181,12 @@ class Swap:
 
     def _finish(self) -> None:
         log = self._log
-        self.stage = Stage.DONE
+        self.stage = SwapStage.DONE
         log.swap = None
         log.first_dirty_offset = max(log.first_dirty_offset, self.outcome.cleaned_end)
         log.compacted = (self.outcome.records_before, self.outcome.records_after)
 
-    def trace(self) -> traces.LogCompacted:
+    def compaction_trace(self) -> traces.LogCompacted:
         tp, outcome = self._log.tp, self.outcome
         return traces.LogCompacted(
             tp.topic,

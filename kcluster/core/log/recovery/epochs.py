@@ -39,7 +39,7 @@ class RecoveredEpochs:
                 log.repairs.append(f"{self._path} was rebuilt: {error}")
         self._last_entry = self.cache.entries()[-1] if self.cache.epochs else (-1, -1)
 
-    def rebuild(self, segment: Segment) -> None:
+    def rebuild_from_batches(self, segment: Segment) -> None:
         """Compute the epochs of `segment` from its batches, because the cache does not match its
         last batch."""
         self.cache.truncate_from_end(segment.base_offset)
@@ -47,7 +47,7 @@ class RecoveredEpochs:
         for position, header in segment.headers(0, segment.written_size):
             epoch = header[Field.LEADER_EPOCH]
             if epoch < last_epoch:
-                raise wrong_epoch(segment, position, epoch, last_epoch)
+                raise wrong_epoch_error(segment, position, epoch, last_epoch)
             last_epoch = epoch
             if last_epoch != self.cache.latest:
                 self.cache.assign(last_epoch, header[Field.BASE_OFFSET])
@@ -71,7 +71,9 @@ class RecoveredEpochs:
         return [Replace(self._path, content)]
 
 
-def wrong_epoch(segment: Segment, position: int, epoch: int, last_epoch: int) -> CorruptLogError:
+def wrong_epoch_error(
+    segment: Segment, position: int, epoch: int, last_epoch: int
+) -> CorruptLogError:
     return CorruptLogError(
         f"{segment.path}: the batch at byte {position} has leader epoch {epoch}, but follows epoch "
         f"{last_epoch}"

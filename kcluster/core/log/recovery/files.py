@@ -24,7 +24,7 @@ class LogFiles:
         self._renamed: dict[str, str] = {}
         """{path after this turn: current path} of renamed files. An empty current path means that
         the file is deleted."""
-        self.contents: Files = Renamed(disk, self._renamed)
+        self.contents: Files = RenamedFiles(disk, self._renamed)
         """Reads each file by its new name."""
 
     def path(self, name: str) -> str:
@@ -69,7 +69,8 @@ class LogFiles:
                 continue
             for other in self.offsets(LOG):
                 if base_offset < other < end_offset:
-                    # The compacted file replaces this one. Rename it first, as `Swap.replace` does.
+                    # The compacted file replaces this one. Rename it first, as `Swap.replace_files`
+                    # does.
                     self._rename(file_name(other, LOG), file_name(other, LOG) + DELETED)
                     self.delete(file_name(other, LOG) + DELETED)
             # The indexes may belong to the old or to the new segment, so they are rebuilt. A
@@ -98,7 +99,7 @@ class LogFiles:
         self.names.add(target)
 
 
-class Renamed:
+class RenamedFiles:
     """A view of `Files` as they will be after the renames in `moved`, {new path: current path}. An
     empty current path means that the file will be deleted."""
 

@@ -23,7 +23,7 @@ from kcluster.core.log.partition_metadata import FILE_NAME as METADATA
 from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.log.recovery.epochs import RecoveredEpochs
 from kcluster.core.log.recovery.files import LogFiles
-from kcluster.core.log.recovery.segments import scan, trust
+from kcluster.core.log.recovery.segments import open_trusted, scan_segment
 from kcluster.core.log.restart import Restart
 from kcluster.core.log.segment import (
     INDEX,
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from kcluster.core.log.log_state import LogState
 
 
-class Recovery:
+class LogRecovery:
     """Recovers one log. Its disk operations are added to the turn only if it succeeds."""
 
     def __init__(
@@ -63,13 +63,13 @@ class Recovery:
     def run(self, log_start_offset: int, high_watermark: int = 0) -> None:
         operations = len(self.turn.disk)
         try:
-            self._run(log_start_offset, high_watermark)
+            self._recover_log(log_start_offset, high_watermark)
         except CorruptLogError:
             # A damaged log must be left unchanged, even if the damage was found last.
             del self.turn.disk[operations:]
             raise
 
-    def _run(self, log_start_offset: int, high_watermark: int) -> None:
+    def _recover_log(self, log_start_offset: int, high_watermark: int) -> None:
         log = self.log
         is_new = not self.files.names
         is_start_known = log_start_offset >= 0
@@ -82,19 +82,21 @@ class Recovery:
         segments = self._list_segments(log_start_offset)
         log.has_lost_start = is_start_known and segments[0].base_offset > log_start_offset
         if log.has_lost_start and self.restart is not Restart.LOSSY:
-            self._damaged(
+            self._raise_unless_repairing(
                 f"{log.tp} begins with {segments[0].path}, but its log start offset is "
                 f"{log_start_offset}"
             )
         kept = self._recover_segments(segments)
         end_offset = kept[-1].end_offset
         if end_offset < self.recovery_point:
-            self._damaged(
+            self._raise_unless_repairing(
                 f"{log.tp} ends at {end_offset}, but was synced to disk up to {self.recovery_point}"
             )
         if end_offset < high_watermark and self.restart is Restart.CRASH:
-            self._damaged(f"{log.tp} ends at {end_offset}, but was committed to {high_watermark}")
-        self._adopt(kept, log_start_offset)
+            self._raise_unless_repairing(
+                f"{log.tp} ends at {end_offset}, but was committed to {high_watermark}"
+            )
+        self._install_segments(kept, log_start_offset)
         self.files.operations += self.epochs.finish(log)
         self.turn.disk.extend(self.files.operations)
         if self.was_cut or self.restart is Restart.CRASH:
@@ -121,7 +123,7 @@ class Recovery:
         for segment in log.chain:
             segment.files = log.files
 
-    def _damaged(self, what: str) -> None:
+    def _raise_unless_repairing(self, what: str) -> None:
         if not self.repair:
             raise CorruptLogError(what)
 
@@ -140,7 +142,9 @@ class Recovery:
         segments = [self._open_segment(offset) for offset in bases or [log_start_offset]]
         if not bases:
             if METADATA in files.names and self.restart is not Restart.LOSSY:
-                self._damaged(f"{log.tp} has no segment, although every log begins with one")
+                self._raise_unless_repairing(
+                    f"{log.tp} has no segment, although every log begins with one"
+                )
             files.operations.append(Replace(segments[0].path, b""))
         return segments
 
@@ -178,12 +182,14 @@ class Recovery:
             if segment.base_offset < expected and self.restart is not Restart.CLEAN:
                 # A power failure has brought this segment back after a truncation. The one before
                 # it has newer records, which may be acknowledged (C2).
-                self._cut([segment], None)
+                self._cut_log_end([segment], None)
                 continue
             if segment.base_offset != expected:
                 if expected < self.recovery_point or self.restart is not Restart.LOSSY:
-                    self._damaged(f"{segment.path} should begin at offset {expected}")
-                self._cut(segments[number:], None)
+                    self._raise_unless_repairing(
+                        f"{segment.path} should begin at offset {expected}"
+                    )
+                self._cut_log_end(segments[number:], None)
                 break
             is_last = number + 1 == len(segments)
             bound = -1 if is_last else segments[number + 1].base_offset
@@ -193,14 +199,14 @@ class Recovery:
             )
             size = segment.written_size
             if trusted:
-                problem = trust(segment, self.epochs, self.log.repairs)
+                problem = open_trusted(segment, self.epochs, self.log.repairs)
                 if self.restart is not Restart.CLEAN and segment.end_offset > bound:
                     # The next segment was brought back by a power failure, so this one has records
                     # above the recovery point.
                     trusted = False
                     segment.written_size = size
             if not trusted:
-                problem = scan(segment, self.epochs, self.recovery_point)
+                problem = scan_segment(segment, self.epochs, self.recovery_point)
             self.cut_bytes += size - segment.size
             kept.append(segment)
             expected = segment.end_offset
@@ -210,8 +216,8 @@ class Recovery:
                     or expected < self.recovery_point
                     or (self.restart is Restart.CRASH and self._is_damage(segment, size, is_last))
                 ):
-                    self._damaged(str(problem))
-                self._cut(segments[number + 1 :], segment)
+                    self._raise_unless_repairing(str(problem))
+                self._cut_log_end(segments[number + 1 :], segment)
                 break
         return kept
 
@@ -221,7 +227,7 @@ class Recovery:
             segment.files, segment.path, segment.size, size, segment.end_offset
         )
 
-    def _cut(self, dropped: list[Segment], torn: Segment | None) -> None:
+    def _cut_log_end(self, dropped: list[Segment], torn: Segment | None) -> None:
         """Cut off the end of the log. Later segments are deleted before `torn` is truncated, so a
         crash in between leaves no gap."""
         self.was_cut = True
@@ -235,7 +241,7 @@ class Recovery:
 
     # --- the recovered log ----------------------------------------------------------------
 
-    def _adopt(self, kept: list[Segment], log_start_offset: int) -> None:
+    def _install_segments(self, kept: list[Segment], log_start_offset: int) -> None:
         log = self.log
         chain = Segments(kept[0])
         for segment in kept[1:]:
@@ -260,7 +266,7 @@ class Recovery:
         log.high_watermark = log.log_start_offset
         is_clean = self.restart is Restart.CLEAN
         flushed_end = end_offset if is_clean else min(self.recovery_point, end_offset)
-        log.syncs.begin(max(flushed_end, chain.bases[0]), self.turn.now_ms)
+        log.syncs.on_log_opened(max(flushed_end, chain.bases[0]), self.turn.now_ms)
         if self.cut_bytes:
             log.repairs.append(f"{log.tp}: cut {self.cut_bytes} bytes at offset {end_offset}")
 

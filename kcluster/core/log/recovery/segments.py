@@ -8,14 +8,16 @@ from __future__ import annotations
 
 from kcluster.core.log.index import OFFSET_ENTRY_BYTES, OffsetIndex
 from kcluster.core.log.leader_epochs import FILE_NAME
-from kcluster.core.log.recovery.epochs import RecoveredEpochs, wrong_epoch
+from kcluster.core.log.recovery.epochs import RecoveredEpochs, wrong_epoch_error
 from kcluster.core.log.scan import checked_batches
 from kcluster.core.log.segment import Segment
 from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
 
 
-def trust(segment: Segment, epochs: RecoveredEpochs, repairs: list[str]) -> CorruptLogError | None:
+def open_trusted(
+    segment: Segment, epochs: RecoveredEpochs, repairs: list[str]
+) -> CorruptLogError | None:
     """Find the end of a trusted segment by reading only the headers from the last index entry on.
     The last epoch is compared with the cache."""
     indexes = segment.indexes
@@ -44,9 +46,9 @@ def trust(segment: Segment, epochs: RecoveredEpochs, repairs: list[str]) -> Corr
     segment.size = segment.written_size = segment.empties_end = position
     segment.end_offset = segment.synced_end = end_offset
     if position:
-        indexes.forget()
+        indexes.unload()
         if epochs.cache.epoch_of(end_offset - 1) != epoch:
-            epochs.rebuild(segment)
+            epochs.rebuild_from_batches(segment)
         if not indexes.has_files:
             indexes.rebuild()
     segment.known[end_offset] = position
@@ -74,7 +76,9 @@ def _last_entry_position(segment: Segment) -> int:
     return start if fits else -1
 
 
-def scan(segment: Segment, epochs: RecoveredEpochs, recovery_point: int) -> CorruptLogError | None:
+def scan_segment(
+    segment: Segment, epochs: RecoveredEpochs, recovery_point: int
+) -> CorruptLogError | None:
     """Check all batches of a segment, and rebuild its indexes and its leader epochs."""
     size = segment.written_size
     segment.clear()
@@ -87,7 +91,7 @@ def scan(segment: Segment, epochs: RecoveredEpochs, recovery_point: int) -> Corr
         for position, header in batches:
             epoch = header[Field.LEADER_EPOCH]
             if epoch < last_epoch:
-                raise wrong_epoch(segment, position, epoch, last_epoch)
+                raise wrong_epoch_error(segment, position, epoch, last_epoch)
             saved_epoch = epochs.saved.epoch_of(header[Field.BASE_OFFSET])
             if saved_epoch not in (-1, epoch):
                 # No CRC covers the epoch of a batch, so it may be damaged unnoticed.
@@ -102,7 +106,7 @@ def scan(segment: Segment, epochs: RecoveredEpochs, recovery_point: int) -> Corr
             # The batch is already in the file. Otherwise `known` would keep all positions, and
             # `bound_known` would take longer with each small batch.
             segment.written_size = segment.size
-            segment.bound_known()
+            segment.trim_position_cache()
     except CorruptLogError as error:
         problem = error
     segment.written_size = segment.empties_end = segment.size

@@ -23,7 +23,7 @@ ENDS: Final = ("Ready", "Removed", "Resumed", "FaultHealed", "FaultEnded")
 """The events with which the faults of a report begin and end."""
 
 
-class Fault(msgspec.Struct, frozen=True):
+class FaultPeriod(msgspec.Struct, frozen=True):
     """A period during a load in which a process, a link or a disk had a fault."""
 
     subject: str
@@ -47,15 +47,15 @@ class Fault(msgspec.Struct, frozen=True):
 
 def faults_during(
     events: Iterable[ClusterEvent], begun_ms: int, until_ms: int, clock: Clock
-) -> list[Fault]:
+) -> list[FaultPeriod]:
     """Return the periods in which processes did not run, and the faults that commands have set.
     `begun_ms` is the beginning of the load by the wall clock, and `until_ms` its end in ms after
     that."""
     histories = ProcessHistories(clock)
-    open_: dict[object, Fault] = {}
-    periods: list[Fault] = []
+    open_: dict[object, FaultPeriod] = {}
+    periods: list[FaultPeriod] = []
 
-    def begin(
+    def begin_fault(
         key: tuple[str, int],
         subject: str,
         text: str,
@@ -64,9 +64,11 @@ def faults_during(
         is_slow_disk: bool = False,
     ) -> None:
         begin_ms = event.at_ms - begun_ms
-        open_.setdefault(key, Fault(subject, text, begin_ms, None, 1, kind, target, is_slow_disk))
+        open_.setdefault(
+            key, FaultPeriod(subject, text, begin_ms, None, 1, kind, target, is_slow_disk)
+        )
 
-    def end(*key: object) -> None:
+    def end_fault(*key: object) -> None:
         fault = open_.pop(key, None)
         if fault is not None and event.at_ms >= begun_ms:
             periods.append(msgspec.structs.replace(fault, end_ms=event.at_ms - begun_ms))
@@ -80,31 +82,35 @@ def faults_during(
         name = process if id == COORDINATOR else f"broker {id}"
         match e.trace_of(event):
             case e.Died():
-                end("paused", id)
-                begin(("down", id), name, f"down: {histories.end(id)}", "down", process)
+                end_fault("paused", id)
+                begin_fault(
+                    ("down", id), name, f"down: {histories.exit_cause(id)}", "down", process
+                )
             case e.Ready() | e.Removed():
-                end("down", id)
+                end_fault("down", id)
             case e.Paused():
-                begin(("paused", id), name, "paused", "paused", process)
+                begin_fault(("paused", id), name, "paused", "paused", process)
             case e.Resumed():
-                end("paused", id)
+                end_fault("paused", id)
             case e.FaultSet(number, kind, target, effect, is_slow_disk):
-                begin(("fault", number), f"{kind} {target}", effect, kind, target, is_slow_disk)
+                begin_fault(
+                    ("fault", number), f"{kind} {target}", effect, kind, target, is_slow_disk
+                )
             case e.FaultHealed(number) | e.FaultEnded(number):
-                end("fault", number)
+                end_fault("fault", number)
             case ClockAdvanced():
-                begin(("clock", event.seq), "clock", event.text, "clock")
-                end("clock", event.seq)
+                begin_fault(("clock", event.seq), "clock", event.text, "clock")
+                end_fault("clock", event.seq)
     periods += open_.values()
     periods.sort(key=lambda fault: fault.begin_ms)
     apart_ms = until_ms // FAULTS_MAX + 1
     while len(periods) > FAULTS_MAX and apart_ms <= until_ms:
-        periods = _joined(periods, apart_ms)
+        periods = _merge_nearby_faults(periods, apart_ms)
         apart_ms *= 2
     return periods[:FAULTS_MAX]
 
 
-def effect_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:
+def effect_time_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:
     """Return when a command that started at `started_ms` took effect, by the wall clock: the first
     begin of a fault since then, or else the first end. `started_ms` if there was neither."""
     since = [event for event in events if event.at_ms >= started_ms]
@@ -114,9 +120,9 @@ def effect_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:
     return started_ms
 
 
-def _joined(periods: Sequence[Fault], apart_ms: int) -> list[Fault]:
+def _merge_nearby_faults(periods: Sequence[FaultPeriod], apart_ms: int) -> list[FaultPeriod]:
     """Join faults of the same subject between which less than `apart_ms` has passed."""
-    last: dict[str, Fault] = {}
+    last: dict[str, FaultPeriod] = {}
     joined = []
     for fault in periods:
         before = last.get(fault.subject)

@@ -21,15 +21,15 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR, TopicPartition, counted
+from kcluster.basics.model import COORDINATOR, TopicPartition, pluralize
 from kcluster.core.traces import Elected, Warned, WarningKind
-from kcluster.observe.causes import explain_all
+from kcluster.observe.causes import explain_partitions
 from kcluster.observe.event_traces import trace_of
-from kcluster.observe.fault_history import holds_up, parse_fault
+from kcluster.observe.fault_history import can_delay_messages, parse_fault
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
 from kcluster.observe.process_history import UNKNOWN, Clock
-from kcluster.tools.chaos.judges.faults import Fault
-from kcluster.tools.chaos.judges.verdict import Run, Verdict
+from kcluster.tools.chaos.judges.faults import FaultPeriod
+from kcluster.tools.chaos.judges.verdict import AnomalyRange, CheckResult
 from kcluster.wire.bus.events import ClusterEvent
 
 FINDINGS_MAX: Final = 100
@@ -73,7 +73,7 @@ WORDS: Final = {
 }
 
 
-class Finding(msgspec.Struct, frozen=True):
+class AnomalyFinding(msgspec.Struct, frozen=True):
     """Records with the same anomaly and the same cause."""
 
     anomaly: str
@@ -105,21 +105,21 @@ class ProducerGuarantees:
     is_idempotent: bool
 
 
-def find(
-    verdict: Verdict,
+def explain_anomalies(
+    verdict: CheckResult,
     topic: str,
     producer: ProducerGuarantees,
     events: Sequence[ClusterEvent],
     begun_ms: int,
     clock: Clock,
-    faults: Sequence[Fault] = (),
-) -> list[Finding]:
+    faults: Sequence[FaultPeriod] = (),
+) -> list[AnomalyFinding]:
     """Return the findings, those with most records first. `events` is the journal, and empty if it
     cannot be read. `begun_ms`: the beginning of the load by the wall clock. `faults` has what was
     broken during the load."""
     partitions = {partition for _, partition, _ in verdict.runs if partition >= 0}
     tps = [TopicPartition(topic, partition) for partition in partitions]
-    histories = explain_all(events, tps, clock) if tps else {}
+    histories = explain_partitions(events, tps, clock) if tps else {}
     restores = [event for event in events if event.event == "Restored"]
     damages = [event for event in events if event.type == "warning" and _is_damage(event)]
     findings = []
@@ -129,14 +129,14 @@ def find(
         warnings = [event for event in damages if event.text.startswith((f"{tp} ", f"{tp}:"))]
         leaderships = histories[tp].leaderships if tp in histories else []
         elected = [term for term in leaderships if term.at_ms >= begun_ms and term.leader_epoch > 0]
-        causes = _Causes(producer, restores, warnings, elected, begun_ms, faults)
-        for run, cause in _joined((run, causes.of(name, brokers, run)) for run in runs):
+        causes = _CauseFinder(producer, restores, warnings, elected, begun_ms, faults)
+        for run, cause in _merge_runs((run, causes.find_cause(name, brokers, run)) for run in runs):
             if run.first_offset >= 0:  # some anomalies are found twice at the same offset
                 run.records = min(run.records, run.last_offset - run.first_offset + 1)
-            text = _text(name, tp, brokers, run)
+            text = _describe_anomaly(name, tp, brokers, run)
             chain = [*cause.chain] or ([UNKNOWN] if events else [])
             findings.append(
-                Finding(
+                AnomalyFinding(
                     name, partition, run.first_offset, run.last_offset, run.records, [*brokers],
                     text, chain, run.at_ms,
                 )
@@ -145,7 +145,7 @@ def find(
     return findings
 
 
-def without_promise(events: Iterable[ClusterEvent], topic: str, begun_ms: int) -> frozenset[int]:
+def unsafe_partitions(events: Iterable[ClusterEvent], topic: str, begun_ms: int) -> frozenset[int]:
     """Return the partitions that had an election after which records may be missing, whatever the
     producer does."""
     return frozenset(
@@ -167,13 +167,15 @@ class _Cause(NamedTuple):
     """Whether it is a single event, to which all these records belong."""
 
 
-def _joined(explained: Iterable[tuple[Run, _Cause]]) -> Iterator[tuple[Run, _Cause]]:
+def _merge_runs(
+    explained: Iterable[tuple[AnomalyRange, _Cause]],
+) -> Iterator[tuple[AnomalyRange, _Cause]]:
     """Join runs that one event has caused, and others with the same cause if their offsets meet."""
-    by_cause: dict[_Cause, list[Run]] = {}
+    by_cause: dict[_Cause, list[AnomalyRange]] = {}
     for run, cause in explained:
         by_cause.setdefault(cause, []).append(run)
     for cause, runs in by_cause.items():
-        last: Run | None = None
+        last: AnomalyRange | None = None
         for run in sorted(runs, key=lambda run: run.first_offset):
             if last is not None and (cause.is_event or run.first_offset <= last.last_offset + 1):
                 last.last_offset = max(last.last_offset, run.last_offset)
@@ -188,7 +190,7 @@ def _joined(explained: Iterable[tuple[Run, _Cause]]) -> Iterator[tuple[Run, _Cau
 
 
 @dataclass(frozen=True, slots=True)
-class _Causes:
+class _CauseFinder:
     """Finds the causes of the anomalies of one partition."""
 
     producer: ProducerGuarantees
@@ -199,15 +201,15 @@ class _Causes:
     leaderships: Sequence[Leadership]
     """The leaderships that began with an election during the load."""
     begun_ms: int
-    faults: Sequence[Fault]
+    faults: Sequence[FaultPeriod]
 
-    def of(self, name: str, brokers: Sequence[int], run: Run) -> _Cause:
+    def find_cause(self, name: str, brokers: Sequence[int], run: AnomalyRange) -> _Cause:
         if name == "lost-write":
-            return self._loss(brokers, run)
+            return self._cause_of_loss(brokers, run)
         if name == "duplicate" and not self.producer.is_idempotent:
-            return self._repetition(run)
+            return self._cause_of_duplicate(run)
         if name in ("diverged-logs", "corrupt-log"):
-            return self._damage(brokers)
+            return self._reported_damage(brokers)
         if name in MAY_FOLLOW:
             unsafe = [
                 term
@@ -215,15 +217,15 @@ class _Causes:
                 if term.source in UNSAFE_SOURCES and term.log_end_offset <= run.first_offset
             ]
             if unsafe:
-                return _Cause((_describe(unsafe[-1]), *unsafe[-1].causes), is_event=True)
+                return _Cause((_describe_election(unsafe[-1]), *unsafe[-1].causes), is_event=True)
         return _Cause()
 
-    def _loss(self, brokers: Sequence[int], run: Run) -> _Cause:
+    def _cause_of_loss(self, brokers: Sequence[int], run: AnomalyRange) -> _Cause:
         acks = self.producer.acks
         if acks == 0:
             return _Cause(("the producer used acks=0, so no broker confirmed that it had them",))
         acknowledged_ms = self.begun_ms + run.at_ms
-        begun = self._shorter(run.first_offset, acknowledged_ms)
+        begun = self._truncating_leadership(run.first_offset, acknowledged_ms)
         for restore in self.restores:
             if restore.at_ms >= acknowledged_ms:
                 if begun is None or restore.at_ms <= begun.at_ms:
@@ -231,32 +233,33 @@ class _Causes:
                 break
         used = "the producer used acks=1" if acks == 1 else ""
         if begun is not None:
-            why = _named(self._obstacles(begun, run))
-            facts = [_describe(begun) + (why and f" ({why})")]
+            why = _format_faults(self._contributing_faults(begun, run))
+            facts = [_describe_election(begun) + (why and f" ({why})")]
             if self.begun_ms + run.last_ms > begun.at_ms + LATE_MS and begun.leader_before >= 0:
                 facts.append(f"broker {begun.leader_before} still took records")
             first = "; ".join([*facts, used] if used else facts)
             return _Cause((first, *begun.causes), is_event=True)
-        damage = self._damage(brokers)
+        damage = self._reported_damage(brokers)
         return _Cause((used,)) if used and not damage.chain else damage
 
-    def _obstacles(self, begun: Leadership, run: Run) -> Iterator[Fault]:
+    def _contributing_faults(self, begun: Leadership, run: AnomalyRange) -> Iterator[FaultPeriod]:
         """Yield the faults that may have kept the records from reaching the new leader, or the old
         leader from learning of the election. Faults that caused the election are left out, because
         its causes name them."""
         elected_ms, old = begun.at_ms - self.begun_ms, begun.leader_before
-        for fault in self._active(min(run.at_ms, elected_ms), max(run.last_ms, elected_ms)):
+        for fault in self._active_faults(min(run.at_ms, elected_ms), max(run.last_ms, elected_ms)):
             if part := parse_fault(fault.kind, fault.target):
                 pairs = (begun.leader, old), (old, COORDINATOR)
                 is_cause = any(
-                    holds_up(part, *pair, is_slow_disk=fault.is_slow_disk) for pair in pairs
+                    can_delay_messages(part, *pair, is_slow_disk=fault.is_slow_disk)
+                    for pair in pairs
                 )
             else:
                 is_cause = fault.kind in ("down", "paused") and fault.target == str(begun.leader)
-            if is_cause and not any(_named([fault]) in cause for cause in begun.causes):
+            if is_cause and not any(_format_faults([fault]) in cause for cause in begun.causes):
                 yield fault
 
-    def _shorter(self, offset: int, acknowledged_ms: int) -> Leadership | None:
+    def _truncating_leadership(self, offset: int, acknowledged_ms: int) -> Leadership | None:
         """Return the leadership whose shorter log removed the record at `offset`, if there is
         one."""
         begun = self.leaderships
@@ -267,25 +270,26 @@ class _Causes:
                 return leadership
         return None
 
-    def _repetition(self, run: Run) -> _Cause:
+    def _cause_of_duplicate(self, run: AnomalyRange) -> _Cause:
         why = "the producer is not idempotent"
         for begun in self.leaderships:
             if run.first_copy < begun.log_end_offset <= run.first_offset:
                 first = (
-                    f"{why}, and sent them again when broker {begun.leader} led {_epochs(begun)}"
+                    f"{why}, and sent them again when broker {begun.leader}"
+                    f" led {_format_epochs(begun)}"
                 )
                 return _Cause((first, *begun.causes), is_event=True)
         late = f"{why}, and sent them again because the first response was late"
-        fault = _named(self._active(run.at_ms - RESPONSE_MS, run.at_ms))
+        fault = _format_faults(self._active_faults(run.at_ms - RESPONSE_MS, run.at_ms))
         return _Cause((late, fault) if fault else (late,))
 
-    def _active(self, from_ms: int, to_ms: int) -> Iterator[Fault]:
+    def _active_faults(self, from_ms: int, to_ms: int) -> Iterator[FaultPeriod]:
         """Yield the faults that were active at any time between the two times, the oldest first."""
         for fault in self.faults:
             if fault.begin_ms <= to_ms and (fault.end_ms is None or fault.end_ms >= from_ms):
                 yield fault
 
-    def _damage(self, brokers: Sequence[int]) -> _Cause:
+    def _reported_damage(self, brokers: Sequence[int]) -> _Cause:
         """Return the log damage that one of these brokers has reported, as a cause."""
         for event in self.damages:
             if event.process in brokers:
@@ -293,32 +297,36 @@ class _Causes:
         return _Cause()
 
 
-def _named(faults: Iterable[Fault]) -> str:
+def _format_faults(faults: Iterable[FaultPeriod]) -> str:
     """Describe the newest NAMED_MAX different faults in one string."""
     texts = [*dict.fromkeys(f"{fault.subject} {fault.text}" for fault in faults)]
     return "; ".join(texts[-NAMED_MAX:])
 
 
-def _describe(begun: Leadership) -> str:
+def _describe_election(begun: Leadership) -> str:
     """Describe an election that removed records from the log."""
     elected = f"broker {begun.leader} was elected"
     match begun.source:
         case "unclean":
-            return f"{elected} without being in sync {_epochs(begun)}"
+            return f"{elected} without being in sync {_format_epochs(begun)}"
         case "lossy":
-            return f"{elected} {_epochs(begun)} after all replicas in sync had lost data"
-    return f"{elected} {_epochs(begun)} with a log that ended at offset {begun.log_end_offset}"
+            return f"{elected} {_format_epochs(begun)} after all replicas in sync had lost data"
+    return (
+        f"{elected} {_format_epochs(begun)} with a log that ended at offset {begun.log_end_offset}"
+    )
 
 
-def _epochs(begun: Leadership) -> str:
+def _format_epochs(begun: Leadership) -> str:
     before = f"{begun.epoch_before} to " if begun.epoch_before >= 0 else ""
     return f"(epoch {before}{begun.leader_epoch})"
 
 
-def _text(name: str, tp: TopicPartition, brokers: Sequence[int], run: Run) -> str:
+def _describe_anomaly(
+    name: str, tp: TopicPartition, brokers: Sequence[int], run: AnomalyRange
+) -> str:
     word = WORDS.get(name, name)
     if tp.partition < 0:
-        return f"{tp.topic}: {counted(run.records, 'time')} {word}"
+        return f"{tp.topic}: {pluralize(run.records, 'time')} {word}"
     where = f" on broker{'s' if len(brokers) > 1 else ''} {', '.join(map(str, brokers))}"
     if not brokers:
         where = ""
@@ -327,10 +335,10 @@ def _text(name: str, tp: TopicPartition, brokers: Sequence[int], run: Run) -> st
     if name == "corrupt-log":
         return f"{tp}: the log{where} is damaged from offset {max(run.first_offset, 0)} on"
     if run.first_offset < 0:
-        return f"{tp}: {counted(run.records, 'record')} {word}{where}"
+        return f"{tp}: {pluralize(run.records, 'record')} {word}{where}"
     if run.first_offset == run.last_offset:
         return f"{tp}, offset {run.first_offset} {word}{where}"
     text = f"{tp}, offsets {run.first_offset} to {run.last_offset} {word}{where}"
     if run.records == run.last_offset - run.first_offset + 1:
         return text
-    return f"{text} ({counted(run.records, 'record')})"
+    return f"{text} ({pluralize(run.records, 'record')})"

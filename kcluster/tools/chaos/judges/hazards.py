@@ -68,7 +68,7 @@ class ClientWatch:
         self.commits: set[Hazard] = set()
         with contextlib.suppress(KclusterError):
             admin = cluster.own_admin
-            every = _partitions(admin, None)
+            every = _partitions_with_leader(admin, None)
             self.ends = {tp: end.offset for tp, end in admin.offsets(every).items()}
             self.commits = set(_commits_beyond_the_end(admin))
         self._is_over = threading.Event()
@@ -97,7 +97,7 @@ def find_hazards(cluster: Cluster, watch: ClientWatch | None = None) -> list[Haz
     their connections."""
     hazards: list[Hazard] = []
     try:
-        for hazard in _hazards(cluster, watch):
+        for hazard in _iter_hazards(cluster, watch):
             hazards.append(hazard)
             if len(hazards) == HAZARDS_MAX:
                 break
@@ -106,7 +106,7 @@ def find_hazards(cluster: Cluster, watch: ClientWatch | None = None) -> list[Haz
     return hazards
 
 
-def _hazards(cluster: Cluster, watch: ClientWatch | None) -> Iterator[Hazard]:
+def _iter_hazards(cluster: Cluster, watch: ClientWatch | None) -> Iterator[Hazard]:
     since_ms, seen = (watch.since_ms, dict(watch.connections)) if watch else (0, {})
     writers: dict[str, list[tuple[int, ClientConnection]]] = {}
     for (broker, _, at_ms), connection in (seen | cluster.producer_connections()).items():
@@ -114,7 +114,7 @@ def _hazards(cluster: Cluster, watch: ClientWatch | None) -> Iterator[Hazard]:
             if at_ms >= since_ms and topic != "_schemas":  # the schema registry writes to that
                 writers.setdefault(topic, []).append((broker, connection))
     for topic in sorted(writers):
-        yield from of_writers(topic, writers[topic])
+        yield from producer_hazards(topic, writers[topic])
 
     admin = cluster.own_admin
     events = [event for event in cluster.events() if event.monotonic_ns // 1_000_000 >= since_ms]
@@ -136,7 +136,7 @@ def _hazards(cluster: Cluster, watch: ClientWatch | None) -> Iterator[Hazard]:
             yield from _key_in_two_partitions(admin, topic, watch.ends if watch else {}, deadline)
 
 
-def of_writers(topic: str, writers: list[tuple[int, ClientConnection]]) -> Iterator[Hazard]:
+def producer_hazards(topic: str, writers: list[tuple[int, ClientConnection]]) -> Iterator[Hazard]:
     """Yield the risky settings and habits of the connections that wrote to a topic. `writers` has
     each connection with its broker's id."""
     for acks, when in (0, "does not learn of refused records"), (1, "loses records with a leader"):
@@ -164,7 +164,7 @@ def _commits_beyond_the_end(admin: Admin) -> Iterator[Hazard]:
                 yield Hazard("commit-beyond-end", at.topic, f"{text} of {where}")
 
 
-def _partitions(admin: Admin, names: list[str] | None) -> list[TopicPartition]:
+def _partitions_with_leader(admin: Admin, names: list[str] | None) -> list[TopicPartition]:
     """The partitions of these topics, or of all, that have a leader."""
     topics = admin.topics(names)
     return admin.led(TopicPartition(it.name, part.index) for it in topics for part in it.partitions)
@@ -175,13 +175,13 @@ def _key_in_two_partitions(
 ) -> Iterator[Hazard]:
     """Yield a hazard for the first key that is found in two partitions of the topic. Records before
     the offsets in `begins` are skipped."""
-    partitions = _partitions(admin, [topic])
+    partitions = _partitions_with_leader(admin, [topic])
     if len(partitions) < 2:
         return
     homes: dict[int, TopicPartition] = {}  # by the hash of a key, because keys may be long
     for tp, start in admin.offsets(partitions, EARLIEST).items():
         begin = max(start.offset, begins.get(tp, 0))
-        for key in _keys(admin, tp, begin, begin + RECORDS_MAX // len(partitions), deadline):
+        for key in _read_keys(admin, tp, begin, begin + RECORDS_MAX // len(partitions), deadline):
             if (home := homes.setdefault(hash(key), tp)) != tp:
                 text = f"the key {key[:60].decode(errors='replace')!r} is in {home} and in {tp}"
                 yield Hazard(
@@ -190,7 +190,9 @@ def _key_in_two_partitions(
                 return
 
 
-def _keys(admin: Admin, tp: TopicPartition, at: int, end: int, deadline: float) -> Iterator[bytes]:
+def _read_keys(
+    admin: Admin, tp: TopicPartition, at: int, end: int, deadline: float
+) -> Iterator[bytes]:
     """Yield the keys of the records from offset `at` to `end` (exclusive). Empty keys are skipped,
     because librdkafka gives them a random partition."""
     reader = BatchReader()

@@ -12,47 +12,47 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kcluster.basics.clock import time_of_day
-from kcluster.basics.model import SHARE_STATE_TOPIC, TopicPartition, counted
+from kcluster.basics.clock import format_time_of_day
+from kcluster.basics.model import SHARE_STATE_TOPIC, TopicPartition, pluralize
 from kcluster.check import groups
-from kcluster.check.groups import GroupHistory
+from kcluster.check.groups import MemberHistory
 from kcluster.client.admin import Admin
 from kcluster.core.log.checkpoints import HIGH_WATERMARKS, parse_offsets
 from kcluster.errors import CorruptLogError
-from kcluster.observe.fault_history import count_struck
+from kcluster.observe.fault_history import count_injected_faults
 from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.find import locate
 from kcluster.tools.chaos.judges import findings
 from kcluster.tools.chaos.judges import transactions as transaction_judge
 from kcluster.tools.chaos.judges.faults import faults_during
 from kcluster.tools.chaos.judges.findings import FINDINGS_MAX
-from kcluster.tools.chaos.judges.marks import marks_of
-from kcluster.tools.chaos.judges.records import Judge, Replica
+from kcluster.tools.chaos.judges.marks import timeline_marks
+from kcluster.tools.chaos.judges.records import RecordChecker, ReplicaToCheck
 from kcluster.tools.chaos.judges.replicas import (
     BEHIND_S,
-    Batch,
-    Unreadable,
-    from_broker,
-    from_files,
+    ReplicaBatch,
+    UnreadableReplica,
+    read_from_broker,
+    read_from_files,
 )
-from kcluster.tools.chaos.judges.transactions import History, Reading
-from kcluster.tools.chaos.load.ledger import Meter, Stream
+from kcluster.tools.chaos.judges.transactions import ConsumerView, TransactionHistory
+from kcluster.tools.chaos.load.ledger import LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.plan import LoadPlan
-from kcluster.tools.chaos.load.seen import Seen
-from kcluster.tools.chaos.load.topic import Topic
-from kcluster.tools.chaos.load.workload import Workload
+from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.load.topic import LoadTopic
+from kcluster.tools.chaos.load.workload import RecordGenerator
 from kcluster.tools.chaos.reports.report import (
-    Course,
+    LoadReport,
     LoadSettings,
+    LoadTimeline,
     ReplicaReport,
-    Report,
     ShareCounts,
     make_report,
-    with_faults,
+    with_fault_count,
 )
 
 if TYPE_CHECKING:
-    from kcluster.tools.chaos.load.share_group import ShareGroup
+    from kcluster.tools.chaos.load.share_group import LoadShareGroup
 
 
 @dataclass(slots=True)
@@ -75,19 +75,19 @@ class FinishedLoad:
     command: str
     local_cluster: str | None
     """The name of the cluster, if its files and its journal are on this machine."""
-    topic: Topic
-    workload: Workload
-    streams: list[Stream]
-    meter: Meter
+    topic: LoadTopic
+    workload: RecordGenerator
+    streams: list[SentRecords]
+    meter: LoadMetrics
     begins: list[int]
     """The log end offsets before the load."""
     ends: list[PartitionEnd]
-    seen: list[Seen]
-    seen_again: list[Seen]
+    seen: list[ConsumedRecords]
+    seen_again: list[ConsumedRecords]
     """What a new consumer received after the load; only with transactions."""
-    share: ShareGroup | None
-    groups: GroupHistory
-    histories: list[History]
+    share: LoadShareGroup | None
+    groups: MemberHistory
+    histories: list[TransactionHistory]
     notes: list[str]
     is_drained: bool
     """Whether the readers have reached the end."""
@@ -97,45 +97,47 @@ class FinishedLoad:
 
 def judge_load(
     load: FinishedLoad, admin: Admin | None, last_ms: int, *, has_program: bool
-) -> Report:
+) -> LoadReport:
     """Check a finished load for anomalies, and return its report. `admin` fetches the replicas of a
     cluster that is not local; it is None if no broker can be reached. The report counts the faults
     until the wall clock time `last_ms`, inclusive."""
     plan, settings, cluster = load.plan, load.settings, load.local_cluster
-    judge = Judge(load.workload, load.streams, plan.acks)
+    judge = RecordChecker(load.workload, load.streams, plan.acks)
     verdict = judge.verdict
     is_drained = load.is_drained and load.share is None
-    replicas, logs = _judge_replicas(load, admin, judge, is_drained=is_drained)
+    replicas, logs = _check_replicas(load, admin, judge, is_drained=is_drained)
     transactions = None
     if plan.has_transactions:
         readings = [
-            Reading("the readers", load.seen, is_drained),
-            Reading("a new consumer", load.seen_again, load.is_read_again),
+            ConsumerView("the readers", load.seen, is_drained),
+            ConsumerView("a new consumer", load.seen_again, load.is_read_again),
         ]
         starts = [end.log_start_offset for end in load.ends]
-        transaction_judge.check(
+        transaction_judge.check_transactions(
             verdict, load.workload, load.histories, readings, starts, judge.flags
         )
-        transactions = transaction_judge.counts(load.histories)
+        transactions = transaction_judge.count_outcomes(load.histories)
         logs = [seen.tokens for seen in load.seen_again]
-    share = _judge_share_group(load, judge, logs)
-    for name, example in groups.find(load.groups, {}):
+    share = _check_share_group(load, judge, logs)
+    for name, example in groups.find_anomalies(load.groups, {}):
         verdict.anomalies.add(name, example)
 
     events = list(read_events(locate(cluster) / "logs")) if cluster else []
     begun_ms, samples = load.meter.begun_ms, load.meter.sampler.samples()
     until_ms = samples.until_ms(settings.seconds)
-    faults = faults_during(events, begun_ms, until_ms, time_of_day)
+    faults = faults_during(events, begun_ms, until_ms, format_time_of_day)
     producer = findings.ProducerGuarantees(settings.acks, settings.is_idempotent)
-    found = findings.find(verdict, plan.topic, producer, events, begun_ms, time_of_day, faults)
-    marks = marks_of(events, found, plan.topic, begun_ms, until_ms)
+    found = findings.explain_anomalies(
+        verdict, plan.topic, producer, events, begun_ms, format_time_of_day, faults
+    )
+    marks = timeline_marks(events, found, plan.topic, begun_ms, until_ms)
     notes = [*load.notes]
     if (left_out := len(found) - FINDINGS_MAX) > 0:
-        notes.append(f"{counted(left_out, 'place')} with fewer records are not listed")
+        notes.append(f"{pluralize(left_out, 'place')} with fewer records are not listed")
     # Transactions and share groups have checkers of their own, which know what readers received.
     has_unchecked = verdict.expired_unread > 0 and not plan.has_transactions and share is None
     if has_unchecked:
-        unread = counted(verdict.expired_unread, "record")
+        unread = pluralize(verdict.expired_unread, "record")
         notes.append(f"{unread} could not be checked: they expired before a reader received them")
     report = make_report(
         settings,
@@ -147,20 +149,20 @@ def judge_load(
         is_settled=load.is_settled and not has_unchecked,
         transactions=transactions,
         findings=found[:FINDINGS_MAX],
-        course=Course(begun_ms, samples, faults, marks),
-        without_promise=findings.without_promise(events, plan.topic, begun_ms),
+        course=LoadTimeline(begun_ms, samples, faults, marks),
+        without_promise=findings.unsafe_partitions(events, plan.topic, begun_ms),
         share=share,
-        has_lost_share_state=bool(findings.without_promise(events, SHARE_STATE_TOPIC, begun_ms)),
+        has_lost_share_state=bool(findings.unsafe_partitions(events, SHARE_STATE_TOPIC, begun_ms)),
         command=load.command,
     )
     if cluster is None:
         return report
-    struck = count_struck(events, begun_ms, last_ms)
-    return with_faults(report, struck, plan.min_faults, has_program=has_program)
+    struck = count_injected_faults(events, begun_ms, last_ms)
+    return with_fault_count(report, struck, plan.min_faults, has_program=has_program)
 
 
-def _judge_replicas(
-    load: FinishedLoad, admin: Admin | None, judge: Judge, *, is_drained: bool
+def _check_replicas(
+    load: FinishedLoad, admin: Admin | None, judge: RecordChecker, *, is_drained: bool
 ) -> tuple[list[ReplicaReport], list[Sequence[int]]]:
     """Return what was read of each replica. With a share group, also return the tokens of each
     partition by offset."""
@@ -172,24 +174,24 @@ def _judge_replicas(
         tp = TopicPartition(load.plan.topic, partition)
         # The leader may have changed since all replicas were in sync. A broker may refuse to
         # serve consumers from a follower, so the report has to know which replica leads.
-        for state in load.topic.states(admin) if admin is not None else ():
+        for state in load.topic.partition_states(admin) if admin is not None else ():
             if state.index == partition and state.leader >= 0:
                 end.leader = state.leader
         brokers = end.replicas or [
             broker for broker, path in directories.items() if (path / str(tp)).is_dir()
         ]
         replicas = [
-            Replica(broker, is_in_sync=broker in end.isr and end.high_watermark >= 0)
+            ReplicaToCheck(broker, is_in_sync=broker in end.isr and end.high_watermark >= 0)
             for broker in brokers
         ]
         for replica in replicas:
             if load.local_cluster:
                 replica.batches = _read_files(directories, tp, end, replica)
             else:
-                replica.batches = _fetch(admin, tp, end, replica)
+                replica.batches = _fetch_batches(admin, tp, end, replica)
         begin, log_start = load.begins[partition], max(end.log_start_offset, 0)
         seen = load.seen[partition] if has_seen_all else None
-        tokens = judge.partition(tp, begin, log_start, replicas, seen, is_drained=is_drained)
+        tokens = judge.check_partition(tp, begin, log_start, replicas, seen, is_drained=is_drained)
         if load.share is not None:
             logs.append(tokens)
         reports += [
@@ -207,44 +209,46 @@ def _judge_replicas(
     return reports, logs
 
 
-def _judge_share_group(
-    load: FinishedLoad, judge: Judge, tokens: list[Sequence[int]]
+def _check_share_group(
+    load: FinishedLoad, judge: RecordChecker, tokens: list[Sequence[int]]
 ) -> ShareCounts | None:
     """Check the deliveries of the load's share group, if it has one. `tokens` identifies the
     records that the group had to deliver, by partition."""
     if (share := load.share) is None:
         return None
-    from kcluster.tools.chaos.judges.share_groups import Log, check  # noqa: PLC0415 - only for --share
+    from kcluster.tools.chaos.judges.share_groups import FinalLog, check_deliveries  # noqa: PLC0415 - only for --share
 
     logs = [
-        Log(expected, end.log_start_offset, start)
+        FinalLog(expected, end.log_start_offset, start)
         for expected, end, start in zip(tokens, load.ends, share.start_offsets, strict=True)
     ]
-    return check(judge.verdict, load.plan.topic, share.deliveries, logs, share.delivery_limit)
+    return check_deliveries(
+        judge.verdict, load.plan.topic, share.deliveries, logs, share.delivery_limit
+    )
 
 
-def _fetch(
-    admin: Admin | None, tp: TopicPartition, end: PartitionEnd, replica: Replica
-) -> Iterator[Batch]:
+def _fetch_batches(
+    admin: Admin | None, tp: TopicPartition, end: PartitionEnd, replica: ReplicaToCheck
+) -> Iterator[ReplicaBatch]:
     if admin is None or end.high_watermark < 0:
-        raise Unreadable(f"the high watermark of {tp} is not known")
+        raise UnreadableReplica(f"the high watermark of {tp} is not known")
     begin = max(end.log_start_offset, 0)
     behind_s = BEHIND_S if replica.is_in_sync else 0.0
-    yield from from_broker(admin, replica.broker, tp, begin, end.high_watermark, behind_s)
+    yield from read_from_broker(admin, replica.broker, tp, begin, end.high_watermark, behind_s)
 
 
 def _read_files(
-    directories: dict[int, Path], tp: TopicPartition, end: PartitionEnd, replica: Replica
-) -> Iterator[Batch]:
+    directories: dict[int, Path], tp: TopicPartition, end: PartitionEnd, replica: ReplicaToCheck
+) -> Iterator[ReplicaBatch]:
     if replica.broker not in directories:
-        raise Unreadable(f"broker {replica.broker} has no directory on this machine")
+        raise UnreadableReplica(f"broker {replica.broker} has no directory on this machine")
     directory = directories[replica.broker]
     end_offset = end.high_watermark if end.high_watermark >= 0 else None
     if not replica.is_in_sync:
         # Records above its own high watermark may still be truncated by its next leader.
         own = _high_watermark(directory, tp)
         end_offset = own if end_offset is None else min(own, end_offset)
-    yield from from_files(directory / str(tp), end_offset)
+    yield from read_from_files(directory / str(tp), end_offset)
 
 
 def _broker_directories(cluster: str) -> dict[int, Path]:

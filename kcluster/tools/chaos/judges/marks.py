@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.tools.chaos.judges.findings import Finding
+from kcluster.tools.chaos.judges.findings import AnomalyFinding
 from kcluster.wire.bus.events import ClusterEvent
 
 SLOTS: Final = 300
@@ -21,7 +21,7 @@ REACTIONS: Final = ("election", "isr")
 ANOMALY: Final = "anomaly"
 
 
-class Mark(msgspec.Struct, frozen=True):
+class TimelineMark(msgspec.Struct, frozen=True):
     """A point on a report's timeline, for elections, ISR changes or anomalies that are close in
     time."""
 
@@ -34,22 +34,22 @@ class Mark(msgspec.Struct, frozen=True):
     """The description of the first event."""
 
 
-def marks_of(
+def timeline_marks(
     events: Iterable[ClusterEvent],
-    findings: Iterable[Finding],
+    findings: Iterable[AnomalyFinding],
     topic: str,
     begun_ms: int,
     until_ms: int,
-) -> list[Mark]:
+) -> list[TimelineMark]:
     """Return the topic's elections, ISR changes and anomalies as points on the load's timeline."""
     slot_ms = until_ms // SLOTS + 1
-    marks: dict[tuple[int, str], Mark] = {}
+    marks: dict[tuple[int, str], TimelineMark] = {}
     reactions = (
-        Mark(event.at_ms - begun_ms, event.type, 1, f"{event.subject}: {event.text}")
+        TimelineMark(event.at_ms - begun_ms, event.type, 1, f"{event.subject}: {event.text}")
         for event in events
         if event.topic == topic and event.type in REACTIONS
     )
-    anomalies = (Mark(finding.at_ms, ANOMALY, 1, finding.text) for finding in findings)
+    anomalies = (TimelineMark(finding.at_ms, ANOMALY, 1, finding.text) for finding in findings)
     for mark in itertools.chain(reactions, anomalies):
         if 0 <= mark.at_ms <= until_ms:
             key = mark.at_ms // slot_ms, mark.type

@@ -12,7 +12,7 @@ The names of the anomalies are those in `check/anomalies.py`, and these two:
     unseen           a record is in the log, but no reader received it although they read to the end
     corrupt-log      a replica has damaged files
 
-Some anomalies are allowed with some producer settings: see `is_promised`.
+Some anomalies are allowed with some producer settings: see `is_ruled_out`.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.errors import CorruptLogError
-from kcluster.tools.chaos.judges.replicas import Batch, Unreadable
-from kcluster.tools.chaos.judges.verdict import Place, Verdict
-from kcluster.tools.chaos.load.ledger import FAIL, OK, Stream
-from kcluster.tools.chaos.load.seen import Seen
+from kcluster.tools.chaos.judges.replicas import ReplicaBatch, UnreadableReplica
+from kcluster.tools.chaos.judges.verdict import AnomalyLocation, CheckResult
+from kcluster.tools.chaos.load.ledger import FAIL, OK, SentRecords
+from kcluster.tools.chaos.load.seen import ConsumedRecords
 from kcluster.tools.chaos.load.workload import (
     EMPTY,
     FOREIGN,
     OTHER,
-    Workload,
+    RecordGenerator,
     sequence_of,
     stream_of,
     token_of,
@@ -44,7 +44,7 @@ DUPLICATED: Final = 2
 REORDERED: Final = 4
 
 
-def is_promised(name: str, acks: int, *, is_idempotent: bool) -> bool:
+def is_ruled_out(name: str, acks: int, *, is_idempotent: bool) -> bool:
     """Whether Kafka guarantees a producer with these settings that this anomaly never happens."""
     match name:
         case "lost-write":
@@ -55,11 +55,11 @@ def is_promised(name: str, acks: int, *, is_idempotent: bool) -> bool:
 
 
 @dataclass(slots=True)
-class Replica:
+class ReplicaToCheck:
     """A replica to check. The `RecordChecker` sets `records`, `end_offset` and `problem`."""
 
     broker: int
-    batches: Iterable[Batch] = ()
+    batches: Iterable[ReplicaBatch] = ()
     """The batches from the log start to the high watermark. If the replica is not in sync, to the
     high watermark that it knows itself."""
     is_in_sync: bool = True
@@ -82,13 +82,13 @@ class _BatchHeaders:
         self.epoch = array("i")
         self.crc = array("Q")
 
-    def add(self, batch: Batch) -> None:
+    def add(self, batch: ReplicaBatch) -> None:
         self.base.append(batch.base_offset)
         self.last.append(batch.last_offset)
         self.epoch.append(batch.leader_epoch)
         self.crc.append(batch.crc)
 
-    def differs(self, number: int, batch: Batch) -> bool:
+    def differs(self, number: int, batch: ReplicaBatch) -> bool:
         return (
             number >= len(self.base)
             or self.base[number] != batch.base_offset
@@ -98,29 +98,29 @@ class _BatchHeaders:
         )
 
 
-class Judge:
-    def __init__(self, workload: Workload, streams: list[Stream], acks: int) -> None:
-        self.verdict = Verdict()
+class RecordChecker:
+    def __init__(self, workload: RecordGenerator, streams: list[SentRecords], acks: int) -> None:
+        self.verdict = CheckResult()
         self.flags: dict[int, bytearray] = {}
         """For each sent record, by stream: LOST, DUPLICATED and REORDERED, on any replica."""
         self._workload = workload
         self._streams = streams
         self._acks = acks
 
-    def partition(
+    def check_partition(
         self,
         tp: TopicPartition,
         begin_offset: int,
         log_start_offset: int,
-        replicas: list[Replica],
-        seen: Seen | None = None,
+        replicas: list[ReplicaToCheck],
+        seen: ConsumedRecords | None = None,
         *,
         is_drained: bool = False,
     ) -> Sequence[int]:
         """Check one partition, and return the token at each offset from `begin_offset` on, which is
         its end before the load. `is_drained`: the readers have reached the end, so a record that
         they did not receive is an anomaly."""
-        case = _Partition(self, tp, begin_offset, log_start_offset)
+        case = _PartitionChecker(self, tp, begin_offset, log_start_offset)
         if seen is not None:
             case.expired = seen.tokens_below(log_start_offset)
         in_order = sorted(replicas, key=lambda replica: (not replica.is_in_sync, replica.broker))
@@ -129,24 +129,26 @@ class Judge:
         case.check_equal_replicas()
         if seen is not None:
             case.check_polls(seen, is_drained=is_drained)
-        case.close()
+        case.count_anomalies()
         self.flags |= case.flags
         return case.held or ()
 
 
-def check_jumps(verdict: Verdict, workload: Workload, tp: TopicPartition, seen: Seen) -> None:
+def check_read_order(
+    verdict: CheckResult, workload: RecordGenerator, tp: TopicPartition, seen: ConsumedRecords
+) -> None:
     """Check that no reader went back, and that each offset has always had the same record."""
     for jump in seen.backwards:
         text = f"{jump.reader} received {tp}@{jump.offset} after {tp}@{jump.expected - 1}"
-        verdict.add("nonmonotonic-poll", text, Place(tp.partition, jump.offset))
+        verdict.add("nonmonotonic-poll", text, AnomalyLocation(tp.partition, jump.offset))
     for offset, *tokens in seen.changed:
         text = f"{tp}@{offset}: readers received {', and '.join(map(workload.describe, tokens))}"
-        verdict.add("inconsistent-offsets", text, Place(tp.partition, offset))
+        verdict.add("inconsistent-offsets", text, AnomalyLocation(tp.partition, offset))
 
 
-class _Partition:
+class _PartitionChecker:
     def __init__(
-        self, judge: Judge, tp: TopicPartition, begin_offset: int, log_start_offset: int
+        self, judge: RecordChecker, tp: TopicPartition, begin_offset: int, log_start_offset: int
     ) -> None:
         self.verdict = judge.verdict
         self.workload = judge._workload
@@ -159,7 +161,7 @@ class _Partition:
             for stream in range(tp.partition, self.workload.streams, self.workload.partitions)
         }
         self.flags = {stream: bytearray(len(sends)) for stream, sends in self.streams.items()}
-        """The part of `Judge.flags` for this partition."""
+        """The part of `RecordChecker.flags` for this partition."""
         self.held: array[int] | None = None
         """Tokens of the first replica that could be read, by offset from `begin` on."""
         self.expired: array[int] = array("q")
@@ -177,7 +179,7 @@ class _Partition:
 
     # --- reading
 
-    def read_replica(self, replica: Replica) -> None:
+    def read_replica(self, replica: ReplicaToCheck) -> None:
         is_first = self.held is None
         held: array[int] = array("q")
         headers = _BatchHeaders()
@@ -207,9 +209,9 @@ class _Partition:
         except CorruptLogError as error:
             replica.problem = str(error)
             text = f"{self.tp} on broker {replica.broker}: {error}"
-            place = Place(self.tp.partition, replica.end_offset, (replica.broker,))
+            place = AnomalyLocation(self.tp.partition, replica.end_offset, (replica.broker,))
             self.verdict.add("corrupt-log", text, place)
-        except Unreadable as error:
+        except UnreadableReplica as error:
             replica.problem = str(error)
             return
         if is_first:
@@ -224,15 +226,15 @@ class _Partition:
                 f"{self.tp}: the logs of brokers {self.first_broker} and {replica.broker}"
                 f" differ, first at offset {at}: that of broker {replica.broker} {how}"
             )
-            place = Place(self.tp.partition, at, (self.first_broker, replica.broker))
+            place = AnomalyLocation(self.tp.partition, at, (self.first_broker, replica.broker))
             self.verdict.add("diverged-logs", text, place)
-            replica.records = self._records(held)
+            replica.records = self._count_records(held)
             if replica.is_in_sync:
                 self.has_diverged = True
                 self._check_writes(held, [replica.broker])
             return
         assert self.held is not None
-        replica.records = self._records(self.held[: max(replica.end_offset - self.begin, 0)])
+        replica.records = self._count_records(self.held[: max(replica.end_offset - self.begin, 0)])
         if replica.is_in_sync:
             self.equal.append(replica.broker)
 
@@ -240,7 +242,7 @@ class _Partition:
         if self.held is not None and self.equal:
             self._check_writes(self.held, self.equal)
 
-    def _read_tokens(self, held: array[int], batch: Batch) -> None:
+    def _read_tokens(self, held: array[int], batch: ReplicaBatch) -> None:
         """Add the token of each record of the batch to `held`."""
         if batch.last_offset < self.begin:
             return
@@ -258,14 +260,16 @@ class _Partition:
             if index == len(held):
                 held.append(token(record.value))
 
-    def _records(self, held: array[int]) -> int:
+    def _count_records(self, held: array[int]) -> int:
         return len(held) - held.count(EMPTY) - held.count(OTHER)
 
     # --- sent records
 
     def _check_writes(self, held: array[int], brokers: list[int]) -> None:
         held = self.expired + held[len(self.expired) :]
-        here = Place(self.tp.partition, brokers=tuple(brokers) if self.has_diverged else ())
+        here = AnomalyLocation(
+            self.tp.partition, brokers=tuple(brokers) if self.has_diverged else ()
+        )
         plural = "s" if len(brokers) > 1 else ""
         where = f"{self.tp} on broker{plural} {', '.join(map(str, brokers))}"
         offsets = {stream: array("q", [-1]) * len(sends) for stream, sends in self.streams.items()}
@@ -282,20 +286,22 @@ class _Partition:
             elif token != FOREIGN:
                 continue
             text = f"{where}: {self.workload.describe(token)} at offset {offset}"
-            self.verdict.add("foreign-write", text, here.at(offset))
+            self.verdict.add("foreign-write", text, here.with_offset(offset))
         for stream, positions in offsets.items():
             self._check_stream(where, here, stream, positions, held)
         self.is_counted = True
 
-    def _add_duplicate(self, where: str, here: Place, token: int, first: int, again: int) -> None:
+    def _add_duplicate(
+        self, where: str, here: AnomalyLocation, token: int, first: int, again: int
+    ) -> None:
         stream, sequence = stream_of(token), sequence_of(token)
         self.flags[stream][sequence] |= DUPLICATED
         at_ms = self.streams[stream].settled_ms[sequence]
         text = f"{where}: {self.workload.describe(token)} at offsets {first} and {again}"
-        self.verdict.add("duplicate", text, here.at(again, at_ms, first))
+        self.verdict.add("duplicate", text, here.with_offset(again, at_ms, first))
 
     def _check_stream(
-        self, where: str, here: Place, stream: int, offsets: array[int], held: array[int]
+        self, where: str, here: AnomalyLocation, stream: int, offsets: array[int], held: array[int]
     ) -> None:
         """Check the records of a stream. `offsets` has the first offset of each; -1 if missing."""
         sends = self.streams[stream]
@@ -304,17 +310,17 @@ class _Partition:
         key = self.workload.key(stream).decode()
         has_unread = len(self.expired) < self.log_start - self.begin or EMPTY in self.expired
 
-        def add(name: str, offset: int, what: str) -> None:
+        def add_anomaly(name: str, offset: int, what: str) -> None:
             """Add an anomaly of the loop's current record."""
             text = f"{where}: record {sequence} of key {key} {what}"
-            self.verdict.add(name, text, here.at(offset, sends.settled_ms[sequence]))
+            self.verdict.add(name, text, here.with_offset(offset, sends.settled_ms[sequence]))
 
         for sequence, (outcome, acked_at, at) in enumerate(
             zip(sends.outcomes, sends.offsets, offsets, strict=True)
         ):
             if outcome != OK:
                 if at >= 0 and outcome == FAIL:
-                    add("phantom-write", at, f"was refused, but is at offset {at}")
+                    add_anomaly("phantom-write", at, f"was refused, but is at offset {at}")
                 elif at >= 0 and not self.is_counted:
                     self.verdict.unknown_written += 1
             elif at < 0 and (self._is_expired_unread(acked_at) if acked_at >= 0 else has_unread):
@@ -324,12 +330,14 @@ class _Partition:
                 flags[sequence] |= LOST
                 how = "sent" if self.acks == 0 else "acknowledged"
                 how += f" with offset {acked_at}" if acked_at >= 0 else ""
-                add("lost-write", acked_at, f"was {how}, but is missing")
+                add_anomaly("lost-write", acked_at, f"was {how}, but is missing")
             else:
                 self.verdict.expired += at < self.log_start and not self.is_counted
                 if at < last:
                     flags[sequence] |= REORDERED
-                    add("reordering", at, f"at offset {at}, but the one before it at offset {last}")
+                    add_anomaly(
+                        "reordering", at, f"at offset {at}, but the one before it at offset {last}"
+                    )
                 last = max(last, at)
                 # With acks=1, a new leader may give the offset of an acknowledged record to another
                 # one. If a producer is not idempotent, the acknowledgement may have the offset of
@@ -338,7 +346,7 @@ class _Partition:
                     index = acked_at - self.begin
                     if not 0 <= index < len(held) or held[index] != token_of(stream, sequence):
                         what = f"acknowledged with offset {acked_at}, but is at {at}"
-                        add("inconsistent-offsets", at, what)
+                        add_anomaly("inconsistent-offsets", at, what)
 
     def _is_expired_unread(self, offset: int) -> bool:
         """Whether retention has deleted the record at this offset before a reader received it."""
@@ -348,13 +356,13 @@ class _Partition:
 
     # --- received records
 
-    def check_polls(self, seen: Seen, *, is_drained: bool) -> None:
+    def check_polls(self, seen: ConsumedRecords, *, is_drained: bool) -> None:
         describe = self.workload.describe
 
-        def add(name: str, offset: int, text: str) -> None:
-            self.verdict.add(name, text, Place(self.tp.partition, offset))
+        def add_anomaly(name: str, offset: int, text: str) -> None:
+            self.verdict.add(name, text, AnomalyLocation(self.tp.partition, offset))
 
-        check_jumps(self.verdict, self.workload, self.tp, seen)
+        check_read_order(self.verdict, self.workload, self.tp, seen)
         held = self.held
         if held is None:
             return
@@ -362,7 +370,9 @@ class _Partition:
             first = max(note.expected, self.begin, self.log_start)
             for offset in range(first, min(note.offset, self.begin + len(held))):
                 if held[offset - self.begin] != EMPTY:
-                    add("poll-skip", offset, f"{note.reader} did not receive {self.tp}@{offset}")
+                    add_anomaly(
+                        "poll-skip", offset, f"{note.reader} did not receive {self.tp}@{offset}"
+                    )
         skipped = max(self.log_start - self.begin, 0)
         # A replica that is not in sync may end before records that readers received from others.
         end = max(len(held), len(seen.tokens)) if self.equal else len(held)
@@ -377,12 +387,12 @@ class _Partition:
                     f"{self.tp}@{offset}: readers received {describe(received)}, but broker"
                     f" {self.first_broker} has {describe(there)}"
                 )
-                add("inconsistent-offsets", offset, text)
+                add_anomaly("inconsistent-offsets", offset, text)
             elif is_drained and not seen.is_cut and there >= 0:
                 text = f"{describe(there)} at {self.tp}@{offset} was received by no reader"
-                add("unseen", offset, text)
+                add_anomaly("unseen", offset, text)
 
-    def close(self) -> None:
+    def count_anomalies(self) -> None:
         for flags in self.flags.values():
             for flag in flags.translate(None, b"\0"):
                 self.verdict.lost += bool(flag & LOST)

@@ -4,8 +4,8 @@
     from_broker   Fetch requests to the broker of the replica. Kafka lets consumers read from
                   followers (KIP-392) if the request has version 11 or higher.
 
-Both read up to an exclusive end offset, and check the CRC of each batch. `from_files` also checks
-that there are no gaps between offsets.
+Both read up to an exclusive end offset, and check the CRC of each batch. `read_from_files` also
+checks that there are no gaps between offsets.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ REFUSALS: Final = {
 """With these errors, a broker says that it does not serve a replica to this consumer."""
 
 
-class Unreadable(Exception):
+class UnreadableReplica(Exception):
     """A replica cannot be read; the message says why."""
 
 
-class Batch(NamedTuple):
+class ReplicaBatch(NamedTuple):
     base_offset: int
     last_offset: int
     """Offset of the last record."""
@@ -63,7 +63,7 @@ class Batch(NamedTuple):
 # --- files ----------------------------------------------------------------------------------
 
 
-class _Segment:
+class _SegmentFile:
     """One open segment file. It implements `core.turn.Files`, which `checked_batches` needs."""
 
     def __init__(self, path: Path) -> None:
@@ -86,7 +86,7 @@ class _Segment:
         return Volume(str(self._path), -1, -1)
 
 
-def from_files(directory: Path, end_offset: int | None) -> Iterator[Batch]:
+def read_from_files(directory: Path, end_offset: int | None) -> Iterator[ReplicaBatch]:
     """Yield the batches in a partition's directory that begin below `end_offset`, or all if it is
     None. A missing directory has no batches. Raises CorruptLogError at the first damaged batch."""
     expected = -1
@@ -99,7 +99,7 @@ def from_files(directory: Path, end_offset: int | None) -> Iterator[Batch]:
         if expected not in (-1, base_offset):
             raise CorruptLogError(f"{path}: the segment before it ends at {expected}")
         try:
-            segment = _Segment(path)
+            segment = _SegmentFile(path)
         except FileNotFoundError:
             continue  # retention has just deleted it
         expected = base_offset
@@ -108,13 +108,13 @@ def from_files(directory: Path, end_offset: int | None) -> Iterator[Batch]:
             expected = last_offset_of(header) + 1
 
             def read(
-                segment: _Segment = segment,
+                segment: _SegmentFile = segment,
                 position: int = position,
                 size: int = size_of(header),
             ) -> Buffer:
                 return segment.read("", position, size)
 
-            yield Batch(
+            yield ReplicaBatch(
                 header[Field.BASE_OFFSET],
                 expected - 1,
                 header[Field.LEADER_EPOCH],
@@ -129,14 +129,14 @@ def from_files(directory: Path, end_offset: int | None) -> Iterator[Batch]:
 # --- Fetch ----------------------------------------------------------------------------------
 
 
-def from_broker(
+def read_from_broker(
     admin: Admin,
     broker: int,
     tp: TopicPartition,
     begin_offset: int,
     end_offset: int,
     behind_s: float = BEHIND_S,
-) -> Iterator[Batch]:
+) -> Iterator[ReplicaBatch]:
     """Yield the batches of a broker's replica, which may be a follower. Raises UnreadableReplica if
     the broker refuses, or returns no new records for `behind_s`."""
     offset = begin_offset
@@ -155,7 +155,7 @@ def from_broker(
                     f" {header.base_offset}"
                 )
             read = batch.data.toreadonly
-            yield Batch(
+            yield ReplicaBatch(
                 header.base_offset, header.last_offset, header.leader_epoch, header.crc, read
             )
             offset = header.last_offset + 1
@@ -168,8 +168,12 @@ def from_broker(
         if fetched.batches:
             deadline = time.monotonic() + behind_s
         elif code in REFUSALS:
-            raise Unreadable(f"the broker does not serve this replica to consumers ({code.name})")
+            raise UnreadableReplica(
+                f"the broker does not serve this replica to consumers ({code.name})"
+            )
         elif time.monotonic() > deadline:
-            raise Unreadable(f"broker {broker} returned {tp} only up to {offset} ({code.name})")
+            raise UnreadableReplica(
+                f"broker {broker} returned {tp} only up to {offset} ({code.name})"
+            )
         else:
             time.sleep(AGAIN_S)

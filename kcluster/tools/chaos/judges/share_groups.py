@@ -18,8 +18,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from kcluster.tools.chaos.judges.findings import WORDS
-from kcluster.tools.chaos.judges.verdict import Place, Verdict
-from kcluster.tools.chaos.load.deliveries import Deliveries, PartitionDeliveries
+from kcluster.tools.chaos.judges.verdict import AnomalyLocation, CheckResult
+from kcluster.tools.chaos.load.deliveries import DeliveryTracker, PartitionDeliveries
 from kcluster.tools.chaos.load.workload import sequence_of
 from kcluster.tools.chaos.reports.report import ShareCounts
 
@@ -39,7 +39,7 @@ def is_released(token: int, delivery_count: int) -> bool:
     return (is_once and delivery_count == 1) or is_always_released(token)
 
 
-class Log(NamedTuple):
+class FinalLog(NamedTuple):
     """The records and offsets of a partition at the end of the load."""
 
     tokens: Sequence[int]
@@ -50,34 +50,42 @@ class Log(NamedTuple):
     """The start offset of the share group."""
 
 
-def check(
-    verdict: Verdict, topic: str, deliveries: Deliveries, logs: Sequence[Log], limit: int
+def check_deliveries(
+    verdict: CheckResult,
+    topic: str,
+    deliveries: DeliveryTracker,
+    logs: Sequence[FinalLog],
+    limit: int,
 ) -> ShareCounts:
     """Add the anomalies to `verdict`, and count the records by their outcome. `limit` is the
     group's delivery limit."""
     outcomes: Counter[str] = Counter()
 
-    def add(name: str, partition: int, offset: int) -> None:
-        verdict.add(name, f"{topic}-{partition}@{offset} {WORDS[name]}", Place(partition, offset))
+    def add_anomaly(name: str, partition: int, offset: int) -> None:
+        verdict.add(
+            name, f"{topic}-{partition}@{offset} {WORDS[name]}", AnomalyLocation(partition, offset)
+        )
 
     for partition, (delivered, log) in enumerate(zip(deliveries.partitions, logs, strict=True)):
         begin = delivered.begin_offset
         kept = delivered.indexes(max(log.log_start_offset, begin), begin + len(log.tokens) - 1)
         for index, count in enumerate(delivered.counts):
             if delivered.came_again[index]:
-                add("delivered-after-accept", partition, begin + index)
+                add_anomaly("delivered-after-accept", partition, begin + index)
             if count > limit:
-                add("delivered-too-often", partition, begin + index)
+                add_anomaly("delivered-too-often", partition, begin + index)
         for index in kept:
             if log.tokens[index] >= 0:
-                if outcome := _outcome(delivered, log, index, limit):
+                if outcome := _classify_record(delivered, log, index, limit):
                     outcomes[outcome] += 1
                 else:
-                    add("archived-early", partition, begin + index)
+                    add_anomaly("archived-early", partition, begin + index)
     return ShareCounts(limit, **outcomes)
 
 
-def _outcome(delivered: PartitionDeliveries, log: Log, index: int, limit: int) -> str | None:
+def _classify_record(
+    delivered: PartitionDeliveries, log: FinalLog, index: int, limit: int
+) -> str | None:
     """Return the name of the field of `ShareCounts` that counts this record, or None if the record
     was archived early."""
     if delivered.confirmed[index]:

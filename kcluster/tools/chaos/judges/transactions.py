@@ -2,7 +2,7 @@
 
     writers --> TransactionHistory: the outcome of each transaction, and which records it has
     readers --> ConsumedRecords: the records that were received
-                         both --> `check` --> anomalies, by name
+                         both --> `check_transactions` --> anomalies, by name
 
 The names of the anomalies are those in `judge`, and these two:
 
@@ -21,11 +21,11 @@ from dataclasses import dataclass
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.anomalies import EXAMPLES_MAX
-from kcluster.tools.chaos.judges.records import LOST, check_jumps
-from kcluster.tools.chaos.judges.verdict import Place, Verdict
+from kcluster.tools.chaos.judges.records import LOST, check_read_order
+from kcluster.tools.chaos.judges.verdict import AnomalyLocation, CheckResult
 from kcluster.tools.chaos.load.ledger import OK, UNKNOWN
-from kcluster.tools.chaos.load.seen import Seen
-from kcluster.tools.chaos.load.workload import Workload, sequence_of, stream_of, token_of
+from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.load.workload import RecordGenerator, sequence_of, stream_of, token_of
 from kcluster.tools.chaos.reports.report import TransactionCounts
 
 ABORTED = 2
@@ -34,7 +34,7 @@ ABORTED = 2
 OUTCOMES = {OK: "committed", ABORTED: "aborted", UNKNOWN: "of unknown outcome"}
 
 
-class History:
+class TransactionHistory:
     """The transactions of one writer, numbered from 0."""
 
     def __init__(self, partitions: int) -> None:
@@ -47,28 +47,28 @@ class History:
         self.outcomes.append(UNKNOWN)
         return len(self.outcomes) - 1
 
-    def send(self, partition: int) -> None:
+    def add_record(self, partition: int) -> None:
         """Add a record to the last transaction."""
         self.transactions[partition].append(len(self.outcomes) - 1)
 
 
 @dataclass(frozen=True, slots=True)
-class Reading:
+class ConsumerView:
     """The records that one set of read_committed consumers received."""
 
     who: str
     """The name of these consumers in messages."""
-    seen: Sequence[Seen]
+    seen: Sequence[ConsumedRecords]
     """The received records of each partition."""
     is_drained: bool
     """Whether they have read up to the high watermark, so that a missing record is an anomaly."""
 
 
-def check(
-    verdict: Verdict,
-    workload: Workload,
-    histories: Sequence[History],
-    readings: Sequence[Reading],
+def check_transactions(
+    verdict: CheckResult,
+    workload: RecordGenerator,
+    histories: Sequence[TransactionHistory],
+    readings: Sequence[ConsumerView],
     log_starts: Sequence[int],
     flags: Mapping[int, bytearray],
 ) -> None:
@@ -76,7 +76,7 @@ def check(
     `flags` what is known about each record; see `Judge.flags`."""
     lost: set[int] = set()
     for reading in readings:
-        case = _Reading(verdict, workload, histories, reading)
+        case = _TransactionChecker(verdict, workload, histories, reading)
         case.check_records()
         if reading.is_drained:
             kept = [
@@ -92,11 +92,15 @@ def check(
     )
 
 
-class _Reading:
+class _TransactionChecker:
     """Compares what one set of consumers received with the outcomes of the transactions."""
 
     def __init__(
-        self, verdict: Verdict, workload: Workload, histories: Sequence[History], reading: Reading
+        self,
+        verdict: CheckResult,
+        workload: RecordGenerator,
+        histories: Sequence[TransactionHistory],
+        reading: ConsumerView,
     ) -> None:
         self._verdict = verdict
         self._workload = workload
@@ -114,7 +118,7 @@ class _Reading:
         workload, who = self._workload, self._reading.who
         for partition, seen in enumerate(self._reading.seen):
             tp = TopicPartition(workload.topic, partition)
-            check_jumps(self._verdict, workload, tp, seen)
+            check_read_order(self._verdict, workload, tp, seen)
             for offset, token in enumerate(seen.tokens, seen.begin_offset):
                 if token < 0:
                     continue
@@ -131,7 +135,7 @@ class _Reading:
                     name = "aborted-read"
                     why = f"but transaction {number} of writer-{writer} was aborted"
                 text = f"{who} received {workload.describe(token)} at {tp}@{offset}, {why}"
-                self._verdict.add(name, text, Place(partition, offset))
+                self._verdict.add(name, text, AnomalyLocation(partition, offset))
 
     def find_missing(self, partitions: Sequence[int]) -> set[int]:
         """Check that each transaction was received in full, or not at all if it is not known to be
@@ -152,16 +156,16 @@ class _Reading:
                             f"{self._workload.describe(token)} was committed, but"
                             f" {self._reading.who} did not receive it"
                         )
-                        self._verdict.add("unseen", text, Place(partition))
+                        self._verdict.add("unseen", text, AnomalyLocation(partition))
             for number, outcome in enumerate(history.outcomes):
                 if outcome != ABORTED and visible[number] and hidden[number]:
                     # A description reads the whole history, so only the examples get one.
                     count = self._verdict.anomalies.counts.get("partial-commit", 0)
-                    text = self._describe(writer, number) if count < EXAMPLES_MAX else ""
+                    text = self._describe_partial(writer, number) if count < EXAMPLES_MAX else ""
                     self._verdict.add("partial-commit", text)
         return missing
 
-    def _describe(self, writer: int, number: int) -> str:
+    def _describe_partial(self, writer: int, number: int) -> str:
         """Describe how many records of a transaction were received in each partition."""
         history, parts = self._histories[writer], []
         for partition, transactions in enumerate(history.transactions):
@@ -176,6 +180,6 @@ class _Reading:
         )
 
 
-def counts(histories: Sequence[History]) -> TransactionCounts:
+def count_outcomes(histories: Sequence[TransactionHistory]) -> TransactionCounts:
     outcomes = b"".join(history.outcomes for history in histories)
     return TransactionCounts(*(outcomes.count(outcome) for outcome in (OK, ABORTED, UNKNOWN)))

@@ -1,6 +1,7 @@
 """The anomalies that the checkers have found, with the places where they are.
 
-A `Run` stands for records at neighbouring offsets, so thousands of lost records take little memory.
+A `AnomalyRange` stands for records at neighbouring offsets, so thousands of lost records take
+little memory.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ RUNS_MAX: Final = 100_000
 """Maximum number of runs. Further anomalies are counted, but their places are not kept."""
 
 
-class Place(NamedTuple):
+class AnomalyLocation(NamedTuple):
     """Where and when an anomaly is. -1 for what is not known or does not apply."""
 
     partition: int = -1
@@ -27,13 +28,13 @@ class Place(NamedTuple):
     first_copy: int = -1
     """For a duplicate: the offset of the first copy."""
 
-    def at(self, offset: int, at_ms: int = -1, first_copy: int = -1) -> Place:
+    def with_offset(self, offset: int, at_ms: int = -1, first_copy: int = -1) -> AnomalyLocation:
         """Return the location of another offset on the same replicas."""
-        return Place(self.partition, offset, self.brokers, at_ms, first_copy)
+        return AnomalyLocation(self.partition, offset, self.brokers, at_ms, first_copy)
 
 
 @dataclass(slots=True)
-class Run:
+class AnomalyRange:
     """Records at neighbouring offsets that have the same anomaly."""
 
     first_offset: int
@@ -51,11 +52,11 @@ Key = tuple[str, int, tuple[int, ...]]
 
 
 @dataclass(slots=True)
-class Verdict:
+class CheckResult:
     """The anomalies and record counts of all partitions that have been checked so far."""
 
     anomalies: Anomalies = field(default_factory=Anomalies)
-    runs: dict[Key, list[Run]] = field(default_factory=dict)
+    runs: dict[Key, list[AnomalyRange]] = field(default_factory=dict)
     lost: int = 0
     """Acknowledged records that at least one in-sync replica lacks. Each counts once."""
     duplicated: int = 0
@@ -68,7 +69,7 @@ class Verdict:
     """Expired records that no reader has received. They may have been lost before they expired."""
     _runs: int = 0
 
-    def add(self, name: str, example: str, place: Place = Place()) -> None:  # noqa: B008 - immutable
+    def add(self, name: str, example: str, place: AnomalyLocation = AnomalyLocation()) -> None:  # noqa: B008 - immutable
         self.anomalies.add(name, example)
         partition, offset, brokers, at_ms, first_copy = place
         runs = self.runs.setdefault((name, partition, brokers), [])
@@ -79,7 +80,7 @@ class Verdict:
             last.records += 1
         elif self._runs < RUNS_MAX:
             self._runs += 1
-            runs.append(Run(offset, offset, 1, at_ms, at_ms, first_copy))
+            runs.append(AnomalyRange(offset, offset, 1, at_ms, at_ms, first_copy))
 
     def partitions(self, name: str) -> set[int]:
         """The partitions that have this anomaly."""

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from kcluster.client.transport.connect import Target
-from kcluster.tools.chaos.load.ledger import Meter
-from kcluster.tools.chaos.load.workload import Workload
+from kcluster.tools.chaos.load.ledger import LoadMetrics
+from kcluster.tools.chaos.load.workload import RecordGenerator
 
 
 @dataclass(eq=False, repr=False)
@@ -21,8 +21,8 @@ class ClientThread(threading.Thread):
 
     number: int
     target: Target
-    workload: Workload
-    meter: Meter
+    workload: RecordGenerator
+    meter: LoadMetrics
     stops: threading.Event
 
     def __post_init__(self) -> None:
@@ -44,6 +44,6 @@ class ClientThread(threading.Thread):
     def work(self) -> None:
         raise NotImplementedError
 
-    def _broke(self, problem: Exception) -> None:
+    def _record_client_error(self, problem: Exception) -> None:
         self.breaks += 1
         self.problem = str(problem) or type(problem).__name__

@@ -2,7 +2,7 @@
 
 Fetches and confirmations get rising numbers, their *moments*. A fetch gets its number before it is
 sent, and a confirmation after it has arrived. So a fetch with a higher number was certainly sent
-after the confirmation. All members share one `Deliveries`, which has a lock.
+after the confirmation. All members share one `DeliveryTracker`, which has a lock.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ class PartitionDeliveries:
         return range(max(first_offset - self.begin_offset, 0), end)
 
 
-class Deliveries:
+class DeliveryTracker:
     def __init__(self, begin_offsets: Sequence[int], offsets_max: int) -> None:
         """Track the first `offsets_max` offsets of each partition, counted from `begin_offsets`."""
         self.partitions = [PartitionDeliveries(begin, offsets_max) for begin in begin_offsets]
         self._moment = 0
         self._lock = threading.Lock()
 
-    def fetching(self, partitions: Iterable[int]) -> int:
+    def on_fetch_start(self, partitions: Iterable[int]) -> int:
         """Record that a member is about to fetch these partitions, and return the fetch's sequence
         number (its moment)."""
         with self._lock:
@@ -60,12 +60,12 @@ class Deliveries:
             self._moment += 1
             return self._moment
 
-    def responded(self, partitions: Iterable[int]) -> None:
+    def on_fetch_response(self, partitions: Iterable[int]) -> None:
         with self._lock:
             for partition in partitions:
                 self.partitions[partition].without_response -= 1
 
-    def delivered(
+    def on_delivery(
         self, partition: int, offsets: range, count: int, fetch: int, accepted: Sequence[range] = ()
     ) -> None:
         """Record that the fetch with the number `fetch` acquired these offsets with this delivery
@@ -82,21 +82,21 @@ class Deliveries:
                 for index in state.indexes(first, end - 1):
                     state.came_again[index] = 1
 
-    def accepting(self, partition: int, offset: int) -> None:
+    def on_accept_start(self, partition: int, offset: int) -> None:
         """Record that a member is about to accept this record."""
         state = self.partitions[partition]
         with self._lock:
             for index in state.indexes(offset, offset):
                 state.acceptances[index] = min(state.acceptances[index] + 1, BYTE_MAX)
 
-    def refused(self, partition: int, first: int, last: int) -> None:
+    def on_accept_refused(self, partition: int, first: int, last: int) -> None:
         """Record that an acceptance of these offsets has certainly had no effect."""
         state = self.partitions[partition]
         with self._lock:
             for index in state.indexes(first, last):
                 state.acceptances[index] = max(state.acceptances[index] - 1, 0)
 
-    def confirmed(self, partition: int, first: int, last: int) -> None:
+    def on_accept_confirmed(self, partition: int, first: int, last: int) -> None:
         state = self.partitions[partition]
         with self._lock:
             self._moment += 1

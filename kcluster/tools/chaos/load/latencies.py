@@ -11,11 +11,11 @@ _BUCKETS: Final = 1_000
 """Enough for 1.02 ** 1000 us, which is more than six minutes."""
 
 
-def bucket_of(ns: int) -> int:
+def latency_bucket(ns: int) -> int:
     return min(int(math.log(max(ns / 1000, 1.0)) / _STEP), _BUCKETS - 1)
 
 
-class Latencies:
+class LatencyHistogram:
     __slots__ = ("_buckets", "count")
 
     def __init__(self) -> None:
@@ -23,14 +23,14 @@ class Latencies:
         self.count = 0
 
     def add(self, ns: int, count: int = 1) -> None:
-        self.add_to(bucket_of(ns), count)
+        self.add_to_bucket(latency_bucket(ns), count)
 
-    def add_to(self, bucket: int, count: int) -> None:
+    def add_to_bucket(self, bucket: int, count: int) -> None:
         """Add `count` values to a bucket, whose index comes from `latency_bucket`."""
         self._buckets[bucket] += count
         self.count += count
 
-    def merge(self, other: Latencies) -> None:
+    def merge(self, other: LatencyHistogram) -> None:
         self._buckets = [one + two for one, two in zip(self._buckets, other._buckets, strict=True)]
         self.count += other.count
 

@@ -4,7 +4,7 @@ There are three outcomes. OK: the record was acknowledged. FAIL: it was refused,
 not in the log. UNKNOWN: it may be in the log. With acks=0 there are no acknowledgements, and OK
 only means that the record was written to a connection.
 
-Each `Stream` belongs to one writer thread. All threads share the `Meter`.
+Each `SentRecords` belongs to one writer thread. All threads share the `LoadMetrics`.
 """
 
 from __future__ import annotations
@@ -15,23 +15,23 @@ from array import array
 from collections.abc import Iterable
 from typing import Final
 
-from kcluster.tools.chaos.load.latencies import Latencies, bucket_of
-from kcluster.tools.chaos.load.samples import Sampler
-from kcluster.tools.chaos.load.waits import ReaderWaits, Waits
+from kcluster.tools.chaos.load.latencies import LatencyHistogram, latency_bucket
+from kcluster.tools.chaos.load.samples import LoadSampler
+from kcluster.tools.chaos.load.waits import GapCollector, ReaderGapTracker
 
 UNKNOWN: Final = 0
 OK: Final = 1
 FAIL: Final = 2
 
 AT_MS_MAX: Final = (1 << 32) - 1
-"""Highest time that a `Stream` can store: 49 days after the beginning of a load."""
+"""Highest time that a `SentRecords` can store: 49 days after the beginning of a load."""
 
 CONNECTING_MS: Final = 1_000
 """The first records of a partition wait while the client connects and gets its producer id. That is
 no gap if they are acknowledged within this time after the beginning."""
 
 
-class Stream:
+class SentRecords:
     """The outcomes of the records that were sent with one key, indexed by sequence number from
     0."""
 
@@ -47,14 +47,14 @@ class Stream:
     def __len__(self) -> int:
         return len(self.outcomes)
 
-    def send(self) -> int:
+    def add_record(self) -> int:
         """Add a record, whose outcome is unknown for now, and return its sequence number."""
         self.outcomes.append(UNKNOWN)
         self.offsets.append(-1)
         self.settled_ms.append(0)
         return len(self.outcomes) - 1
 
-    def settle(
+    def set_outcome(
         self, first: int, count: int, outcome: int, base_offset: int = -1, at_ms: int = 0
     ) -> None:
         """Set the outcome of `count` records from the sequence number `first` on."""
@@ -66,7 +66,7 @@ class Stream:
             )
 
 
-class Meter:
+class LoadMetrics:
     """Counts and latencies of all writers and readers of a load."""
 
     def __init__(self, partitions: int) -> None:
@@ -78,22 +78,22 @@ class Meter:
         self.polled = 0
         self.errors: dict[str, int] = {}
         """Number of records that were not acknowledged, by error."""
-        self.latencies = Latencies()
+        self.latencies = LatencyHistogram()
         self.longest_gap_ns = 0
         self.longest_partition_gap_ns = 0
         self.begun_ns = 0
         """When the writing began, by the monotonic clock."""
         self.begun_ms = 0
         """When the writing began, by the wall clock, in ms since 1970."""
-        self.writer_waits = Waits()
-        self.reader_waits = ReaderWaits(partitions)
-        self.sampler = Sampler()
-        self._recent = Latencies()
+        self.writer_waits = GapCollector()
+        self.reader_waits = ReaderGapTracker(partitions)
+        self.sampler = LoadSampler()
+        self._recent = LatencyHistogram()
         self._acknowledged_ns = 0
         self._partition_ns = [0] * partitions
         self._lock = threading.Lock()
 
-    def begin(self) -> None:
+    def mark_start(self) -> None:
         """Record the current time as the beginning of the writing."""
         self.begun_ns, self.begun_ms = time.monotonic_ns(), time.time_ns() // 1_000_000
 
@@ -101,36 +101,36 @@ class Meter:
         """Convert a time of the monotonic clock to ms since the load began, at most AT_MS_MAX."""
         return min(max(at_ns - self.begun_ns, 0) // 1_000_000, AT_MS_MAX)
 
-    def sending(self, count: int) -> None:
+    def count_sent(self, count: int) -> None:
         with self._lock:
             self.sent += count
 
-    def acknowledge(
+    def count_acknowledged(
         self, partition: int, runs: list[tuple[int, int]], now_ns: int, end_offset: int = -1
     ) -> None:
         """Count acknowledged records. `runs` has (time of sending in ns, number of records), the
         oldest first. `end_offset` is the offset after the last one; -1 if it is not known."""
         now_ms = self.at_ms(now_ns)
         with self._lock:
-            sample = self.sampler.latencies(now_ms)
+            sample = self.sampler.latencies_at(now_ms)
             for sent_ns, count in runs:
                 self.acknowledged += count
-                bucket = bucket_of(now_ns - sent_ns)
+                bucket = latency_bucket(now_ns - sent_ns)
                 for latencies in (self.latencies, self._recent, sample):
-                    latencies.add_to(bucket, count)
+                    latencies.add_to_bucket(bucket, count)
             if end_offset >= 0:
-                self.reader_waits.acknowledged(partition, end_offset, now_ms)
+                self.reader_waits.on_acknowledged(partition, end_offset, now_ms)
             if self._partition_ns[partition] or now_ms >= CONNECTING_MS:
                 self._close_gaps(partition, runs[0][0], now_ns)
             self._acknowledged_ns = self._partition_ns[partition] = now_ns
 
-    def waited(self, partition: int, since_ns: int, now_ns: int) -> None:
+    def record_final_gap(self, partition: int, since_ns: int, now_ns: int) -> None:
         """Count the time since `since_ns` as a gap: the writer has ended, and the records that it
         sent then were never acknowledged."""
         with self._lock:
             self._close_gaps(partition, since_ns, now_ns)
 
-    def give_up(self, count: int, error: str, *, is_refused: bool) -> None:
+    def count_unacknowledged(self, count: int, error: str, *, is_refused: bool) -> None:
         with self._lock:
             if is_refused:
                 self.failed += count
@@ -138,18 +138,18 @@ class Meter:
                 self.unknown += count
             self.errors[error] = self.errors.get(error, 0) + count
 
-    def poll(self, count: int, now_ns: int) -> None:
+    def count_polled(self, count: int, now_ns: int) -> None:
         with self._lock:
             self.polled += count
             if count:
-                self.sampler.receive(self.at_ms(now_ns), count)
+                self.sampler.count_received(self.at_ms(now_ns), count)
 
-    def reach(self, next_offsets: Iterable[tuple[int, int]], now_ns: int) -> None:
+    def record_positions(self, next_offsets: Iterable[tuple[int, int]], now_ns: int) -> None:
         """Record a reader's positions, given as pairs of partition and next offset."""
         now_ms = self.at_ms(now_ns)
         with self._lock:
             for partition, next_offset in next_offsets:
-                self.reader_waits.received(partition, next_offset, now_ms)
+                self.reader_waits.on_received(partition, next_offset, now_ms)
 
     def gap_ns(self, now_ns: int) -> int:
         """The longest time without an acknowledgement, including the current one."""
@@ -157,10 +157,10 @@ class Meter:
             return self.longest_gap_ns
         return max(self.longest_gap_ns, now_ns - self._acknowledged_ns)
 
-    def take_recent(self) -> Latencies:
+    def take_recent(self) -> LatencyHistogram:
         """Return the latencies of the records that were acknowledged since the last call."""
         with self._lock:
-            recent, self._recent = self._recent, Latencies()
+            recent, self._recent = self._recent, LatencyHistogram()
         return recent
 
     def _close_gaps(self, partition: int, sent_ns: int, now_ns: int) -> None:

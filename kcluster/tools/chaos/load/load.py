@@ -22,30 +22,30 @@ from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics import clock
-from kcluster.check.groups import GroupHistory
-from kcluster.client.admin import Admin, admin_for
+from kcluster.check.groups import MemberHistory
+from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.transport.connect import Target
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import UsageError
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.tools.chaos.judges.load import FinishedLoad, PartitionEnd, judge_load
-from kcluster.tools.chaos.judges.transactions import History
+from kcluster.tools.chaos.judges.transactions import TransactionHistory
 from kcluster.tools.chaos.load.client_thread import ClientThread
-from kcluster.tools.chaos.load.ledger import Meter, Stream
+from kcluster.tools.chaos.load.ledger import LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.plan import LoadPlan
-from kcluster.tools.chaos.load.published import Publication
-from kcluster.tools.chaos.load.reader import Reader
-from kcluster.tools.chaos.load.seen import Seen
-from kcluster.tools.chaos.load.topic import AGAIN_S, Topic
+from kcluster.tools.chaos.load.published import LoadPublisher
+from kcluster.tools.chaos.load.reader import LoadReader
+from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.load.topic import AGAIN_S, LoadTopic
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
-from kcluster.tools.chaos.load.workload import Workload
-from kcluster.tools.chaos.load.writer import Writer
-from kcluster.tools.chaos.reports.report import Figures, LoadSettings, Report
+from kcluster.tools.chaos.load.workload import RecordGenerator
+from kcluster.tools.chaos.load.writer import PlainWriter
+from kcluster.tools.chaos.reports.report import LoadFigures, LoadReport, LoadSettings
 
 if TYPE_CHECKING:
-    from kcluster.tools.chaos.load.share_group import ShareGroup
+    from kcluster.tools.chaos.load.share_group import LoadShareGroup
 
-__all__ = ["Load", "LoadPlan"]
+__all__ = ["CheckedLoad", "LoadPlan"]
 
 SENDS_MAX: Final = 5_000_000
 """Maximum number of records of one load. Their outcomes take less than 100 MB of memory."""
@@ -57,7 +57,7 @@ READINGS_MAX: Final = 3
 """How often the replicas are read, if retention deletes segments each time."""
 
 
-class Load:
+class CheckedLoad:
     def __init__(
         self,
         plan: LoadPlan,
@@ -77,13 +77,13 @@ class Load:
         """Whether the files of the brokers can be read."""
         self._target = target or Target(bootstrap, cluster if self._is_local else None)
         self._run = os.urandom(4).hex()
-        self._topic = Topic(plan.topic)
+        self._topic = LoadTopic(plan.topic)
         self._stops_writing = threading.Event()
         self._stops_reading = threading.Event()
-        self._writers: list[Writer | TransactionWriter] = []
-        self._readers: list[Reader] = []
-        self._share: ShareGroup | None = None
-        self._groups = GroupHistory()
+        self._writers: list[PlainWriter | TransactionWriter] = []
+        self._readers: list[LoadReader] = []
+        self._share: LoadShareGroup | None = None
+        self._groups = MemberHistory()
         self._started = 0.0
         self._seconds = 0.0
         self._stopped_ms = 0
@@ -91,51 +91,53 @@ class Load:
         self._is_read_again = False
         self._has_crashed = False
         self._command = command
-        self._publication: Publication | None = None
-        self._figures: Figures | None = None
+        self._publication: LoadPublisher | None = None
+        self._figures: LoadFigures | None = None
         """The figures that `tick` returned last."""
-        self._published: Figures | None = None
+        self._published: LoadFigures | None = None
 
     # --- before
 
     def prepare(self) -> None:
         """Create the topic if it does not exist. Raises UsageError if that fails."""
         plan = self.plan
-        with admin_for(self._target) as admin:
-            partitions = self._topic.ensure(admin, plan)
-            begins = self._topic.await_ends(admin, partitions)
-        self.workload = Workload(self._run, plan.topic, partitions, plan.producers, plan.size)
-        self.streams = [Stream() for _ in range(self.workload.streams)]
-        self.meter = Meter(partitions)
+        with connect_admin(self._target) as admin:
+            partitions = self._topic.create_if_missing(admin, plan)
+            begins = self._topic.wait_for_end_offsets(admin, partitions)
+        self.workload = RecordGenerator(
+            self._run, plan.topic, partitions, plan.producers, plan.size
+        )
+        self.streams = [SentRecords() for _ in range(self.workload.streams)]
+        self.meter = LoadMetrics(partitions)
         self._begins = begins
         # Twice as many offsets as records, because others may write to the topic as well.
         offsets_max = 2 * SENDS_MAX // partitions
-        self._seen = [Seen(begin, offsets_max) for begin in begins]
-        self._seen_again = [Seen(begin, offsets_max) for begin in begins]
+        self._seen = [ConsumedRecords(begin, offsets_max) for begin in begins]
+        self._seen_again = [ConsumedRecords(begin, offsets_max) for begin in begins]
         """What a new consumer receives after the load; only with transactions."""
         if plan.has_share_group:
-            from kcluster.tools.chaos.load.share_group import ShareGroup  # noqa: PLC0415 - only for --share
+            from kcluster.tools.chaos.load.share_group import LoadShareGroup  # noqa: PLC0415 - only for --share
 
             name = f"load-{self._run}"
-            self._share = ShareGroup(name, self._target, plan.topic, begins, offsets_max)
+            self._share = LoadShareGroup(name, self._target, plan.topic, begins, offsets_max)
             self._share.prepare(self._isolation_level)
 
-    def _reader(self, number: int) -> Reader:
+    def _create_reader(self, number: int) -> LoadReader:
         common = number, self._target, self.workload, self.meter, self._stops_reading, self._seen
         if self._share is None:
-            return Reader(*common, self.plan.group, self._groups, self._isolation_level)
+            return LoadReader(*common, self.plan.group, self._groups, self._isolation_level)
         from kcluster.tools.chaos.load.share_reader import ShareReader  # noqa: PLC0415 - only for --share
 
         return ShareReader(*common, self._share.name, deliveries=self._share.deliveries)
 
     def start(self) -> None:
         plan = self.plan
-        self._readers = [self._reader(number) for number in range(plan.readers)]
+        self._readers = [self._create_reader(number) for number in range(plan.readers)]
         for reader in self._readers:
             reader.start()
         for reader in self._readers[: self.workload.partitions]:
             reader.is_ready.wait(READY_S)
-        make = TransactionWriter if plan.has_transactions else Writer
+        make = TransactionWriter if plan.has_transactions else PlainWriter
         settings = ProducerSettings(acks=plan.acks, enable_idempotence=plan.is_idempotent)
         self._writers = [
             make(
@@ -152,12 +154,12 @@ class Load:
             )
             for number in range(plan.producers)
         ]
-        self.meter.begin()
+        self.meter.mark_start()
         self._started = time.monotonic()
         for writer in self._writers:
             writer.start()
         if self._is_local:
-            self._publication = Publication(
+            self._publication = LoadPublisher(
                 self._cluster, self._run, self._command, plan.topic, self._phase_and_figures
             )
             self._publication.start()
@@ -177,11 +179,11 @@ class Load:
             return True
         return not any(writer.is_alive() for writer in self._writers)
 
-    def tick(self) -> Figures:
+    def tick(self) -> LoadFigures:
         """Return the current figures: latencies since the last call, and totals."""
         recent = self.meter.take_recent()
         meter = self.meter
-        self._figures = Figures(
+        self._figures = LoadFigures(
             self.seconds,
             recent.count,
             recent.percentile(0.5),
@@ -196,7 +198,7 @@ class Load:
         )
         return self._figures
 
-    def _phase_and_figures(self) -> tuple[str, Figures]:
+    def _phase_and_figures(self) -> tuple[str, LoadFigures]:
         """The phase and the figures for the TUI."""
         is_ending = self._stops_writing.is_set()
         figures = self._figures
@@ -223,30 +225,30 @@ class Load:
             writer.join(settle_s + READY_S)
             if writer.is_alive():
                 self.notes.append(f"{writer.name} did not end; the outcome of its sends is unknown")
-            self._note_breaks(writer)
+            self._note_client_errors(writer)
             if writer.is_full:
                 self.notes.append(f"{writer.name} stopped after its maximum number of records")
         self._ends = [PartitionEnd() for _ in range(self.workload.partitions)]
-        with self._admin(settle_s) as admin:
+        with self._open_admin(settle_s) as admin:
             if admin is None:
                 self.notes.append(f"no broker could be reached in {settle_s:g} s")
             else:
                 self._await_in_sync(admin, settle_s, down)
-                self._update_ends(admin)
+                self._update_partition_ends(admin)
         self._finish_reading(settle_s)
-        with self._admin(0) as admin:
+        with self._open_admin(0) as admin:
             if admin is not None:
                 # Records in flight may have been appended since, and readers may have read them.
-                self._update_ends(admin)
+                self._update_partition_ends(admin)
         if self.plan.has_transactions:
-            self._read_again(settle_s)
+            self._read_with_new_consumer(settle_s)
         self.notes += [
             f"the high watermark of {self.plan.topic}-{partition} is not known"
             for partition, end in enumerate(self._ends)
             if end.high_watermark < 0
         ]
 
-    def _note_breaks(self, thread: ClientThread) -> None:
+    def _note_client_errors(self, thread: ClientThread) -> None:
         if thread.breaks:
             self.notes.append(
                 f"{thread.name} had to open a new client {thread.breaks} times: {thread.problem}"
@@ -258,7 +260,7 @@ class Load:
     def _await_in_sync(self, admin: Admin, settle_s: float, down: Collection[int]) -> None:
         deadline = time.monotonic() + settle_s
         while True:
-            states = self._topic.states(admin)
+            states = self._topic.partition_states(admin)
             behind = [
                 f"{self.plan.topic}-{state.index} has leader {state.leader} and ISR"
                 f" {sorted(state.isr)} of {sorted(state.replicas)}"
@@ -274,10 +276,10 @@ class Load:
                 return
             time.sleep(AGAIN_S)
 
-    def _update_ends(self, admin: Admin) -> None:
+    def _update_partition_ends(self, admin: Admin) -> None:
         """Update leaders, ISRs, log starts and high watermarks, as far as brokers respond."""
-        states = self._topic.states(admin)[: len(self._ends)]
-        bounds = self._topic.offsets(admin, states)
+        states = self._topic.partition_states(admin)[: len(self._ends)]
+        bounds = self._topic.offset_bounds(admin, states)
         for state in states:
             end = self._ends[state.index]
             end.leader = state.leader
@@ -287,12 +289,12 @@ class Load:
                 end.log_start_offset, end.high_watermark = bounds[state.index]
 
     @contextlib.contextmanager
-    def _admin(self, timeout_s: float) -> Iterator[Admin | None]:
+    def _open_admin(self, timeout_s: float) -> Iterator[Admin | None]:
         """Yield an open admin client, or None if no broker runs within the time limit."""
         deadline = time.monotonic() + timeout_s
         while True:
             try:
-                admin = admin_for(self._target)
+                admin = connect_admin(self._target)
                 break
             except UsageError:
                 if time.monotonic() > deadline:
@@ -302,22 +304,22 @@ class Load:
         with admin:
             yield admin
 
-    def _read_again(self, settle_s: float) -> None:
+    def _read_with_new_consumer(self, settle_s: float) -> None:
         """Read the topic with a new consumer, which must receive what the others did."""
         stops = threading.Event()
-        reader = Reader(
+        reader = LoadReader(
             self.plan.readers, self._target, self.workload, self.meter, stops, self._seen_again,
             isolation_level=self._isolation_level,
         )  # fmt: skip
         reader.start()
-        self._is_read_again = self._await_ends(self._seen_again, settle_s)
+        self._is_read_again = self._wait_for_readers(self._seen_again, settle_s)
         stops.set()
         reader.join(READY_S)
-        self._note_breaks(reader)
+        self._note_client_errors(reader)
         if not self._is_read_again:
             self.notes.append(f"a new consumer did not reach the end in {settle_s:g} s")
 
-    def _await_ends(self, reading: list[Seen], settle_s: float) -> bool:
+    def _wait_for_readers(self, reading: list[ConsumedRecords], settle_s: float) -> bool:
         """Wait until readers have reached the end of each partition. Return False on a timeout."""
 
         def has_read_all() -> bool:
@@ -329,17 +331,17 @@ class Load:
     def _finish_reading(self, settle_s: float) -> None:
         if self._share is not None:
             ends = [end.high_watermark for end in self._ends]
-            self._is_drained = self._share.await_ends(ends, settle_s)
+            self._is_drained = self._share.wait_until_consumed(ends, settle_s)
         elif self._readers:
-            self._is_drained = self._await_ends(self._seen, settle_s)
+            self._is_drained = self._wait_for_readers(self._seen, settle_s)
         self._stops_reading.set()
         for reader in self._readers:
             reader.join(READY_S)
-            self._note_breaks(reader)
+            self._note_client_errors(reader)
         if self._share is not None and (problem := self._share.delete()):
             self.notes.append(problem)
         if not self._is_drained:
-            self.meter.reader_waits.end(self.meter.at_ms(time.monotonic_ns()))
+            self.meter.reader_waits.close_open_gaps(self.meter.at_ms(time.monotonic_ns()))
         if any(seen.is_cut for seen in self._seen):
             self.notes.append("the topic has more records than can be checked against the readers")
         if self._readers and not self._is_drained:
@@ -347,7 +349,9 @@ class Load:
 
     # --- the result
 
-    def judge(self, over_ms: int | None = None, *, has_program: bool = False) -> Report:
+    def check_replicas(
+        self, over_ms: int | None = None, *, has_program: bool = False
+    ) -> LoadReport:
         """Read every replica, and compare it with the sent records. The report lists replicas that
         could not be read. It counts the faults until the wall clock time `over_ms`, by default
         until the end of the writing."""
@@ -374,19 +378,23 @@ class Load:
             is_settled=self._is_settled,
         )
         for _ in range(READINGS_MAX):
-            with contextlib.nullcontext() if self._is_local else self._admin(0) as admin:
+            with contextlib.nullcontext() if self._is_local else self._open_admin(0) as admin:
                 report = judge_load(finished, admin, last_ms, has_program=has_program)
             if report.verdict == "ok" or not self._update_log_starts():
                 break
         if self._publication is not None:
-            self._publication.conclude(report)
+            self._publication.publish_verdict(report)
         return report
 
     def _update_log_starts(self) -> bool:
         """Ask for the log start offsets again. Returns whether one has moved, in which case
         retention has deleted segments while they were read, and their records only seem lost."""
-        with self._admin(0) as admin:
-            bounds = self._topic.offsets(admin, self._topic.states(admin)) if admin else {}
+        with self._open_admin(0) as admin:
+            bounds = (
+                self._topic.offset_bounds(admin, self._topic.partition_states(admin))
+                if admin
+                else {}
+            )
         has_moved = False
         for partition, end in enumerate(self._ends):
             if partition in bounds and bounds[partition][0] > end.log_start_offset >= 0:
@@ -408,7 +416,7 @@ class Load:
         )
 
     @property
-    def _histories(self) -> list[History]:
+    def _histories(self) -> list[TransactionHistory]:
         return [writer.history for writer in self._writers if isinstance(writer, TransactionWriter)]
 
     @property

@@ -3,7 +3,7 @@
     LoadPublisher --> <cluster directory>/logs/load-PID-RUN.json --> list_loads --> TUIs
 
 A load replaces its file twice a second. The file of a load that has ended stays for a while, with
-the verdict. `loads_of` removes old files. This module imports little, because the TUI needs it.
+the verdict. `list_loads` removes old files. This module imports little, because the TUI needs it.
 """
 
 from __future__ import annotations
@@ -33,10 +33,10 @@ KEPT_MS: Final = 60_000
 """How long the file of a finished load, with its verdict, is kept."""
 
 LOADS_MAX: Final = 20
-"""Maximum number of loads that `loads_of` returns: the newest ones."""
+"""Maximum number of loads that `list_loads` returns: the newest ones."""
 
 
-class Figures(msgspec.Struct, frozen=True):
+class PublishedFigures(msgspec.Struct, frozen=True):
     """The progress of a load as the TUI shows it: a subset of the fields of `LoadFigures`."""
 
     seconds: float
@@ -48,7 +48,7 @@ class Figures(msgspec.Struct, frozen=True):
     longest_gap_ms: float
 
 
-class Finding(msgspec.Struct, frozen=True):
+class PublishedFinding(msgspec.Struct, frozen=True):
     """An anomaly as the TUI shows it: a subset of the fields of `AnomalyFinding`."""
 
     text: str
@@ -64,7 +64,7 @@ class PublishedVerdict(msgspec.Struct, frozen=True):
     duplicated: int
     reordered: int
     longest_gap_ms: float | None
-    findings: list[Finding] = []
+    findings: list[PublishedFinding] = []
     faults_struck: int | None = None
     expired: int = 0
 
@@ -82,11 +82,11 @@ class PublishedLoad(msgspec.Struct, frozen=True):
     """When this was written, by the wall clock."""
     phase: str
     """running, ending (it waits for replicas, then reads them) or over."""
-    figures: Figures
+    figures: PublishedFigures
     verdict: PublishedVerdict | None = None
 
 
-class Publication(threading.Thread):
+class LoadPublisher(threading.Thread):
     """A thread that rewrites the status file of one load, until `publish_verdict` is called."""
 
     def __init__(
@@ -100,7 +100,7 @@ class Publication(threading.Thread):
         """`read_figures` returns the phase and the current figures, with at least the fields that
         the TUI shows."""
         super().__init__(name="published figures", daemon=True)
-        loads_of(cluster)  # removes old files, also where nobody opens a TUI
+        list_loads(cluster)  # removes old files, also where nobody opens a TUI
         self._path = locate(cluster) / "logs" / f"load-{os.getpid()}-{run}.json"
         self._first = {
             "pid": os.getpid(), "run": run, "command": command, "topic": topic,
@@ -114,7 +114,7 @@ class Publication(threading.Thread):
             self._write(*self._read_figures())
             self._ends.wait(EVERY_S)
 
-    def conclude(self, verdict: object) -> None:
+    def publish_verdict(self, verdict: object) -> None:
         """Stop the thread and write the final status. `verdict` has at least the fields that the
         TUI shows."""
         self._ends.set()
@@ -130,20 +130,20 @@ class Publication(threading.Thread):
             **self._first,
             "at_ms": _now_ms(),
             "phase": phase,
-            "figures": msgspec.convert(figures, Figures, from_attributes=True),
+            "figures": msgspec.convert(figures, PublishedFigures, from_attributes=True),
             "verdict": verdict,
         }
         with contextlib.suppress(OSError):  # the cluster is gone, or the disk is full
             replace_file(self._path, msgspec.json.encode(values))
 
 
-def loads_of(cluster: str) -> list[PublishedLoad]:
+def list_loads(cluster: str) -> list[PublishedLoad]:
     """Return the loads that run on this cluster or ended recently, oldest first. Outdated files are
     deleted."""
     loads = []
     with contextlib.suppress(OSError):
         for path in (locate(cluster) / "logs").glob("load-*"):
-            load = _read(path)
+            load = _read_status_file(path)
             if load is not None:
                 loads.append(load)
                 continue
@@ -154,7 +154,7 @@ def loads_of(cluster: str) -> list[PublishedLoad]:
     return loads[-LOADS_MAX:]
 
 
-def _read(path: Path) -> PublishedLoad | None:
+def _read_status_file(path: Path) -> PublishedLoad | None:
     """Return the load in a status file, or None if the file is unreadable, temporary or
     outdated."""
     if path.suffix != ".json":  # the next version of a file

@@ -13,12 +13,12 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.groups import GroupHistory
+from kcluster.check.groups import MemberHistory
 from kcluster.client.consumer import Consumer
 from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From, Place
 from kcluster.client_core.group_consumer import Assigned
 from kcluster.tools.chaos.load.client_thread import ClientThread
-from kcluster.tools.chaos.load.seen import Seen
+from kcluster.tools.chaos.load.seen import ConsumedRecords
 from kcluster.tools.chaos.load.writer import AGAIN_S, BROKEN
 
 POLL_MS: Final = 200
@@ -28,15 +28,15 @@ SETTINGS: Final = ConsumerSettings(buffer_records=2_000, partition_max_bytes=256
 
 
 @dataclass(eq=False, repr=False)
-class Reader(ClientThread):
+class LoadReader(ClientThread):
     """A thread that consumes the load's topic until the event `stops` is set."""
 
     ROLE = "reader"
 
-    seen: list[Seen]
+    seen: list[ConsumedRecords]
     """Receives the records, by partition."""
     group: str | None = None
-    history: GroupHistory = field(default_factory=GroupHistory)
+    history: MemberHistory = field(default_factory=MemberHistory)
     """Receives the assignments of a member of a group."""
     isolation_level: str = "read_uncommitted"
     is_ready: threading.Event = field(default_factory=threading.Event, init=False)
@@ -50,16 +50,16 @@ class Reader(ClientThread):
         while not self.stops.is_set():
             try:
                 if self.group is None:
-                    self._read_alone()
+                    self._read_without_group()
                 else:
                     self._read_as_member(self.group)
             except BROKEN as problem:
-                self._broke(problem)
+                self._record_client_error(problem)
                 self.stops.wait(AGAIN_S)
 
-    def _read_alone(self) -> None:
+    def _read_without_group(self) -> None:
         topic = self.workload.topic
-        with Consumer(self.target.reach(), settings=self._settings) as consumer:
+        with Consumer(self.target.connect(), settings=self._settings) as consumer:
             consumer.assign(topic)
             wanted = {TopicPartition(topic, number) for number in range(len(self.seen))}
             while not self.stops.is_set() and not wanted <= consumer.positions().keys():
@@ -72,12 +72,12 @@ class Reader(ClientThread):
                 )
             self.is_ready.set()
             while not self.stops.is_set():
-                self._take(consumer.poll(POLL_MS))
-                self._note_positions(consumer)
+                self._store_records(consumer.poll(POLL_MS))
+                self._record_positions(consumer)
 
     def _read_as_member(self, group: str) -> None:
         consumer = Consumer(
-            self.target.reach(),
+            self.target.connect(),
             self.workload.topic,
             self._settings,
             group=group,
@@ -88,34 +88,36 @@ class Reader(ClientThread):
                 taken = consumer.poll(POLL_MS)
                 for event in consumer.take_events():
                     if isinstance(event, Assigned):
-                        self._assigned(group, event)
-                self._take(taken)
-                self._note_positions(consumer)
+                        self._on_assigned(group, event)
+                self._store_records(taken)
+                self._record_positions(consumer)
                 consumer.done(taken)
         finally:
             consumer.close()
 
-    def _assigned(self, group: str, event: Assigned) -> None:
-        self.history.assigned(group, event.generation, self.name, event.partitions)
+    def _on_assigned(self, group: str, event: Assigned) -> None:
+        self.history.record_assignment(group, event.generation, self.name, event.partitions)
         for tp in event.partitions:
             if tp.partition < len(self.seen):
-                self.seen[tp.partition].begin(self.name)
+                self.seen[tp.partition].reset_position(self.name)
         self.is_ready.set()
 
-    def _note_positions(self, consumer: Consumer) -> None:
+    def _record_positions(self, consumer: Consumer) -> None:
         positions = [
             (tp.partition, offset)
             for tp, offset in consumer.positions().items()
             if tp.partition < len(self.seen)
         ]
         for partition, offset in positions:
-            self.seen[partition].reach(offset)
-        self.meter.reach(positions, time.monotonic_ns())
+            self.seen[partition].advance_to(offset)
+        self.meter.record_positions(positions, time.monotonic_ns())
 
-    def _take(self, taken: list[ConsumerRecord]) -> None:
+    def _store_records(self, taken: list[ConsumerRecord]) -> None:
         token = self.workload.token
         for consumed in taken:
             if consumed.tp.partition < len(self.seen):
                 seen = self.seen[consumed.tp.partition]
-                seen.give(self.name, consumed.record.offset, token(consumed.record.value))
-        self.meter.poll(len(taken), time.monotonic_ns())
+                seen.record_received(
+                    self.name, consumed.record.offset, token(consumed.record.value)
+                )
+        self.meter.count_polled(len(taken), time.monotonic_ns())

@@ -13,13 +13,13 @@ import msgspec
 
 from kcluster.errors import KclusterError
 from kcluster.processes.worker import Interrupts
-from kcluster.supervisor_client.cleanup import clean_up
+from kcluster.supervisor_client.cleanup import clean_up_logs
 from kcluster.supervisor_client.control import BusClient
 from kcluster.supervisor_client.find import connect
-from kcluster.tools.chaos.load.load import Load
+from kcluster.tools.chaos.load.load import CheckedLoad
 from kcluster.tools.chaos.load.plan import LoadTask
 from kcluster.tools.chaos.reports import last_verdict
-from kcluster.tools.chaos.reports.report import Figures, Report
+from kcluster.tools.chaos.reports.report import LoadFigures, LoadReport
 
 TICK_S: Final = 0.25
 """The time between two progress reports."""
@@ -30,19 +30,21 @@ brokers look for old segments every 5 minutes."""
 
 
 class WritingEnded(msgspec.Struct, frozen=True):
-    figures: Figures
+    figures: LoadFigures
 
 
-Progress = Figures | WritingEnded | str
+Progress = LoadFigures | WritingEnded | str
 """A progress report of `run_load`. A string is a note for the user."""
 
 
 def run_load(
     task: LoadTask, on_progress: Callable[[Progress], object], interrupts: Interrupts
-) -> Report:
+) -> LoadReport:
     """Write until the duration is over or an interrupt arrives. Return the report, which is also
     stored for `kcluster chaos report`. Raises UsageError when the load cannot begin."""
-    load = Load(task.plan, task.cluster, task.command, bootstrap=task.bootstrap, target=task.target)
+    load = CheckedLoad(
+        task.plan, task.cluster, task.command, bootstrap=task.bootstrap, target=task.target
+    )
     load.prepare()
     is_cleaning = task.plan.retention_bytes is not None and task.bootstrap is None
     cleaned_s = 0.0
@@ -58,8 +60,8 @@ def run_load(
         on_progress("writing has ended; waiting for acknowledgements and for all replicas in sync")
         load.finish()
         on_progress("reading every replica")
-        report = load.judge()
-        if problem := last_verdict.save(report, task.cluster, task.bootstrap):
+        report = load.check_replicas()
+        if problem := last_verdict.save_report(report, task.cluster, task.bootstrap):
             on_progress(problem)
     return report
 
@@ -68,4 +70,4 @@ def _delete_old_segments(task: LoadTask) -> None:
     """Have the brokers apply the retention of the load's topic now. A process that is down or
     paused does not hold up the load; a later call reaches it."""
     with suppress(KclusterError), connect(task.cluster) as control, BusClient() as servers:
-        clean_up(control, servers, [task.plan.topic], timeout_ms=int(TICK_S * 1000))
+        clean_up_logs(control, servers, [task.plan.topic], timeout_ms=int(TICK_S * 1000))

@@ -10,14 +10,14 @@ from typing import Final
 
 import msgspec
 
-from kcluster.tools.chaos.load.latencies import Latencies
+from kcluster.tools.chaos.load.latencies import LatencyHistogram
 
 INTERVALS_MAX: Final = 600
 INTERVAL_MS: Final = 100
 """Length of an interval at first."""
 
 
-class Samples(msgspec.Struct, frozen=True):
+class LoadSamples(msgspec.Struct, frozen=True):
     """Throughput and latency for each time interval since the writing began. All lists have the
     same length."""
 
@@ -39,11 +39,11 @@ class _Interval:
     __slots__ = ("latencies", "received")
 
     def __init__(self) -> None:
-        self.latencies = Latencies()
+        self.latencies = LatencyHistogram()
         self.received = 0
 
 
-class Sampler:
+class LoadSampler:
     """Collects throughput and latency by time interval. Times are in ms since the load began."""
 
     def __init__(self, intervals_max: int = INTERVALS_MAX) -> None:
@@ -51,34 +51,34 @@ class Sampler:
         self._interval_ms = INTERVAL_MS
         self._intervals: list[_Interval] = []
 
-    def latencies(self, at_ms: int) -> Latencies:
+    def latencies_at(self, at_ms: int) -> LatencyHistogram:
         """Return the latency histogram of the interval that contains `at_ms`, for the caller to add
         to."""
-        return self._at(at_ms).latencies
+        return self._interval_at(at_ms).latencies
 
-    def receive(self, at_ms: int, count: int) -> None:
-        self._at(at_ms).received += count
+    def count_received(self, at_ms: int, count: int) -> None:
+        self._interval_at(at_ms).received += count
 
-    def samples(self) -> Samples:
+    def samples(self) -> LoadSamples:
         intervals = self._intervals
-        return Samples(
+        return LoadSamples(
             self._interval_ms,
             [interval.latencies.count for interval in intervals],
             [interval.received for interval in intervals],
-            [rounded(interval.latencies.percentile(0.5)) for interval in intervals],
-            [rounded(interval.latencies.percentile(0.99)) for interval in intervals],
+            [round_figure(interval.latencies.percentile(0.5)) for interval in intervals],
+            [round_figure(interval.latencies.percentile(0.99)) for interval in intervals],
         )
 
-    def _at(self, at_ms: int) -> _Interval:
+    def _interval_at(self, at_ms: int) -> _Interval:
         index = at_ms // self._interval_ms
         while index >= self._intervals_max:
-            self._halve()
+            self._halve_resolution()
             index = at_ms // self._interval_ms
         while index >= len(self._intervals):
             self._intervals.append(_Interval())
         return self._intervals[index]
 
-    def _halve(self) -> None:
+    def _halve_resolution(self) -> None:
         """Merge each pair of adjacent intervals into one."""
         for first, second in zip(self._intervals[::2], self._intervals[1::2], strict=False):
             first.latencies.merge(second.latencies)
@@ -87,6 +87,6 @@ class Sampler:
         self._interval_ms *= 2
 
 
-def rounded(value: float | None) -> float | None:
+def round_figure(value: float | None) -> float | None:
     """Round a figure to the two decimals that reports show."""
     return None if value is None else round(value, 2)

@@ -2,7 +2,7 @@
 
 Each reader has its own next offset in each partition that it reads. A lower offset was received
 again; a higher one leaves a gap. `judge` later checks if the log has records in the gap. All reader
-threads share a `Seen`, which has a lock.
+threads share a `ConsumedRecords`, which has a lock.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class OffsetJump:
     offset: int
 
 
-class Seen:
+class ConsumedRecords:
     """Records of one partition that any reader received, from `begin_offset` on."""
 
     def __init__(self, begin_offset: int, offsets_max: int = 1_000_000) -> None:
@@ -49,7 +49,7 @@ class Seen:
         self._positions: dict[str, int] = {}
         self._lock = threading.Lock()
 
-    def begin(self, reader: str) -> None:
+    def reset_position(self, reader: str) -> None:
         """Forget the reader's position, because it may begin at any offset after an assignment."""
         with self._lock:
             self._positions.pop(reader, None)
@@ -58,29 +58,29 @@ class Seen:
         """The next offset of a reader."""
         return self._positions.get(reader, self.begin_offset)
 
-    def reach(self, offset: int) -> None:
+    def advance_to(self, offset: int) -> None:
         """Record that a reader has reached this offset. With read_committed, the last offsets
         before the high watermark may have no record that it receives."""
         with self._lock:
             self.next_offset = max(self.next_offset, offset)
 
-    def give(self, reader: str, offset: int, token: int) -> None:
+    def record_received(self, reader: str, offset: int, token: int) -> None:
         """Store a record that a reader received, and note it if the reader skipped offsets or went
         back."""
         with self._lock:
             expected = self._positions.get(reader, offset)
             if offset < expected:
-                _keep(self.backwards, OffsetJump(reader, expected, offset))
+                _append_bounded(self.backwards, OffsetJump(reader, expected, offset))
             elif offset > expected:
-                _keep(self.gaps, OffsetJump(reader, expected, offset))
+                _append_bounded(self.gaps, OffsetJump(reader, expected, offset))
             self._positions[reader] = max(expected, offset + 1)
             self.next_offset = max(self.next_offset, offset + 1)
-            self._write(offset - self.begin_offset, token)
+            self._store_token(offset - self.begin_offset, token)
 
-    def give_unordered(self, offset: int, token: int) -> None:
+    def record_unordered(self, offset: int, token: int) -> None:
         """Note that a member of a share group received this record. They come in any order."""
         with self._lock:
-            self._write(offset - self.begin_offset, token)
+            self._store_token(offset - self.begin_offset, token)
 
     def tokens_below(self, end_offset: int) -> array[int]:
         """The token that was received last at each offset from `begin_offset` to `end_offset`."""
@@ -90,7 +90,7 @@ class Seen:
                 tokens[offset - self.begin_offset] = token
         return tokens
 
-    def _write(self, index: int, token: int) -> None:
+    def _store_token(self, index: int, token: int) -> None:
         tokens = self.tokens
         if index < 0:
             return
@@ -110,6 +110,6 @@ class Seen:
             self.changed.append((index + self.begin_offset, before, token))
 
 
-def _keep(jumps: list[OffsetJump], jump: OffsetJump) -> None:
+def _append_bounded(jumps: list[OffsetJump], jump: OffsetJump) -> None:
     if len(jumps) < NOTES_MAX:
         jumps.append(jump)

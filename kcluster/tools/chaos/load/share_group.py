@@ -9,18 +9,18 @@ from typing import Final
 
 from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition
-from kcluster.client.admin import Admin, admin_for
+from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.transport.connect import Target
 from kcluster.client_core import share_operations
 from kcluster.errors import ApiError, ErrorCode, UsageError
-from kcluster.tools.chaos.load.deliveries import Deliveries
+from kcluster.tools.chaos.load.deliveries import DeliveryTracker
 from kcluster.tools.chaos.load.topic import AGAIN_S, BROKER_MS
 from kcluster.tools.chaos.load.writer import BROKEN
 
 LIMIT: Final = "share.delivery.count.limit"
 
 
-class ShareGroup:
+class LoadShareGroup:
     """The share group of a load. Each load gets a new one, so that the checker knows all its
     members."""
 
@@ -28,7 +28,7 @@ class ShareGroup:
         self, name: str, target: Target, topic: str, begin_offsets: Sequence[int], offsets_max: int
     ) -> None:
         self.name = name
-        self.deliveries = Deliveries(begin_offsets, offsets_max)
+        self.deliveries = DeliveryTracker(begin_offsets, offsets_max)
         self.delivery_limit = 0
         self.start_offsets = [*begin_offsets]
         """The group's start offset in each partition, as it was last read."""
@@ -41,13 +41,13 @@ class ShareGroup:
         cluster refuses that."""
         self._settings["share.isolation.level"] = isolation_level
         try:
-            with admin_for(self._target) as admin:
-                self._starts(admin)  # This fails if the cluster has no share groups.
+            with connect_admin(self._target) as admin:
+                self._read_start_offsets(admin)  # This fails if the cluster has no share groups.
                 admin.alter_configs(self.name, self._settings, kind="group")
                 if any(self.start_offsets):
                     starts = dict(zip(self._tps, self.start_offsets, strict=True))
                     admin.commit(self.name, starts, share=True)
-                self.delivery_limit = self._limit(admin)
+                self.delivery_limit = self._read_delivery_limit(admin)
         except ApiError as error:
             raise UsageError(
                 f"share group {self.name} cannot be set up",
@@ -55,7 +55,7 @@ class ShareGroup:
                 "kcluster load --help",
             ) from None
 
-    def _limit(self, admin: Admin) -> int:
+    def _read_delivery_limit(self, admin: Admin) -> int:
         """Return the group's delivery limit. Before Kafka 4.3, only brokers have this setting."""
         for name, kind in ((self.name, "group"), (str(admin.ids()[0]), "broker")):
             for config in admin.configs(name, kind):
@@ -63,15 +63,17 @@ class ShareGroup:
                     return int(config.value)
         raise ApiError(ErrorCode.INVALID_CONFIG, f"the brokers do not name group.{LIMIT}")
 
-    def _starts(self, admin: Admin) -> share_operations.Starts:
+    def _read_start_offsets(self, admin: Admin) -> share_operations.Starts:
         try:
-            return admin.do(share_operations.starts(self.name))
+            return admin.do(share_operations.fetch_start_offsets(self.name))
         except ApiError as error:
             if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
                 raise
             return {}
 
-    def _is_at(self, high_watermarks: Sequence[int], starts: share_operations.Starts) -> bool:
+    def _has_reached_ends(
+        self, high_watermarks: Sequence[int], starts: share_operations.Starts
+    ) -> bool:
         """Update `start_offsets`, and return whether they have reached these ends."""
         for tp, end in zip(self._tps, high_watermarks, strict=True):
             offset, lag = starts.get(tp, (None, None))
@@ -81,14 +83,18 @@ class ShareGroup:
         pairs = zip(self.start_offsets, high_watermarks, strict=True)
         return all(start >= end >= 0 for start, end in pairs)
 
-    def await_ends(self, high_watermarks: Sequence[int], timeout_s: float) -> bool:
+    def wait_until_consumed(self, high_watermarks: Sequence[int], timeout_s: float) -> bool:
         """Wait until each record is accepted or archived. Return False on a timeout."""
         deadline = time.monotonic() + timeout_s
         while time.monotonic() < deadline:
-            with contextlib.suppress(*BROKEN), admin_for(self._target, BROKER_MS) as admin:
+            with contextlib.suppress(*BROKEN), connect_admin(self._target, BROKER_MS) as admin:
                 left_s = deadline - time.monotonic()
                 return clock.wait_until(
-                    lambda: self._is_at(high_watermarks, self._starts(admin)), left_s, AGAIN_S
+                    lambda: self._has_reached_ends(
+                        high_watermarks, self._read_start_offsets(admin)
+                    ),
+                    left_s,
+                    AGAIN_S,
                 )
             time.sleep(AGAIN_S)
         return False
@@ -96,7 +102,7 @@ class ShareGroup:
     def delete(self) -> str:
         """Delete the group, which would never expire. Returns why that failed, or ""."""
         try:
-            with admin_for(self._target, BROKER_MS) as admin:
+            with connect_admin(self._target, BROKER_MS) as admin:
                 admin.alter_configs(self.name, removed=[*self._settings], kind="group")
                 admin.delete_group(self.name)
         except BROKEN as problem:

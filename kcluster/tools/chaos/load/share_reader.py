@@ -17,19 +17,19 @@ from kcluster.client_core.share_consumer import ShareConsumerCore
 from kcluster.client_core.share_fetch_observer import Acquisition, ObservedExchange, OnResponse
 from kcluster.client_core.share_records import Outcome
 from kcluster.tools.chaos.judges.share_groups import is_released
-from kcluster.tools.chaos.load.deliveries import Deliveries
-from kcluster.tools.chaos.load.reader import POLL_MS, Reader
+from kcluster.tools.chaos.load.deliveries import DeliveryTracker
+from kcluster.tools.chaos.load.reader import POLL_MS, LoadReader
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
-class ShareReader(Reader):
+class ShareReader(LoadReader):
     """Accepts and releases records until the event `stops` is set, and then leaves the group."""
 
-    deliveries: Deliveries
+    deliveries: DeliveryTracker
 
     def _read_as_member(self, group: str) -> None:
-        with contextlib.closing(self.target.reach()) as transport:
-            exchange = ObservedExchange(transport.brokers(), self._note_fetch)
+        with contextlib.closing(self.target.connect()) as transport:
+            exchange = ObservedExchange(transport.brokers(), self._track_fetch)
             core = ShareConsumerCore(exchange, group, [self.workload.topic], new_member_id())
             driver = Driver(core, transport, on_unsupported=core.unsupported)
             core.join(driver.now_ms())
@@ -37,7 +37,7 @@ class ShareReader(Reader):
                 while not self.stops.is_set():
                     if not self._poll(core, driver.now_ms()):
                         driver.step(POLL_MS)
-                    self._note_results(core)
+                    self._record_ack_results(core)
                     if core.membership.owned:
                         self.is_ready.set()
                     if problem := core.problem or next(iter(core.problems), None):
@@ -46,19 +46,21 @@ class ShareReader(Reader):
                 core.close(driver.now_ms())
                 while not core.is_closed:
                     driver.step(POLL_MS)
-                self._note_results(core)
+                self._record_ack_results(core)
 
-    def _note_fetch(self, partitions: list[int]) -> OnResponse:
+    def _track_fetch(self, partitions: list[int]) -> OnResponse:
         checked = {partition for partition in partitions if partition < len(self.seen)}
-        moment = self.deliveries.fetching(checked)
+        moment = self.deliveries.on_fetch_start(checked)
 
-        def note_response(acquisitions: list[Acquisition]) -> None:
-            self.deliveries.responded(checked)
+        def on_response(acquisitions: list[Acquisition]) -> None:
+            self.deliveries.on_fetch_response(checked)
             for partition, offsets, delivery_count, accepted in acquisitions:
                 if partition in checked:
-                    self.deliveries.delivered(partition, offsets, delivery_count, moment, accepted)
+                    self.deliveries.on_delivery(
+                        partition, offsets, delivery_count, moment, accepted
+                    )
 
-        return note_response
+        return on_response
 
     def _poll(self, core: ShareConsumerCore, now_ms: int) -> bool:
         """Poll, and acknowledge the records. Returns whether there were any."""
@@ -69,23 +71,23 @@ class ShareReader(Reader):
             token = self.workload.token(acquired.record.value)
             kind = AcknowledgeType.ACCEPT
             if partition < len(self.seen):
-                self.seen[partition].give_unordered(offset, token)
+                self.seen[partition].record_unordered(offset, token)
                 next_offsets[partition] = offset + 1
                 if is_released(token, acquired.delivery_count):
                     kind = AcknowledgeType.RELEASE
                 else:
-                    self.deliveries.accepting(partition, offset)
+                    self.deliveries.on_accept_start(partition, offset)
             core.acknowledge(acquired, kind, now_ms)
-        self.meter.poll(len(taken), time.monotonic_ns())
-        self.meter.reach(next_offsets.items(), time.monotonic_ns())
+        self.meter.count_polled(len(taken), time.monotonic_ns())
+        self.meter.record_positions(next_offsets.items(), time.monotonic_ns())
         return bool(taken)
 
-    def _note_results(self, core: ShareConsumerCore) -> None:
+    def _record_ack_results(self, core: ShareConsumerCore) -> None:
         for result in core.results:
             if result.type is AcknowledgeType.ACCEPT and result.tp.partition < len(self.seen):
                 offsets = result.tp.partition, result.first_offset, result.last_offset
                 if result.outcome is Outcome.CONFIRMED:
-                    self.deliveries.confirmed(*offsets)
+                    self.deliveries.on_accept_confirmed(*offsets)
                 elif result.outcome is Outcome.REFUSED:
-                    self.deliveries.refused(*offsets)
+                    self.deliveries.on_accept_refused(*offsets)
         core.results.clear()

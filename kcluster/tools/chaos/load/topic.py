@@ -39,15 +39,15 @@ SEGMENT_BYTES_MIN: Final = 1 << 20
 """The lowest `segment.bytes` that Kafka 4 accepts (KIP-1030)."""
 
 
-class Topic:
+class LoadTopic:
     def __init__(self, name: str) -> None:
         self.name = name
 
-    def ensure(self, admin: Admin, plan: LoadPlan) -> int:
+    def create_if_missing(self, admin: Admin, plan: LoadPlan) -> int:
         """Create the topic if it does not exist, with `min.insync.replicas` one below its
         replication factor. Returns its number of partitions. Raises UsageError if that fails."""
         try:
-            described = admin.do(ops.described([self.name]), METADATA_MS)
+            described = admin.do(ops.fetch_metadata([self.name]), METADATA_MS)
         except ApiError as error:
             if error.code is not ErrorCode.REQUEST_TIMED_OUT:
                 raise
@@ -73,7 +73,7 @@ class Topic:
                 raise UsageError(what, error.with_code, "kcluster load --help") from None
         return plan.partitions
 
-    def await_ends(self, admin: Admin, partitions: int) -> list[int]:
+    def wait_for_end_offsets(self, admin: Admin, partitions: int) -> list[int]:
         """Wait until each partition has a leader, and return their high watermarks. Raises
         Unhealthy when that takes too long."""
         tps = [TopicPartition(self.name, number) for number in range(partitions)]
@@ -82,13 +82,13 @@ class Topic:
             try:
                 return [end.offset for end in admin.do(ops.offsets(tps), READY_MS).values()]
             except ApiError as error:
-                # A broker may not know a new topic yet, and `offsets` reports that at once.
+                # A broker may not know a new topic yet, and `offset_bounds` reports that at once.
                 if error.code not in RETRIABLE or time.monotonic() > deadline:
                     what = f"topic {self.name} cannot be written to"
                     raise Unhealthy(what, error.with_code, "kcluster status") from None
             time.sleep(AGAIN_S)
 
-    def states(self, admin: Admin) -> list[Partition]:
+    def partition_states(self, admin: Admin) -> list[Partition]:
         """The partitions of the topic, by number; empty if no broker describes them."""
         try:
             [topic] = admin.do(ops.topics([self.name]), METADATA_MS)
@@ -96,7 +96,9 @@ class Topic:
             return []
         return topic.partitions
 
-    def offsets(self, admin: Admin, states: Sequence[Partition]) -> dict[int, tuple[int, int]]:
+    def offset_bounds(
+        self, admin: Admin, states: Sequence[Partition]
+    ) -> dict[int, tuple[int, int]]:
         """Return the log start offset and high watermark of each partition whose leader responds in
         time."""
         bounds: dict[int, tuple[int, int]] = {}

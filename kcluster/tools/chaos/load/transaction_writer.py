@@ -16,7 +16,7 @@ from typing import Final
 
 from kcluster.client.producer import Producer
 from kcluster.errors import ApiError, ProducerFailed
-from kcluster.tools.chaos.judges.transactions import ABORTED, History
+from kcluster.tools.chaos.judges.transactions import ABORTED, TransactionHistory
 from kcluster.tools.chaos.load.ledger import OK, UNKNOWN
 from kcluster.tools.chaos.load.writer import AGAIN_S, BROKEN, BURST, WriterThread
 
@@ -31,7 +31,7 @@ FLUSHES: Final = 0.5
 aborted always do, so that their records are in the log."""
 
 
-class _Abort(Exception):
+class _IntentionalAbort(Exception):
     """Raised inside a transaction's `with` block to abort it."""
 
 
@@ -41,7 +41,7 @@ class TransactionWriter(WriterThread):
     def __post_init__(self) -> None:
         super().__post_init__()
         workload = self.workload
-        self.history = History(workload.partitions)
+        self.history = TransactionHistory(workload.partitions)
         self.settings = replace(self.settings, transactional_id=f"{workload.run}-{self.number}")
         self._chance = random.Random(workload.run + self.name)
         self._may_be_open = False
@@ -55,14 +55,14 @@ class TransactionWriter(WriterThread):
                 if time.monotonic() > ends_s:
                     return
             try:
-                with self._client() as producer:
+                with self._create_producer() as producer:
                     self._may_be_open = False
-                    self._write(producer)
+                    self._write_transactions(producer)
             except BROKEN as problem:
-                self._broke(problem)
+                self._record_client_error(problem)
                 time.sleep(AGAIN_S)
 
-    def _write(self, producer: Producer) -> None:
+    def _write_transactions(self, producer: Producer) -> None:
         started, sent_before = time.monotonic(), self._sent
         while not self._is_over:
             due = BURST
@@ -74,12 +74,12 @@ class TransactionWriter(WriterThread):
             if due < 1:
                 self.stops.wait(1 / (self.rate or 1))
                 continue
-            is_fenced = self._transact(producer, min(due, BURST))
+            is_fenced = self._run_transaction(producer, min(due, BURST))
             self.is_full = self._sent >= self.sends_max
             if is_fenced:
                 return
 
-    def _transact(self, producer: Producer, count: int) -> bool:
+    def _run_transaction(self, producer: Producer, count: int) -> bool:
         """Write `count` records in a transaction. Returns whether a successor has fenced the
         producer."""
         number = self.history.begin()
@@ -95,13 +95,13 @@ class TransactionWriter(WriterThread):
                 if aborts or self._chance.random() < FLUSHES:
                     producer.flush()
                 if aborts:
-                    raise _Abort
+                    raise _IntentionalAbort
                 if self._chance.random() < TAKEOVERS:
                     producer.flush()
-                    with self._client():
+                    with self._create_producer():
                         has_successor = True
             outcome = OK
-        except _Abort:
+        except _IntentionalAbort:
             outcome, error = ABORTED, "ABORTED_ON_PURPOSE"
         except ProducerFailed as problem:
             error = problem.code.name
@@ -113,7 +113,7 @@ class TransactionWriter(WriterThread):
             self.stops.wait(AGAIN_S)
         finally:
             self.history.outcomes[number] = outcome
-            self._settle(first, outcome, error, began_ns)
+            self._store_outcome(first, outcome, error, began_ns)
         self._may_be_open = False
         return has_successor
 
@@ -127,14 +127,14 @@ class TransactionWriter(WriterThread):
         for number in range(count):
             partition = partitions[number % len(partitions)]
             stream = self._first_stream + partition
-            value = workload.value(stream, self._streams[partition].send())
-            self.history.send(partition)
+            value = workload.value(stream, self._streams[partition].add_record())
+            self.history.add_record(partition)
             producer.send(
                 workload.topic, value, workload.key(stream), partition=partition,
                 timestamp_ms=wall_ms,
             )  # fmt: skip
 
-    def _settle(self, first: list[int], outcome: int, error: str, began_ns: int) -> None:
+    def _store_outcome(self, first: list[int], outcome: int, error: str, began_ns: int) -> None:
         """Store the outcome of the records of a transaction. `first` has the sequence number of the
         first one in each partition. Records of an aborted transaction may be in the log."""
         now_ns = time.monotonic_ns()
@@ -142,9 +142,9 @@ class TransactionWriter(WriterThread):
             count = len(stream) - begin
             if not count:
                 continue
-            self.meter.sending(count)
+            self.meter.count_sent(count)
             if outcome == OK:
-                stream.settle(begin, count, OK, at_ms=self.meter.at_ms(now_ns))
-                self.meter.acknowledge(partition, [(began_ns, count)], now_ns)
+                stream.set_outcome(begin, count, OK, at_ms=self.meter.at_ms(now_ns))
+                self.meter.count_acknowledged(partition, [(began_ns, count)], now_ns)
             else:
-                self.meter.give_up(count, error, is_refused=False)
+                self.meter.count_unacknowledged(count, error, is_refused=False)

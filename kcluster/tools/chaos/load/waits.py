@@ -23,7 +23,7 @@ SHOWN_MAX: Final = 200
 """Maximum number of waits in a report: the longest ones."""
 
 
-class Wait(msgspec.Struct, frozen=True):
+class ServiceGap(msgspec.Struct, frozen=True):
     """A time without service in at least one partition, in ms since the beginning of the load."""
 
     begin_ms: int
@@ -34,22 +34,22 @@ class Wait(msgspec.Struct, frozen=True):
         return self.end_ms - self.begin_ms
 
 
-class Outage(msgspec.Struct, frozen=True):
+class OutageSummary(msgspec.Struct, frozen=True):
     """A summary of all periods in which the writers, or the readers, had no service."""
 
     total_ms: int
     longest_ms: int
     times: int
-    waits: list[Wait]
+    waits: list[ServiceGap]
     """The longest periods without service, in order of time."""
 
 
-class Waits:
+class GapCollector:
     """Collects and merges periods without service. They are added roughly in the order of their
     ends."""
 
     def __init__(self) -> None:
-        self._waits: list[Wait] = []
+        self._waits: list[ServiceGap] = []
         self._further = 0
         self._further_ms = 0
 
@@ -60,14 +60,14 @@ class Waits:
             last = self._waits.pop()
             begin_ms, end_ms = min(begin_ms, last.begin_ms), max(end_ms, last.end_ms)
         if len(self._waits) < WAITS_MAX:
-            self._waits.append(Wait(begin_ms, end_ms))
+            self._waits.append(ServiceGap(begin_ms, end_ms))
         else:
             self._further += 1
             self._further_ms += end_ms - begin_ms
 
-    def outage(self) -> Outage:
+    def outage(self) -> OutageSummary:
         longest = sorted(self._waits, key=lambda wait: wait.ms, reverse=True)
-        return Outage(
+        return OutageSummary(
             sum(wait.ms for wait in longest) + self._further_ms,
             longest[0].ms if longest else 0,
             len(longest) + self._further,
@@ -76,7 +76,7 @@ class Waits:
 
 
 @dataclass(slots=True)
-class _Partition:
+class _PartitionProgress:
     acknowledged_end: int = -1
     """Exclusive end of the acknowledged records."""
     received_end: int = -1
@@ -86,21 +86,21 @@ class _Partition:
     missing."""
 
 
-class ReaderWaits:
+class ReaderGapTracker:
     """Measures the periods in which acknowledged records did not reach the readers."""
 
     def __init__(self, partitions: int) -> None:
-        self.waits = Waits()
-        self._partitions = [_Partition() for _ in range(partitions)]
+        self.waits = GapCollector()
+        self._partitions = [_PartitionProgress() for _ in range(partitions)]
 
-    def acknowledged(self, partition: int, end_offset: int, now_ms: int) -> None:
+    def on_acknowledged(self, partition: int, end_offset: int, now_ms: int) -> None:
         state = self._partitions[partition]
         if end_offset > state.acknowledged_end:
             state.acknowledged_end = end_offset
             if state.since_ms < 0 and state.received_end < end_offset:
                 state.since_ms = now_ms
 
-    def received(self, partition: int, next_offset: int, now_ms: int) -> None:
+    def on_received(self, partition: int, next_offset: int, now_ms: int) -> None:
         state = self._partitions[partition]
         if next_offset <= state.received_end:
             return
@@ -109,7 +109,7 @@ class ReaderWaits:
             self.waits.add(state.since_ms, now_ms)
             state.since_ms = now_ms if next_offset < state.acknowledged_end else -1
 
-    def end(self, now_ms: int) -> None:
+    def close_open_gaps(self, now_ms: int) -> None:
         """End all open periods without service, because the readers have stopped."""
         for state in self._partitions:
             if state.since_ms >= 0:

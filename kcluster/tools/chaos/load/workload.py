@@ -41,7 +41,7 @@ def sequence_of(token: int) -> int:
     return token & (1 << SEQUENCE_BITS) - 1
 
 
-class Workload:
+class RecordGenerator:
     def __init__(self, run: str, topic: str, partitions: int, producers: int, size: int) -> None:
         """Each value begins with the unique string `run`, and is `size` bytes long."""
         self.run = run
@@ -51,7 +51,9 @@ class Workload:
         self.size = max(size, VALUE_BYTES_MIN)
         self._head = f"{run} ".encode()
         self._keys = [
-            key for producer in range(producers) for key in _keys(f"{run}-{producer}", partitions)
+            key
+            for producer in range(producers)
+            for key in _partition_keys(f"{run}-{producer}", partitions)
         ]
 
     @property
@@ -96,7 +98,7 @@ class Workload:
         return "a record that was never sent"
 
 
-def _keys(name: str, partitions: int) -> list[bytes]:
+def _partition_keys(name: str, partitions: int) -> list[bytes]:
     """Return one key for each partition, which Kafka's default partitioner sends there."""
     keys: dict[int, bytes] = {}
     number = 0

@@ -22,7 +22,7 @@ from kcluster.client.producer import Producer
 from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
 from kcluster.errors import ErrorCode, KclusterError
 from kcluster.tools.chaos.load.client_thread import ClientThread
-from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, Stream
+from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, SentRecords
 
 IN_FLIGHT_MAX: Final = 50_000
 """Maximum number of records in flight, for each writer."""
@@ -61,12 +61,12 @@ BROKEN: Final = (KclusterError, OSError, zmq.ZMQError)
 
 @dataclass(eq=False, repr=False)
 class WriterThread(ClientThread):
-    """The base class of `Writer` and `TransactionWriter`. It writes until the event `stops` is set,
-    or `sends_max` is reached."""
+    """The base class of `PlainWriter` and `TransactionWriter`. It writes until the event `stops` is
+    set, or `sends_max` is reached."""
 
     ROLE = "writer"
 
-    all_streams: list[Stream]
+    all_streams: list[SentRecords]
     """The streams of all writers."""
     settings: ProducerSettings
     rate: float | None
@@ -87,11 +87,11 @@ class WriterThread(ClientThread):
     def _is_over(self) -> bool:
         return self.stops.is_set() or self.is_full
 
-    def _client(self) -> Producer:
-        return Producer(self.target.reach(), self.settings, allow_auto_create_topics=False)
+    def _create_producer(self) -> Producer:
+        return Producer(self.target.connect(), self.settings, allow_auto_create_topics=False)
 
 
-class Writer(WriterThread):
+class PlainWriter(WriterThread):
     """Sends records without transactions. At the end, it waits for those in flight."""
 
     def __post_init__(self) -> None:
@@ -106,16 +106,16 @@ class Writer(WriterThread):
     def work(self) -> None:
         while not self._is_over:
             try:
-                producer = self._client()
+                producer = self._create_producer()
             except BROKEN as problem:
                 self.problem = str(problem)
                 self.stops.wait(AGAIN_S)
                 continue
             try:
-                self._write(producer)
+                self._write_at_rate(producer)
                 self._drain(producer)
             except BROKEN as problem:
-                self._broke(problem)
+                self._record_client_error(problem)
                 self._give_up_in_flight("CLIENT_BROKE")
             finally:
                 producer.close()
@@ -123,7 +123,7 @@ class Writer(WriterThread):
 
     # --- sending
 
-    def _write(self, producer: Producer) -> None:
+    def _write_at_rate(self, producer: Producer) -> None:
         started, sent_before = time.monotonic(), self._sent
         while not self.stops.is_set():
             due = BURST
@@ -149,7 +149,7 @@ class Writer(WriterThread):
         for number in range(self._sent, self._sent + count):
             partition = number % partitions
             stream = self._first_stream + partition
-            value = workload.value(stream, self._streams[partition].send())
+            value = workload.value(stream, self._streams[partition].add_record())
             waiting = self._waiting[partition]
             if waiting and waiting[-1][0] == now_ns:
                 waiting[-1] = now_ns, waiting[-1][1] + 1
@@ -160,7 +160,7 @@ class Writer(WriterThread):
             )
         self._sent += count
         self._in_flight += count
-        self.meter.sending(count)
+        self.meter.count_sent(count)
 
     def _drain(self, producer: Producer) -> None:
         deadline = time.monotonic() + self.drain_s
@@ -175,27 +175,27 @@ class Writer(WriterThread):
             if isinstance(event, Delivered):
                 partition = event.tp.partition
                 first, count = event.base_offset, event.count
-                runs = self._settle(partition, count, OK, first, self.meter.at_ms(now_ns))
+                runs = self._resolve_oldest(partition, count, OK, first, self.meter.at_ms(now_ns))
                 end_offset = first + count if first >= 0 else -1
-                self.meter.acknowledge(partition, runs, now_ns, end_offset)
+                self.meter.count_acknowledged(partition, runs, now_ns, end_offset)
                 continue
             is_refused = event.code in REFUSED or event.partition < 0
             outcome = FAIL if is_refused else UNKNOWN
             if event.partition < 0:
                 # The client never found the topic, so it has not sent any record.
                 for partition, waiting in enumerate(self._waiting):
-                    self._settle(partition, sum(count for _, count in waiting), outcome)
+                    self._resolve_oldest(partition, sum(count for _, count in waiting), outcome)
             else:
-                self._settle(event.partition, event.count, outcome)
-            self.meter.give_up(event.count, event.code.name, is_refused=is_refused)
+                self._resolve_oldest(event.partition, event.count, outcome)
+            self.meter.count_unacknowledged(event.count, event.code.name, is_refused=is_refused)
 
-    def _settle(
+    def _resolve_oldest(
         self, partition: int, count: int, outcome: int, base_offset: int = -1, at_ms: int = 0
     ) -> list[tuple[int, int]]:
         """Set the outcome of the oldest `count` records in flight of a partition. Returns (time of
         sending, number of records) for them."""
         first = self._settled[partition]
-        self._streams[partition].settle(first, count, outcome, base_offset, at_ms)
+        self._streams[partition].set_outcome(first, count, outcome, base_offset, at_ms)
         self._settled[partition] = first + count
         self._in_flight -= count
         waiting, runs = self._waiting[partition], []
@@ -215,8 +215,8 @@ class Writer(WriterThread):
             count = len(self._streams[partition]) - self._settled[partition]
             if count:
                 if waiting:
-                    self.meter.waited(partition, waiting[0][0], now_ns)
-                self.meter.give_up(count, error, is_refused=False)
+                    self.meter.record_final_gap(partition, waiting[0][0], now_ns)
+                self.meter.count_unacknowledged(count, error, is_refused=False)
                 self._settled[partition] += count
             waiting.clear()
         self._in_flight = 0

@@ -11,11 +11,11 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from kcluster.observe.process_history import duration
-from kcluster.tools.chaos.judges.faults import Fault
+from kcluster.observe.process_history import format_duration_ms
+from kcluster.tools.chaos.judges.faults import FaultPeriod
 from kcluster.tools.chaos.judges.marks import ANOMALY
-from kcluster.tools.chaos.reports.markup import text
-from kcluster.tools.chaos.reports.report import Course, Report
+from kcluster.tools.chaos.reports.markup import escape_text
+from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline
 from kcluster.tools.chaos.reports.wording import outages
 
 WIDTH: Final = 1000
@@ -50,36 +50,36 @@ TICKS: Final = 10
 """About how many marks the axis has."""
 
 
-def drawing(report: Report, course: Course) -> str:
-    return "\n".join(_Chart(report, course).lines())
+def render_svg(report: LoadReport, course: LoadTimeline) -> str:
+    return "\n".join(_TimelineChart(report, course).svg_lines())
 
 
-class _Chart:
-    def __init__(self, report: Report, course: Course) -> None:
+class _TimelineChart:
+    def __init__(self, report: LoadReport, course: LoadTimeline) -> None:
         self._report = report
         self._course = course
         self._until_ms = max(course.samples.until_ms(report.load.seconds), 1)
 
-    def _x(self, at_ms: float) -> float:
+    def _x_position(self, at_ms: float) -> float:
         part = min(max(at_ms / self._until_ms, 0), 1)
         return round(LEFT + part * (RIGHT - LEFT), 1)
 
-    def lines(self) -> Iterator[str]:
-        body = [*self._charts(), *self._rows()]
+    def svg_lines(self) -> Iterator[str]:
+        body = [*self._draw_rate_and_latency(), *self._draw_rows()]
         bottom = self._bottom
         title = "Throughput, latency, faults and elections during the load"
         yield (
             f'<svg viewBox="0 0 {WIDTH} {bottom + 34}" role="img" aria-label="{title}"'
             ' xmlns="http://www.w3.org/2000/svg">'
         )
-        yield from self._axis(bottom)
-        yield from self._shades()
+        yield from self._draw_time_axis(bottom)
+        yield from self._shade_fault_periods()
         yield from body
         yield "</svg>"
 
     # --- throughput and latency
 
-    def _charts(self) -> Iterator[str]:
+    def _draw_rate_and_latency(self) -> Iterator[str]:
         samples = self._course.samples
         per_s = 1000 / samples.interval_ms
         acknowledged = [count * per_s for count in samples.acknowledged]
@@ -93,18 +93,18 @@ class _Chart:
         def rate_y(value: float) -> float:
             return round(bottom - min(value / scale, 1) * RATE_HEIGHT, 1)
 
-        yield _label(GAP + 10, "records per second")
-        yield _label(GAP + 26, f"top: {scale:,.0f}", "note")
+        yield _draw_label(GAP + 10, "records per second")
+        yield _draw_label(GAP + 26, f"top: {scale:,.0f}", "note")
         if highest > scale:
-            yield _label(GAP + 80, f"highest: {highest:,.0f}", "note")
-        yield _label(GAP + 48, "acknowledged", "written")
-        yield _label(GAP + 64, "received", "read")
-        line = self._steps(acknowledged, rate_y)
+            yield _draw_label(GAP + 80, f"highest: {highest:,.0f}", "note")
+        yield _draw_label(GAP + 48, "acknowledged", "written")
+        yield _draw_label(GAP + 64, "received", "read")
+        line = self._step_path(acknowledged, rate_y)
         if line:
-            first = self._x(0)
+            first = self._x_position(0)
             yield f'<path class="area" d="{line}V{bottom}H{first}Z"/>'
             yield f'<path class="written" d="{line}"/>'
-            yield f'<path class="read" d="{self._steps(received, rate_y)}"/>'
+            yield f'<path class="read" d="{self._step_path(received, rate_y)}"/>'
 
         slowest = max([ms for ms in samples.p99_ms if ms is not None], default=1.0)
         decades = max(math.ceil(math.log10(max(slowest, 10))), 1)
@@ -115,17 +115,17 @@ class _Chart:
             part = math.log10(max(value, 1)) / decades
             return round(self._bottom - part * LATENCY_HEIGHT, 1)
 
-        yield _label(top + 10, "latency")
-        yield _label(top + 32, "99 % within", "slow")
-        yield _label(top + 48, "half within", "median")
+        yield _draw_label(top + 10, "latency")
+        yield _draw_label(top + 32, "99 % within", "slow")
+        yield _draw_label(top + 48, "half within", "median")
         for decade in range(decades + 1):
             y = latency_y(10**decade)
             yield f'<path class="grid" d="M{LEFT} {y}H{RIGHT}"/>'
             yield f'<text class="note" x="{LEFT + 3}" y="{y - 2}">{10**decade:,} ms</text>'
-        yield f'<path class="slow" d="{self._steps(samples.p99_ms, latency_y)}"/>'
-        yield f'<path class="median" d="{self._steps(samples.p50_ms, latency_y)}"/>'
+        yield f'<path class="slow" d="{self._step_path(samples.p99_ms, latency_y)}"/>'
+        yield f'<path class="median" d="{self._step_path(samples.p50_ms, latency_y)}"/>'
 
-    def _steps(self, values: Sequence[float | None], y: Callable[[float], float]) -> str:
+    def _step_path(self, values: Sequence[float | None], y: Callable[[float], float]) -> str:
         """Return an SVG path with one horizontal step for each interval, and a gap where there is
         no value."""
         interval_ms = self._course.samples.interval_ms
@@ -133,69 +133,71 @@ class _Chart:
         for number, value in enumerate(values):
             if value is not None:
                 begin = (
-                    f"V{y(value)}" if is_drawn else f"M{self._x(number * interval_ms)} {y(value)}"
+                    f"V{y(value)}"
+                    if is_drawn
+                    else f"M{self._x_position(number * interval_ms)} {y(value)}"
                 )
-                parts.append(f"{begin}H{self._x((number + 1) * interval_ms)}")
+                parts.append(f"{begin}H{self._x_position((number + 1) * interval_ms)}")
             is_drawn = value is not None
         return "".join(parts)
 
     # --- rows
 
-    def _rows(self) -> Iterator[str]:
+    def _draw_rows(self) -> Iterator[str]:
         report, course = self._report, self._course
         self._bottom += 8
         for who, outage in outages(report):
             label = f"{who} waited"
-            yield from self._row(label)
+            yield from self._start_row(label)
             yield from (
-                self._bar("wait", wait.begin_ms, wait.end_ms, label) for wait in outage.waits
+                self._draw_bar("wait", wait.begin_ms, wait.end_ms, label) for wait in outage.waits
             )
         if any(mark.type == ANOMALY for mark in course.marks):
-            yield from self._marks("anomalies", ANOMALY)
-        for subject, faults in _by_subject(course.faults):
-            yield from self._row(subject)
+            yield from self._draw_marks("anomalies", ANOMALY)
+        for subject, faults in _group_by_subject(course.faults):
+            yield from self._start_row(subject)
             for fault in faults:
                 end_ms = self._until_ms if fault.end_ms is None else fault.end_ms
                 what = f"{fault.subject} {fault.text}"
                 if fault.times > 1:
                     what += f", and {fault.times - 1} more"
                 label = "down" if fault.kind == "down" else fault.text
-                yield self._bar("fault", fault.begin_ms, end_ms, what, label)
-        yield from self._marks("elections", "election")
-        yield from self._marks("in-sync replicas", "isr")
+                yield self._draw_bar("fault", fault.begin_ms, end_ms, what, label)
+        yield from self._draw_marks("elections", "election")
+        yield from self._draw_marks("in-sync replicas", "isr")
 
-    def _marks(self, label: str, type: str) -> Iterator[str]:
-        yield from self._row(label)
+    def _draw_marks(self, label: str, type: str) -> Iterator[str]:
+        yield from self._start_row(label)
         for mark in self._course.marks:
             if mark.type == type:
                 more = f", and {mark.events - 1} more" if mark.events > 1 else ""
-                title = text(f"{_offset(mark.at_ms)} {mark.text}{more}", TITLE_MAX)
-                place = f"M{self._x(mark.at_ms)} {self._bottom - ROW + 3}v{ROW - 5}"
+                title = escape_text(f"{_format_elapsed(mark.at_ms)} {mark.text}{more}", TITLE_MAX)
+                place = f"M{self._x_position(mark.at_ms)} {self._bottom - ROW + 3}v{ROW - 5}"
                 yield f'<path class="mark {type}" d="{place}"><title>{title}</title></path>'
 
-    def _row(self, label: str) -> Iterator[str]:
+    def _start_row(self, label: str) -> Iterator[str]:
         self._bottom += ROW
         short = label if len(label) <= 18 else f"{label[:17]}…"
-        yield _label(self._bottom - 5, short)
+        yield _draw_label(self._bottom - 5, short)
         yield f'<path class="grid" d="M{LEFT} {self._bottom}H{RIGHT}"/>'
 
-    def _bar(self, kind: str, begin_ms: int, end_ms: int, what: str, label: str = "") -> str:
+    def _draw_bar(self, kind: str, begin_ms: int, end_ms: int, what: str, label: str = "") -> str:
         """Return the SVG of a bar for a time span. `label` is written into the bar if it fits."""
-        x, y = self._x(begin_ms), self._bottom - ROW + 3
-        width = max(round(self._x(end_ms) - x, 1), 1.5)
-        lasted = duration(end_ms - max(begin_ms, 0))
-        title = text(f"{_offset(begin_ms)}, for {lasted}: {what}", TITLE_MAX)
+        x, y = self._x_position(begin_ms), self._bottom - ROW + 3
+        width = max(round(self._x_position(end_ms) - x, 1), 1.5)
+        lasted = format_duration_ms(end_ms - max(begin_ms, 0))
+        title = escape_text(f"{_format_elapsed(begin_ms)}, for {lasted}: {what}", TITLE_MAX)
         drawn = (
             f'<rect class="{kind}" x="{x}" y="{y}" width="{width}" height="{ROW - 5}">'
             f"<title>{title}</title></rect>"
         )
         if label and len(label) * LETTER < width:
-            drawn += f'<text class="inside" x="{x + 5}" y="{y + 11}">{text(label)}</text>'
+            drawn += f'<text class="inside" x="{x + 5}" y="{y + 11}">{escape_text(label)}</text>'
         return drawn
 
     # --- behind them
 
-    def _shades(self) -> Iterator[str]:
+    def _shade_fault_periods(self) -> Iterator[str]:
         """Yield the shaded areas behind the charts for the times at which any fault was active."""
         spans: list[tuple[int, int]] = []
         for fault in self._course.faults:
@@ -208,25 +210,25 @@ class _Chart:
             spans.append((begin_ms, end_ms))
         height = RATE_HEIGHT + GAP + LATENCY_HEIGHT
         for begin_ms, end_ms in spans:
-            x = self._x(begin_ms)
-            width = max(round(self._x(end_ms) - x, 1), 1)
+            x = self._x_position(begin_ms)
+            width = max(round(self._x_position(end_ms) - x, 1), 1)
             yield f'<rect class="shade" x="{x}" y="{GAP}" width="{width}" height="{height}"/>'
 
-    def _axis(self, bottom: float) -> Iterator[str]:
+    def _draw_time_axis(self, bottom: float) -> Iterator[str]:
         step = next((tick for tick in TICKS_MS if self._until_ms <= tick * TICKS), TICKS_MS[-1])
         for at_ms in range(0, self._until_ms + 1, max(step, self._until_ms // 100)):
-            x = self._x(at_ms)
+            x = self._x_position(at_ms)
             wall = time.localtime((self._course.begun_ms + at_ms) // 1000)
             yield f'<path class="tick" d="M{x} {GAP}V{bottom + 4}"/>'
-            yield f'<text class="axis" x="{x}" y="{bottom + 16}">{_offset(at_ms)}</text>'
+            yield f'<text class="axis" x="{x}" y="{bottom + 16}">{_format_elapsed(at_ms)}</text>'
             yield (
                 f'<text class="axis note" x="{x}" y="{bottom + 28}">'
                 f"{time.strftime('%H:%M:%S', wall)}</text>"
             )
 
 
-def _by_subject(faults: Sequence[Fault]) -> list[tuple[str, list[Fault]]]:
-    groups: dict[str, list[Fault]] = {}
+def _group_by_subject(faults: Sequence[FaultPeriod]) -> list[tuple[str, list[FaultPeriod]]]:
+    groups: dict[str, list[FaultPeriod]] = {}
     for fault in faults:
         groups.setdefault(fault.subject, []).append(fault)
     rows = sorted(groups.items(), key=lambda item: (len(item[0]), item[0]))  # 10 after 2
@@ -236,11 +238,11 @@ def _by_subject(faults: Sequence[Fault]) -> list[tuple[str, list[Fault]]]:
     return [*rows[: SUBJECTS_MAX - 1], ("others", others)]
 
 
-def _label(y: float, words: str, kind: str = "") -> str:
-    return f'<text class="label {kind}" x="{LEFT - 8}" y="{y}">{text(words)}</text>'
+def _draw_label(y: float, words: str, kind: str = "") -> str:
+    return f'<text class="label {kind}" x="{LEFT - 8}" y="{y}">{escape_text(words)}</text>'
 
 
-def _offset(at_ms: float) -> str:
+def _format_elapsed(at_ms: float) -> str:
     """Format a time since the beginning of the load, such as 1.5 s, 2:30 or 1:05:00."""
     seconds = at_ms / 1000
     if seconds < 60:

@@ -10,22 +10,22 @@ import time
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from kcluster.basics.model import counted
-from kcluster.observe.process_history import duration
-from kcluster.tools.chaos.judges.findings import Finding
+from kcluster.basics.model import pluralize
+from kcluster.observe.process_history import format_duration_ms
+from kcluster.tools.chaos.judges.findings import AnomalyFinding
 from kcluster.tools.chaos.judges.marks import REACTIONS
 from kcluster.tools.chaos.reports import chart
-from kcluster.tools.chaos.reports.markup import text
-from kcluster.tools.chaos.reports.report import Course, Report
+from kcluster.tools.chaos.reports.markup import escape_text
+from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline
 from kcluster.tools.chaos.reports.wording import (
+    anomaly_heading,
     conclusion,
-    faults_struck,
-    heading,
-    in_order,
+    fault_count_sentence,
+    few_faults_warning,
     outages,
-    scope,
+    scope_note,
     share_outcomes,
-    warning,
+    sorted_anomalies,
 )
 
 SIZE_MAX: Final = 2 << 20
@@ -88,22 +88,22 @@ svg .anomaly{stroke:var(--bad);stroke-width:3}
 """
 
 
-def document(report: Report) -> str:
+def render_html(report: LoadReport) -> str:
     title, style = TITLES.get(report.verdict, report.verdict), report.verdict
-    if report.verdict == "ok" and warning(report):
+    if report.verdict == "ok" and few_faults_warning(report):
         title, style = "No fault struck", "untested"
     elif report.verdict == "ok" and report.has_program:
         title = "Nothing of kcluster's own load was lost"
     body = [
-        *_summary(report, title, style),
-        *_anomalies(report),
-        *(_time_line(report, report.course) if report.course is not None else ()),
-        *_rest(report),
+        *_render_summary(report, title, style),
+        *_render_anomalies(report),
+        *(_render_timeline(report, report.course) if report.course is not None else ()),
+        *_render_errors_and_notes(report),
     ]
-    return page(f"{title}: {report.load.topic}", body)
+    return wrap_page(f"{title}: {report.load.topic}", body)
 
 
-def page(title: str, body: Iterable[str]) -> str:
+def wrap_page(title: str, body: Iterable[str]) -> str:
     """Return a complete HTML page with `STYLE` around the lines of HTML in `body`."""
     return "\n".join(
         [
@@ -112,7 +112,7 @@ def page(title: str, body: Iterable[str]) -> str:
             '<meta http-equiv="Content-Security-Policy"'
             " content=\"default-src 'none'; style-src 'unsafe-inline'\">",
             '<meta name="viewport" content="width=device-width">',
-            f"<title>{text(title)}</title>",
+            f"<title>{escape_text(title)}</title>",
             f"<style>{STYLE}</style></head><body>",
             *body,
             "</body></html>",
@@ -120,141 +120,146 @@ def page(title: str, body: Iterable[str]) -> str:
     )
 
 
-def _summary(report: Report, title: str, style: str) -> Iterator[str]:
+def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]:
     load, sentence = report.load, conclusion(report)
-    yield f'<header class="{text(style)}">'
-    if warning(report):
-        yield f'<p class="warning">Warning: {text(warning(report))}.</p>'
-    elif struck := faults_struck(report):
-        yield f"<p>{text(struck)}.</p>"
-    yield f"<h1>{text(title)}</h1>"
-    yield f"<p>{text(sentence[0].upper() + sentence[1:])}.</p>"
-    if counts := scope(report):
-        yield f"<p>{text(counts.capitalize())}.</p>"
+    yield f'<header class="{escape_text(style)}">'
+    if few_faults_warning(report):
+        yield f'<p class="warning">Warning: {escape_text(few_faults_warning(report))}.</p>'
+    elif struck := fault_count_sentence(report):
+        yield f"<p>{escape_text(struck)}.</p>"
+    yield f"<h1>{escape_text(title)}</h1>"
+    yield f"<p>{escape_text(sentence[0].upper() + sentence[1:])}.</p>"
+    if counts := scope_note(report):
+        yield f"<p>{escape_text(counts.capitalize())}.</p>"
     for hazard in report.program_warnings:
-        yield f'<p class="warning">Warning: {text(hazard.text)}.</p>'
+        yield f'<p class="warning">Warning: {escape_text(hazard.text)}.</p>'
     begun = ""
     if report.course is not None:
         moment = time.localtime(report.course.begun_ms // 1000)
         begun = f", from {time.strftime('%Y-%m-%d %H:%M:%S %z', moment)}"
     about = f"{load.seconds:,.1f} s of load on topic {load.topic} of {load.cluster}{begun}"
-    yield f'<p class="soft">{text(about)}</p></header>'
+    yield f'<p class="soft">{escape_text(about)}</p></header>'
     yield "<dl>"
     committed = "committed" if report.transactions is not None else "acknowledged"
-    yield _figure(committed, f"{report.acknowledged:,}", f"of {report.sent:,} sent")
+    yield _render_stat(committed, f"{report.acknowledged:,}", f"of {report.sent:,} sent")
     for name, count in (
         ("lost", report.lost),
         ("duplicated", report.duplicated),
         ("reordered", report.reordered),
         ("replicas that differ", report.diverged),
     ):
-        yield _figure(name, f"{count:,}", is_bad=count > 0)
+        yield _render_stat(name, f"{count:,}", is_bad=count > 0)
     if report.expired:
-        yield _figure("expired", f"{report.expired:,}", "deleted by retention")
+        yield _render_stat("expired", f"{report.expired:,}", "deleted by retention")
     for name, count, note in share_outcomes(report.share) if report.share is not None else ():
-        yield _figure(name, f"{count:,}", note)
+        yield _render_stat(name, f"{count:,}", note)
     if report.p50_ms is not None and report.p99_ms is not None:
-        yield _figure(
+        yield _render_stat(
             f"time to {'acknowledge' if report.transactions is None else 'commit'}",
-            duration(report.p50_ms),
-            f"99 % within {duration(report.p99_ms)}",
+            format_duration_ms(report.p50_ms),
+            f"99 % within {format_duration_ms(report.p99_ms)}",
         )
     for who, outage in outages(report):
-        total = duration(outage.total_ms) if outage.times else "0 ms"
-        note = f"{outage.times:,} times, at most {duration(outage.longest_ms)}"
-        yield _figure(f"{who} waited", total, note if outage.times > 1 else "")
+        total = format_duration_ms(outage.total_ms) if outage.times else "0 ms"
+        note = f"{outage.times:,} times, at most {format_duration_ms(outage.longest_ms)}"
+        yield _render_stat(f"{who} waited", total, note if outage.times > 1 else "")
     if (code := report.program_exit_code) is not None:
-        yield _figure("exit code of the program", str(code), is_bad=code != 0)
+        yield _render_stat("exit code of the program", str(code), is_bad=code != 0)
     yield "</dl>"
 
 
-def _figure(name: str, value: str, note: str = "", *, is_bad: bool = False) -> str:
+def _render_stat(name: str, value: str, note: str = "", *, is_bad: bool = False) -> str:
     kind = ' class="bad"' if is_bad else ""
-    small = f"<small>{text(note)}</small>" if note else ""
-    return f"<div><dt>{text(name)}</dt><dd{kind}>{text(value)}{small}</dd></div>"
+    small = f"<small>{escape_text(note)}</small>" if note else ""
+    return f"<div><dt>{escape_text(name)}</dt><dd{kind}>{escape_text(value)}{small}</dd></div>"
 
 
-def _anomalies(report: Report) -> Iterator[str]:
+def _render_anomalies(report: LoadReport) -> Iterator[str]:
     if not report.anomalies:
         return
     yield "<h2>What went wrong, and why</h2>"
-    for name, anomaly in in_order(report):
-        yield f"<h3>{text(heading(name, anomaly, report))}</h3>"
+    for name, anomaly in sorted_anomalies(report):
+        yield f"<h3>{escape_text(anomaly_heading(name, anomaly, report))}</h3>"
         findings = [finding for finding in report.findings if finding.anomaly == name]
         if not findings:
-            yield from table(("example",), [(example,) for example in anomaly.examples])
+            yield from html_table(("example",), [(example,) for example in anomaly.examples])
             continue
-        yield from _places(findings[:OPEN_MAX])
+        yield from _findings_table(findings[:OPEN_MAX])
         if others := findings[OPEN_MAX:]:
-            yield f"<details><summary>{counted(len(others), 'other place')}</summary>"
-            yield from _places(others)
+            yield f"<details><summary>{pluralize(len(others), 'other place')}</summary>"
+            yield from _findings_table(others)
             yield "</details>"
 
 
-def _places(findings: Iterable[Finding]) -> Iterator[str]:
+def _findings_table(findings: Iterable[AnomalyFinding]) -> Iterator[str]:
     rows = [(finding.text, finding.causes) for finding in findings]
-    return table(("what", "cause, the nearest first"), rows)
+    return html_table(("what", "cause, the nearest first"), rows)
 
 
-def _time_line(report: Report, course: Course) -> Iterator[str]:
+def _render_timeline(report: LoadReport, course: LoadTimeline) -> Iterator[str]:
     yield "<h2>What happened when</h2>"
-    yield f"<figure>{chart.drawing(report, course)}</figure>"
+    yield f"<figure>{chart.render_svg(report, course)}</figure>"
     if course.faults:
         count = sum(fault.times for fault in course.faults)
-        yield f"<details><summary>{counted(count, 'time')} when something was broken</summary>"
+        yield f"<details><summary>{pluralize(count, 'time')} when something was broken</summary>"
         rows = [
             (
-                *map(_second, (fault.begin_ms, fault.end_ms)),
+                *map(_format_seconds, (fault.begin_ms, fault.end_ms)),
                 fault.subject,
                 fault.text,
                 f"{fault.times:,}",
             )
             for fault in course.faults
         ]
-        yield from table(("from", "to", "what", "", "times"), rows)
+        yield from html_table(("from", "to", "what", "", "times"), rows)
         yield "</details>"
     reactions = [mark for mark in course.marks if mark.type in REACTIONS]
     if reactions:
         events = sum(mark.events for mark in reactions)
         yield "<details><summary>"
-        yield f"{counted(events, 'election')} and changes of in-sync replicas</summary>"
-        yield from table(
+        yield f"{pluralize(events, 'election')} and changes of in-sync replicas</summary>"
+        yield from html_table(
             ("at", "what", "similar ones at that time"),
-            [(_second(mark.at_ms), mark.text, f"{mark.events - 1:,}") for mark in reactions],
+            [
+                (_format_seconds(mark.at_ms), mark.text, f"{mark.events - 1:,}")
+                for mark in reactions
+            ],
         )
         yield "</details>"
 
 
-def _rest(report: Report) -> Iterator[str]:
+def _render_errors_and_notes(report: LoadReport) -> Iterator[str]:
     if report.errors:
         yield "<h2>Records that were not acknowledged</h2>"
         rows = sorted(report.errors.items(), key=lambda item: -item[1])
-        yield from table(("error", "records"), [(name, f"{n:,}") for name, n in rows])
+        yield from html_table(("error", "records"), [(name, f"{n:,}") for name, n in rows])
     if report.notes:
         yield "<h2>Notes</h2>"
-        yield from table(("",), [(note,) for note in report.notes])
+        yield from html_table(("",), [(note,) for note in report.notes])
     if report.command:
-        yield f"<h2>To repeat it</h2><p><code>{text(report.command)}</code></p>"
+        yield f"<h2>To repeat it</h2><p><code>{escape_text(report.command)}</code></p>"
 
 
-def _second(at_ms: int | None) -> str:
+def _format_seconds(at_ms: int | None) -> str:
     return "" if at_ms is None else f"{at_ms / 1000:,.3f} s"
 
 
-def table(columns: tuple[str, ...], rows: Iterable[tuple[str | list[str], ...]]) -> Iterator[str]:
+def html_table(
+    columns: tuple[str, ...], rows: Iterable[tuple[str | list[str], ...]]
+) -> Iterator[str]:
     """Yield an HTML table with the first `ROWS_MAX` rows, and say how many more there are."""
     kept = [*rows]
     yield "<table>"
     if any(columns):
-        yield "<tr>" + "".join(f"<th>{text(column)}</th>" for column in columns) + "</tr>"
+        yield "<tr>" + "".join(f"<th>{escape_text(column)}</th>" for column in columns) + "</tr>"
     for row in kept[:ROWS_MAX]:
-        yield "<tr>" + "".join(f"<td>{_cell(cell)}</td>" for cell in row) + "</tr>"
+        yield "<tr>" + "".join(f"<td>{_render_cell(cell)}</td>" for cell in row) + "</tr>"
     yield "</table>"
     if len(kept) > ROWS_MAX:
         yield f'<p class="soft">and {len(kept) - ROWS_MAX:,} more</p>'
 
 
-def _cell(content: str | list[str]) -> str:
+def _render_cell(content: str | list[str]) -> str:
     if isinstance(content, str):
-        return text(content)
-    return "<ol>" + "".join(f"<li>{text(item)}" for item in content) + "</ol>"
+        return escape_text(content)
+    return "<ol>" + "".join(f"<li>{escape_text(item)}" for item in content) + "</ol>"

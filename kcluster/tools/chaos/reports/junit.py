@@ -15,16 +15,16 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from kcluster.tools.chaos.judges.findings import OF_SHARE_GROUPS
-from kcluster.tools.chaos.reports.markup import text
-from kcluster.tools.chaos.reports.report import Report
+from kcluster.tools.chaos.reports.markup import escape_text
+from kcluster.tools.chaos.reports.report import LoadReport
 from kcluster.tools.chaos.reports.wording import (
+    anomaly_details,
+    anomaly_heading,
     conclusion,
-    details,
-    end_of_program,
-    faults_struck,
-    heading,
-    scope,
-    warning,
+    describe_exit,
+    fault_count_sentence,
+    few_faults_warning,
+    scope_note,
 )
 
 CASES: Final = {
@@ -55,7 +55,7 @@ PROGRAM: Final = "the program ends with exit code 0"
 SCOPE: Final = "the cases about records judge kcluster's own load, not the program"
 
 
-class Case(NamedTuple):
+class JUnitCase(NamedTuple):
     title: str
     outcome: str
     """The XML element that holds `lines`, such as failure or skipped."""
@@ -63,11 +63,11 @@ class Case(NamedTuple):
     """The text of that element. A case without lines has passed."""
 
 
-def document(report: Report) -> str:
-    return suite(report.load.topic, report.load.seconds, [*_cases(report)])
+def render_junit(report: LoadReport) -> str:
+    return render_suite(report.load.topic, report.load.seconds, [*_test_cases(report)])
 
 
-def suite(name: str, seconds: float, cases: list[Case]) -> str:
+def render_suite(name: str, seconds: float, cases: list[JUnitCase]) -> str:
     """Return a JUnit XML document with one test suite."""
     outcomes = Counter(case.outcome for case in cases if case.lines)
     failures, errors, skipped = outcomes["failure"], outcomes["error"], outcomes["skipped"]
@@ -75,18 +75,18 @@ def suite(name: str, seconds: float, cases: list[Case]) -> str:
     lines = [
         '<?xml version="1.0" encoding="UTF-8"?>',
         f'<testsuites name="kcluster" {counts}>',
-        f'<testsuite name="{text(name)}" {counts} skipped="{skipped}">',
-        *(_element(name, case) for case in cases),
+        f'<testsuite name="{escape_text(name)}" {counts} skipped="{skipped}">',
+        *(_render_case(name, case) for case in cases),
         "</testsuite>",
         "</testsuites>",
     ]
     return "\n".join(lines)
 
 
-def _cases(report: Report) -> Iterator[Case]:
-    if struck := faults_struck(report):
-        outcome = "skipped" if warning(report) else "system-out"
-        yield Case(FAULTS, "failure" if report.lacks_faults else outcome, [struck])
+def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
+    if struck := fault_count_sentence(report):
+        outcome = "skipped" if few_faults_warning(report) else "system-out"
+        yield JUnitCase(FAULTS, "failure" if report.lacks_faults else outcome, [struck])
     cases = CASES if report.share is None else {**CASES, SHARE: OF_SHARE_GROUPS}
     known = {name for names in cases.values() for name in names}
     others = tuple(name for name in report.anomalies if name not in known)
@@ -97,25 +97,28 @@ def _cases(report: Report) -> Iterator[Case]:
             if anomaly is not None and (
                 anomaly.is_promised or (name == "lost-write" and report.verdict == "lost")
             ):
-                lines += [heading(name, anomaly, report), *details(name, anomaly, report)]
-        yield Case(title, "failure", lines)
+                lines += [
+                    anomaly_heading(name, anomaly, report),
+                    *anomaly_details(name, anomaly, report),
+                ]
+        yield JUnitCase(title, "failure", lines)
     is_incomplete = report.verdict == "incomplete"
     lines = [conclusion(report), *report.notes] if is_incomplete else []
-    yield Case(COMPLETE, "error", lines)
-    if about := scope(report):
+    yield JUnitCase(COMPLETE, "error", lines)
+    if about := scope_note(report):
         warnings = [f"warning: {hazard.text}" for hazard in report.program_warnings]
-        yield Case(SCOPE, "system-out", [about, *warnings])
+        yield JUnitCase(SCOPE, "system-out", [about, *warnings])
     if (code := report.program_exit_code) is not None:
-        yield Case(PROGRAM, "failure", [end_of_program(code)] if code else [])
+        yield JUnitCase(PROGRAM, "failure", [describe_exit(code)] if code else [])
     elif report.has_program:
-        yield Case(PROGRAM, "skipped", [end_of_program(None)])
+        yield JUnitCase(PROGRAM, "skipped", [describe_exit(None)])
 
 
-def _element(name: str, case: Case) -> str:
+def _render_case(name: str, case: JUnitCase) -> str:
     title, outcome, lines = case
-    begin = f'<testcase classname="kcluster.{text(name)}" name="{text(title)}"'
+    begin = f'<testcase classname="kcluster.{escape_text(name)}" name="{escape_text(title)}"'
     if not lines:
         return f"{begin}/>"
-    content = "\n".join(text(line) for line in lines)
-    message = "" if outcome == "system-out" else f' message="{text(lines[0])}"'
+    content = "\n".join(escape_text(line) for line in lines)
+    message = "" if outcome == "system-out" else f' message="{escape_text(lines[0])}"'
     return f"{begin}><{outcome}{message}>{content}</{outcome}></testcase>"

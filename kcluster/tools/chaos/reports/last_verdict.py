@@ -14,30 +14,30 @@ import msgspec
 from kcluster.errors import NotFound, UsageError
 from kcluster.processes.datadir.small_files import replace_file
 from kcluster.supervisor_client.find import data_home, has_cluster, locate
-from kcluster.tools.chaos.reports.report import Report
+from kcluster.tools.chaos.reports.report import LoadReport
 
 FILE: Final = "verdict.json"
 
 
-def save(report: Report, cluster: str, bootstrap: str | None) -> str:
+def save_report(report: LoadReport, cluster: str, bootstrap: str | None) -> str:
     """Store the report in place of the last one. Returns why that failed, or ""."""
     content = msgspec.json.encode(report)
     try:
         data_home().mkdir(parents=True, exist_ok=True)
-        replace_file(_path(None), content)
+        replace_file(_report_path(None), content)
         if bootstrap is None and has_cluster(locate(cluster)):  # a temporary one may have ended
-            replace_file(_path(cluster), content)
+            replace_file(_report_path(cluster), content)
     except OSError as error:
         return f"the verdict could not be stored: {error}"
     return ""
 
 
-def load(cluster: str | None) -> Report:
+def load_report(cluster: str | None) -> LoadReport:
     """Return the last report about this cluster, or about any cluster if `cluster` is None. Raises
     UsageError if there is none."""
-    path = _path(cluster)
+    path = _report_path(cluster)
     try:
-        return msgspec.json.decode(path.read_bytes(), type=Report)
+        return msgspec.json.decode(path.read_bytes(), type=LoadReport)
     except (FileNotFoundError, NotADirectoryError):
         where = "" if cluster is None else f" about cluster {cluster}"
         raise NotFound(
@@ -50,5 +50,5 @@ def load(cluster: str | None) -> Report:
         raise UsageError(f"{path} cannot be read", str(error), "kcluster load") from error
 
 
-def _path(cluster: str | None) -> Path:
+def _report_path(cluster: str | None) -> Path:
     return data_home() / f".{FILE}" if cluster is None else locate(cluster) / "logs" / FILE

@@ -12,7 +12,7 @@ TEXT_MAX: Final = 500
 REPLACEMENT: Final = "\ufffd"
 
 
-def text(value: object, length_max: int = TEXT_MAX) -> str:
+def escape_text(value: object, length_max: int = TEXT_MAX) -> str:
     """Shorten and escape a value for use as element text or in a double-quoted attribute.
     Characters that cannot be seen, such as control characters and those that change the direction
     of writing, are replaced: XML forbids some, and others could make a reader take the text for

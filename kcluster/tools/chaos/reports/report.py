@@ -12,17 +12,17 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import counted
+from kcluster.basics.model import pluralize
 from kcluster.check.anomalies import JEPSEN
-from kcluster.tools.chaos.judges.faults import Fault
-from kcluster.tools.chaos.judges.findings import MAY_FOLLOW, OF_SHARE_GROUPS, Finding
+from kcluster.tools.chaos.judges.faults import FaultPeriod
+from kcluster.tools.chaos.judges.findings import MAY_FOLLOW, OF_SHARE_GROUPS, AnomalyFinding
 from kcluster.tools.chaos.judges.hazards import Hazard
-from kcluster.tools.chaos.judges.marks import Mark
-from kcluster.tools.chaos.judges.records import is_promised
-from kcluster.tools.chaos.judges.verdict import Verdict
-from kcluster.tools.chaos.load.ledger import Meter
-from kcluster.tools.chaos.load.samples import Samples, rounded
-from kcluster.tools.chaos.load.waits import Outage
+from kcluster.tools.chaos.judges.marks import TimelineMark
+from kcluster.tools.chaos.judges.records import is_ruled_out
+from kcluster.tools.chaos.judges.verdict import CheckResult
+from kcluster.tools.chaos.load.ledger import LoadMetrics
+from kcluster.tools.chaos.load.samples import LoadSamples, round_figure
+from kcluster.tools.chaos.load.waits import OutageSummary
 
 SCHEMA: Final = 1
 
@@ -49,7 +49,7 @@ class LoadSettings(msgspec.Struct, frozen=True):
     has_transactions: bool = False
 
 
-class Figures(msgspec.Struct, frozen=True):
+class LoadFigures(msgspec.Struct, frozen=True):
     """Progress of a running load."""
 
     seconds: float
@@ -122,19 +122,19 @@ class ShareCounts(msgspec.Struct, frozen=True):
         return not (self.unexplained or self.unfinished)
 
 
-class Course(msgspec.Struct, frozen=True):
+class LoadTimeline(msgspec.Struct, frozen=True):
     """What happened during the load. Times are in ms since `begun_ms`."""
 
     begun_ms: int
     """The beginning of the writing by the wall clock, in ms since 1970."""
-    samples: Samples
-    faults: list[Fault] = []
+    samples: LoadSamples
+    faults: list[FaultPeriod] = []
     """What was broken, and when."""
-    marks: list[Mark] = []
+    marks: list[TimelineMark] = []
     """Elections and changes of ISRs of the topic, and anomalies."""
 
 
-class Report(msgspec.Struct, frozen=True):
+class LoadReport(msgspec.Struct, frozen=True):
     schema: int
     verdict: str
     """ok; violated: a guarantee of Kafka does not hold; lost: acknowledged records are missing,
@@ -175,15 +175,15 @@ class Report(msgspec.Struct, frozen=True):
     """Waits that exceeded their time limit, and parts that could not be checked."""
     transactions: TransactionCounts | None = None
     """With transactions, only committed records count as acknowledged."""
-    findings: list[Finding] = []
+    findings: list[AnomalyFinding] = []
     """Where the anomalies are, with their causes."""
-    writers_waited: Outage | None = None
+    writers_waited: OutageSummary | None = None
     """The time in which sent records were not acknowledged; null with acks=0, and also with
     transactions, which take longer anyway."""
-    readers_waited: Outage | None = None
+    readers_waited: OutageSummary | None = None
     """The time in which acknowledged records did not reach the readers; null in the same cases, and
     without readers."""
-    course: Course | None = None
+    course: LoadTimeline | None = None
     diverged: int = 0
     """Replicas whose log differs from that of another replica in sync."""
     command: str = ""
@@ -208,7 +208,9 @@ class Report(msgspec.Struct, frozen=True):
         return (self.faults_struck or 0) < self.min_faults
 
 
-def with_faults(report: Report, struck: int, min_faults: int, *, has_program: bool) -> Report:
+def with_fault_count(
+    report: LoadReport, struck: int, min_faults: int, *, has_program: bool
+) -> LoadReport:
     """Return the report with the number of triggered faults. With fewer than `min_faults`, an ok
     verdict becomes untested."""
     is_untested = report.verdict == "ok" and struck < min_faults
@@ -223,21 +225,21 @@ def with_faults(report: Report, struck: int, min_faults: int, *, has_program: bo
 
 def make_report(
     load: LoadSettings,
-    meter: Meter,
-    verdict: Verdict,
+    meter: LoadMetrics,
+    verdict: CheckResult,
     replicas: list[ReplicaReport],
     notes: list[str],
     repeated: int,
     *,
     is_settled: bool,
     transactions: TransactionCounts | None = None,
-    findings: Sequence[Finding] = (),
-    course: Course | None = None,
+    findings: Sequence[AnomalyFinding] = (),
+    course: LoadTimeline | None = None,
     without_promise: Collection[int] = (),
     share: ShareCounts | None = None,
     has_lost_share_state: bool = False,
     command: str = "",
-) -> Report:
+) -> LoadReport:
     """Build the report of a load from its metrics and the checkers' results, and decide its
     verdict. `is_settled` means that at the end, every partition had a leader and a full ISR, and
     the readers had reached the end. `without_promise` has the partitions that had an unclean
@@ -248,7 +250,7 @@ def make_report(
     anomalies = {
         name: AnomalyReport(
             count,
-            is_promised(name, load.acks, is_idempotent=load.is_idempotent)
+            is_ruled_out(name, load.acks, is_idempotent=load.is_idempotent)
             and not (name in MAY_FOLLOW and verdict.partitions(name) <= {*without_promise})
             and not (name in OF_SHARE_GROUPS and has_lost_share_state),
             detected.examples[name],
@@ -258,7 +260,7 @@ def make_report(
     }
     unread = Counter(replica.problem for replica in replicas if replica.problem)
     notes = [*notes]
-    notes += [f"{counted(count, 'replica')}: {why}" for why, count in sorted(unread.items())]
+    notes += [f"{pluralize(count, 'replica')}: {why}" for why, count in sorted(unread.items())]
     scanned = {replica.partition for replica in replicas if replica.end_offset >= 0}
     is_led = scanned >= {replica.partition for replica in replicas if replica.is_leader}
     word = "ok"
@@ -269,15 +271,15 @@ def make_report(
     elif not is_settled or not is_led or (share is not None and not share.is_complete):
         word = "incomplete"
     count = meter.acknowledged
-    return Report(
+    return LoadReport(
         SCHEMA,
         word,
         load,
         round(count / load.seconds, 1) if load.seconds else 0.0,
-        rounded(meter.latencies.percentile(0.5)) if is_acknowledging else None,
-        rounded(meter.latencies.percentile(0.99)) if is_acknowledging else None,
-        rounded(meter.longest_gap_ns / 1e6) if is_acknowledging else None,
-        rounded(meter.longest_partition_gap_ns / 1e6) if is_acknowledging else None,
+        round_figure(meter.latencies.percentile(0.5)) if is_acknowledging else None,
+        round_figure(meter.latencies.percentile(0.99)) if is_acknowledging else None,
+        round_figure(meter.longest_gap_ns / 1e6) if is_acknowledging else None,
+        round_figure(meter.longest_partition_gap_ns / 1e6) if is_acknowledging else None,
         meter.sent,
         count if is_acknowledging else 0,
         meter.failed,

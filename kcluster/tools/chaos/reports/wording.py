@@ -7,11 +7,11 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.model import counted
-from kcluster.observe.process_history import duration
+from kcluster.basics.model import pluralize
+from kcluster.observe.process_history import format_duration_ms
 from kcluster.tools.chaos.judges.findings import OF_SHARE_GROUPS, WORDS
-from kcluster.tools.chaos.load.waits import SERVICE_MS, Outage
-from kcluster.tools.chaos.reports.report import AnomalyReport, Report, ShareCounts
+from kcluster.tools.chaos.load.waits import SERVICE_MS, OutageSummary
+from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, ShareCounts
 
 SHOWN_MAX: Final = 10
 """How many findings of one anomaly are printed."""
@@ -22,50 +22,50 @@ OWN_LOAD: Final = (
 )
 
 
-def faults_struck(report: Report) -> str:
+def fault_count_sentence(report: LoadReport) -> str:
     """Return the sentence that says how many faults were triggered, or "" if they were not counted.
     Every format of the report begins with it."""
     count = report.faults_struck
     if count is None:
         return ""
-    text = f"{counted(count, 'fault') if count else 'no fault'} struck while the"
+    text = f"{pluralize(count, 'fault') if count else 'no fault'} struck while the"
     text += " program ran" if report.has_program else " load ran"
     if report.lacks_faults:
         return f"{text}, but --min-faults is {report.min_faults:,}"
     return text if count else f"{text}, so this run says nothing about failures"
 
 
-def warning(report: Report) -> str:
+def few_faults_warning(report: LoadReport) -> str:
     """Return a warning if no fault or too few were triggered, and otherwise ""."""
-    return faults_struck(report) if report.faults_struck == 0 or report.lacks_faults else ""
+    return fault_count_sentence(report) if report.faults_struck == 0 or report.lacks_faults else ""
 
 
-def scope(report: Report) -> str:
+def scope_note(report: LoadReport) -> str:
     """Return the note that the counts are about kcluster's load and not the user's program, or ""
     if no program ran."""
     return OWN_LOAD if report.has_program else ""
 
 
-def as_json(report: Report) -> dict[str, object]:
+def as_json(report: LoadReport) -> dict[str, object]:
     """Return the fields of the report for its JSON output. The number of faults and the warning
     about it come first."""
     return {
         "schema": report.schema,
         "faults_struck": report.faults_struck,
-        "warning": warning(report) or None,
-        "scope": scope(report) or None,
+        "warning": few_faults_warning(report) or None,
+        "scope": scope_note(report) or None,
         **msgspec.structs.asdict(report),
     }
 
 
-def end_of_program(code: int | None) -> str:
+def describe_exit(code: int | None) -> str:
     """Describe how the user's program exited. `code` is None if it had to be stopped."""
     if code is None:
         return "the program still ran at the end, and was stopped"
     return f"the program ended with exit code {code}"
 
 
-def conclusion(report: Report) -> str:
+def conclusion(report: LoadReport) -> str:
     match report.verdict:
         case "untested":
             return "no acknowledged record is missing, but too few faults struck"
@@ -93,7 +93,7 @@ def conclusion(report: Report) -> str:
         case "violated":
             return "a guarantee does not hold"
         case "lost":
-            return f"missing: {counted(report.lost, 'acknowledged record')}"
+            return f"missing: {pluralize(report.lost, 'acknowledged record')}"
     return (
         "some replicas were not in sync or could not be read; the others lack no acknowledged"
         " record"
@@ -114,7 +114,7 @@ def share_outcomes(share: ShareCounts) -> Iterator[tuple[str, int, str]]:
             yield row
 
 
-def in_order(report: Report) -> list[tuple[str, AnomalyReport]]:
+def sorted_anomalies(report: LoadReport) -> list[tuple[str, AnomalyReport]]:
     """Return the anomalies with their names: first those that violate a guarantee, and lost records
     before others."""
     order = [*WORDS]
@@ -127,15 +127,19 @@ def in_order(report: Report) -> list[tuple[str, AnomalyReport]]:
     )
 
 
-def heading(name: str, anomaly: AnomalyReport, report: Report) -> str:
+def anomaly_heading(name: str, anomaly: AnomalyReport, report: LoadReport) -> str:
     """Return a heading with the anomaly's name, its name in Jepsen, its count, and when Kafka
     allows it."""
     published = f" ({anomaly.jepsen} in Jepsen)" if anomaly.jepsen not in ("", name) else ""
     text = f"{name}{published}: {anomaly.count:,}"
-    return text if anomaly.is_promised else f"{text}, which can happen {_when(name, report)}"
+    return (
+        text
+        if anomaly.is_promised
+        else f"{text}, which can happen {_allowed_condition(name, report)}"
+    )
 
 
-def _when(name: str, report: Report) -> str:
+def _allowed_condition(name: str, report: LoadReport) -> str:
     if report.load.acks != -1 and name not in OF_SHARE_GROUPS:
         return f"with acks={report.load.acks}"
     if name in ("duplicate", "reordering"):
@@ -143,29 +147,29 @@ def _when(name: str, report: Report) -> str:
     return "after an unclean election, and when all replicas lose data"
 
 
-def details(name: str, anomaly: AnomalyReport, report: Report) -> Iterator[str]:
+def anomaly_details(name: str, anomaly: AnomalyReport, report: LoadReport) -> Iterator[str]:
     """Yield lines that say where an anomaly was found, and its cause."""
     findings = [str(finding) for finding in report.findings if finding.anomaly == name]
     yield from findings[:SHOWN_MAX]
     if len(findings) > SHOWN_MAX:
-        yield f"and in {counted(len(findings) - SHOWN_MAX, 'other place')}"
+        yield f"and in {pluralize(len(findings) - SHOWN_MAX, 'other place')}"
     if not findings:
         yield from anomaly.examples
 
 
-def outages(report: Report) -> list[tuple[str, Outage]]:
+def outages(report: LoadReport) -> list[tuple[str, OutageSummary]]:
     """The times without service of the writers and of the readers, as far as they are known."""
     both = ("writers", report.writers_waited), ("readers", report.readers_waited)
     return [(who, outage) for who, outage in both if outage is not None]
 
 
-def waited(outage: Outage) -> str:
+def describe_outage(outage: OutageSummary) -> str:
     """Describe the time without service, such as "1,204 ms in 2 parts, the longest 900 ms"."""
     if not outage.times:
         return f"never for {SERVICE_MS} ms or more"
     if outage.times == 1:
-        return duration(outage.total_ms)
+        return format_duration_ms(outage.total_ms)
     return (
-        f"{duration(outage.total_ms)} in {outage.times:,} parts, the longest"
-        f" {duration(outage.longest_ms)}"
+        f"{format_duration_ms(outage.total_ms)} in {outage.times:,} parts, the longest"
+        f" {format_duration_ms(outage.longest_ms)}"
     )

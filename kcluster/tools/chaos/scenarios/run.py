@@ -17,26 +17,26 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from kcluster.basics.quantities import milliseconds
+from kcluster.basics.quantities import parse_duration_ms
 from kcluster.cluster import Cluster
 from kcluster.cluster.chaos import ScenarioOptions
-from kcluster.cluster.description import Description
-from kcluster.cluster.of_run import environment_of
+from kcluster.cluster.description import ClusterSpec
+from kcluster.cluster.of_run import program_environment
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
-from kcluster.observe.files.verify import verify
-from kcluster.observe.files.verify_target import target_of
-from kcluster.processes.programs import Programs
+from kcluster.observe.files.verify import verify_cluster
+from kcluster.observe.files.verify_target import load_verify_target
+from kcluster.processes.programs import ProgramRunner
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.find import recorded_cluster
 from kcluster.supervisor_client.like_kafka import check_release, checked_release
 from kcluster.tools.chaos.judges.hazards import ClientWatch, find_hazards
-from kcluster.tools.chaos.load.load import Load, LoadPlan
+from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.tools.chaos.reports import last_verdict
-from kcluster.tools.chaos.reports.report import AnomalyReport, Report
-from kcluster.tools.chaos.reports.wording import as_json, end_of_program
+from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport
+from kcluster.tools.chaos.reports.wording import as_json, describe_exit
 from kcluster.tools.chaos.scenarios.scenario import Scenario
-from kcluster.tools.chaos.scenarios.steps import Steps, checked_scenario
+from kcluster.tools.chaos.scenarios.steps import StepRunner, load_valid_scenario
 
 TOPIC: Final = "kcluster-chaos"
 """The topic of the checked load."""
@@ -49,7 +49,7 @@ WATCH_S: Final = 0.005
 """How often a thread checks whether the run is over."""
 
 
-class Begun(msgspec.Struct, frozen=True):
+class ScenarioStarted(msgspec.Struct, frozen=True):
     """A progress event: the load is running, and the first step may follow."""
 
     about: str
@@ -65,7 +65,7 @@ class StepRan(msgspec.Struct, frozen=True):
     """Why the command failed or does not count; "" otherwise."""
 
 
-class Verifying(msgspec.Struct, frozen=True):
+class VerifyProgress(msgspec.Struct, frozen=True):
     """The files of the cluster are being checked, because the program has created topics."""
 
     partition: str
@@ -73,24 +73,24 @@ class Verifying(msgspec.Struct, frozen=True):
     total_bytes: int
 
 
-Progress = Begun | StepRan | Verifying | str
+Progress = ScenarioStarted | StepRan | VerifyProgress | str
 """A progress report of `run_scenario`. A string is a note for the user."""
 
 
 def run_scenario(
     options: ScenarioOptions, on_progress: Callable[[Progress], None], interrupts: Interrupts
-) -> Report:
+) -> LoadReport:
     """Run the scenario, repair the cluster, and return the report, which is also stored for
     `kcluster chaos report`. Raises UsageError when the run cannot begin."""
-    scenario = checked_scenario(options.scenario)
+    scenario = load_valid_scenario(options.scenario)
     duration_ms: float | None = options.duration_ms
     if duration_ms is None:
-        duration_ms = math.inf if options.program else milliseconds(scenario.duration)
+        duration_ms = math.inf if options.program else parse_duration_ms(scenario.duration)
     with contextlib.ExitStack() as stack:
-        cluster = stack.enter_context(_cluster(options, scenario, on_progress))
-        load = Load(_plan(options, scenario), cluster.name, options.command)
+        cluster = stack.enter_context(_open_cluster(options, scenario, on_progress))
+        load = CheckedLoad(_make_load_plan(options, scenario), cluster.name, options.command)
         load.prepare()
-        end = _End()
+        end = _EndWatcher()
 
         def on_step(at_ms: int, command: str, problem: str) -> None:
             if not problem and end.at_ms is not None and at_ms > end.at_ms:
@@ -100,21 +100,21 @@ def run_scenario(
         def is_writing() -> bool:
             return load.meter.acknowledged > 0
 
-        steps = Steps(scenario, cluster.name, TOPIC, options.seed, on_step, is_writing)
+        steps = StepRunner(scenario, cluster.name, TOPIC, options.seed, on_step, is_writing)
         stack.callback(steps.close)
         program = watch = None
         if options.program:  # It starts as late as it can.
             watch = ClientWatch(cluster)
-            programs = stack.enter_context(contextlib.closing(Programs()))
+            programs = stack.enter_context(contextlib.closing(ProgramRunner()))
             program = programs.start(
-                options.program, environment_of(cluster), in_foreground=True,
+                options.program, program_environment(cluster), in_foreground=True,
                 stdout=None if options.shares_stdout else sys.stderr,
             )  # fmt: skip
             stack.callback(programs.terminate, program)
             stack.enter_context(watch)
         interrupted = stack.enter_context(interrupts())
         load.start()
-        on_progress(Begun(scenario.about))
+        on_progress(ScenarioStarted(scenario.about))
         ends_s = time.monotonic() + duration_ms / 1000
         end.watch(
             lambda: (
@@ -128,12 +128,12 @@ def run_scenario(
         code = None if program is None else programs.terminate(program)
         steps.repair()
         load.finish()
-        report = load.judge(end.at_ms, has_program=program is not None)
-        report = _with_steps(report, steps, len(scenario.steps), has_lasted=has_lasted)
+        report = load.check_replicas(end.at_ms, has_program=program is not None)
+        report = _with_step_results(report, steps, len(scenario.steps), has_lasted=has_lasted)
         if program is not None:
-            report = with_program(report, code, *_check_program_topics(cluster, on_progress))
+            report = with_program_result(report, code, *_check_program_topics(cluster, on_progress))
             report = replace(report, program_warnings=find_hazards(cluster, watch))
-        if problem := last_verdict.save(report, cluster.name, None):
+        if problem := last_verdict.save_report(report, cluster.name, None):
             on_progress(problem)
     return report
 
@@ -146,18 +146,20 @@ def run_scenario_to_json(
     return dict(msgspec.to_builtins(as_json(report)))
 
 
-def _cluster(options: ScenarioOptions, scenario: Scenario, warn: Callable[[str], None]) -> Cluster:
+def _open_cluster(
+    options: ScenarioOptions, scenario: Scenario, warn: Callable[[str], None]
+) -> Cluster:
     if options.cluster is not None:
         check_release(recorded_cluster(options.cluster)[1], checked_release(options.like_kafka))
         return Cluster.attach(options.cluster)
-    description = Description(
+    description = ClusterSpec(
         name=f"chaos-{os.getpid()}", reader="run", warn=warn, brokers=options.brokers,
         config=scenario.config, like_kafka=options.like_kafka, has_users_of_file=False,
     )  # fmt: skip
-    return Cluster._described(description.with_safe_defaults())
+    return Cluster._from_description(description.with_safe_defaults())
 
 
-def _plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:
+def _make_load_plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:
     load = scenario.load
     return LoadPlan(
         TOPIC,
@@ -173,7 +175,7 @@ def _plan(options: ScenarioOptions, scenario: Scenario) -> LoadPlan:
     )
 
 
-class _End:
+class _EndWatcher:
     """Records in a background thread when a run ends. A step's command may still be running then,
     and its fault comes too late to count."""
 
@@ -185,17 +187,19 @@ class _End:
         """Poll `is_over` in a thread. `at_ms` becomes the last time at which the run was still
         going on, so that a delayed thread never lets a late fault count."""
 
-        def wait() -> None:
+        def wait_for_end() -> None:
             seen_ms, now_ms = 0, wall_ms()
             while not is_over():
                 time.sleep(WATCH_S)
                 seen_ms, now_ms = now_ms, wall_ms()
             self.at_ms = seen_ms
 
-        threading.Thread(target=wait, name="end of the run", daemon=True).start()
+        threading.Thread(target=wait_for_end, name="end of the run", daemon=True).start()
 
 
-def _with_steps(report: Report, steps: Steps, count: int, *, has_lasted: bool) -> Report:
+def _with_step_results(
+    report: LoadReport, steps: StepRunner, count: int, *, has_lasted: bool
+) -> LoadReport:
     """Return the report with the steps that failed or never ran. `has_lasted` says that the run
     took its whole duration, and was not ended by its program or by an interrupt."""
     failed, never_run = steps.failures(), steps.never_run()
@@ -211,7 +215,9 @@ def _with_steps(report: Report, steps: Steps, count: int, *, has_lasted: bool) -
     return replace(report, verdict=verdict, failed_steps=failed)
 
 
-def with_program(report: Report, code: int | None, topics: list[str], damage: list[str]) -> Report:
+def with_program_result(
+    report: LoadReport, code: int | None, topics: list[str], damage: list[str]
+) -> LoadReport:
     """Return the report with the exit code of the program, which is None if it had to be ended, and
     with the damage in its topics."""
     notes = [*report.notes]
@@ -225,7 +231,7 @@ def with_program(report: Report, code: int | None, topics: list[str], damage: li
             f"topics of the program ({names}): all replicas are equal and undamaged; only the"
             " program knows which records were acknowledged"
         )
-    return replace(report, notes=[*notes, end_of_program(code)], program_exit_code=code)
+    return replace(report, notes=[*notes, describe_exit(code)], program_exit_code=code)
 
 
 def _check_program_topics(
@@ -236,7 +242,9 @@ def _check_program_topics(
     topics -= {TOPIC, *INTERNAL_TOPICS}
     if not topics:
         return [], []
-    checked = verify(target_of(cluster.name), lambda *figures: on_progress(Verifying(*figures)))
+    checked = verify_cluster(
+        load_verify_target(cluster.name), lambda *figures: on_progress(VerifyProgress(*figures))
+    )
     return sorted(topics), [
         f"{damage.topic}-{damage.partition} on broker {damage.broker}: {damage.what}"
         for damage in checked.damage

@@ -26,9 +26,9 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.model import NO_LEADER
-from kcluster.basics.quantities import milliseconds
+from kcluster.basics.quantities import parse_duration_ms
 from kcluster.errors import InvalidInput, NotFound, UsageError
-from kcluster.observe.files.encodings import decoded
+from kcluster.observe.files.encodings import decode_file
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus
 
 SHIPPED: Final = Path(__file__).with_name("shipped")
@@ -72,7 +72,7 @@ class LoadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, renam
     share: bool = False
 
 
-class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class ScenarioStep(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     run: str | list[str]
     """One command or several, which run one after the other."""
     at: str = ""
@@ -83,7 +83,7 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The time from one run to the next. The first one is at `at` or `when`, or after this
     time."""
     when: str = ""
-    """Runs when this state is reached: see `is_reached` and `LOAD_IS_WRITING`."""
+    """Runs when this state is reached: see `is_condition_met` and `LOAD_IS_WRITING`."""
 
     @property
     def waits_for_load(self) -> bool:
@@ -95,7 +95,7 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    steps: list[Step]
+    steps: list[ScenarioStep]
     about: str = ""
     duration: str = "30s"
     """How long it lasts if the command does not say it."""
@@ -105,18 +105,18 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     load: LoadOptions = LoadOptions()
 
 
-def shipped() -> dict[str, Scenario]:
+def builtin_scenarios() -> dict[str, Scenario]:
     """Return the scenarios that come with kcluster, by name."""
-    return {path.stem: read(path) for path in sorted(SHIPPED.glob("*.toml"))}
+    return {path.stem: parse_scenario(path) for path in sorted(SHIPPED.glob("*.toml"))}
 
 
-def find(name: str) -> Scenario:
+def find_scenario(name: str) -> Scenario:
     """Return a scenario by its name or the path of its file. Raises UsageError when there is none,
     or when it has a mistake."""
-    return read(path_of(name))
+    return parse_scenario(scenario_path(name))
 
 
-def path_of(name: str) -> Path:
+def scenario_path(name: str) -> Path:
     """The file of a scenario. Raises UsageError when there is none."""
     plain = name.strip().lower().replace("_", "-").removesuffix(".toml")
     for path in (Path(name), *SHIPPED.glob("*.toml")):
@@ -130,33 +130,33 @@ def path_of(name: str) -> Path:
     )
 
 
-def text_of(path: Path) -> str:
+def read_scenario_text(path: Path) -> str:
     """Return the content of a scenario's file. Raises UsageError if it is too large or is not
     text."""
     if path.stat().st_size > FILE_BYTES_MAX:
-        raise _mistake(path, f"it is larger than {FILE_BYTES_MAX >> 20} MiB")
-    return decoded(path.read_bytes(), str(path))
+        raise _scenario_error(path, f"it is larger than {FILE_BYTES_MAX >> 20} MiB")
+    return decode_file(path.read_bytes(), str(path))
 
 
-def read(path: Path) -> Scenario:
+def parse_scenario(path: Path) -> Scenario:
     """Read and validate a scenario's file. Raises UsageError if it has a mistake."""
     try:
-        scenario = msgspec.convert(tomllib.loads(text_of(path)), Scenario)
-        _check(scenario)
+        scenario = msgspec.convert(tomllib.loads(read_scenario_text(path)), Scenario)
+        _validate_scenario(scenario)
     except (tomllib.TOMLDecodeError, msgspec.ValidationError, ValueError) as error:
-        raise _mistake(path, str(error)) from None
+        raise _scenario_error(path, str(error)) from None
     return scenario
 
 
-def _mistake(path: Path, why: str) -> UsageError:
+def _scenario_error(path: Path, why: str) -> UsageError:
     return InvalidInput(f"{path} is not a scenario", why, "kcluster chaos show kill-leader")
 
 
-def _check(scenario: Scenario) -> None:
+def _validate_scenario(scenario: Scenario) -> None:
     """Raise ValueError or UsageError for a mistake that the types of the fields do not exclude."""
     if not 0 < len(scenario.steps) <= STEPS_MAX:
         raise ValueError(f"it needs between 1 and {STEPS_MAX:,} steps")
-    milliseconds(scenario.duration)
+    parse_duration_ms(scenario.duration)
     if scenario.load.share and (scenario.load.group is not None or scenario.load.readers < 1):
         raise ValueError("a load with share needs readers, and makes a group of its own")
     for number, step in enumerate(scenario.steps, 1):
@@ -168,9 +168,9 @@ def _check(scenario: Scenario) -> None:
         for name in times:
             text = getattr(step, name)
             if name != "when":
-                chosen_ms(text, Random(0))
+                pick_duration_ms(text, Random(0))
             elif not step.waits_for_load:
-                _condition(text)
+                _parse_condition(text)
         for command in step.commands:
             if not shlex.split(command):
                 raise ValueError(f"step {number} has an empty command")
@@ -183,22 +183,24 @@ def _check(scenario: Scenario) -> None:
                     raise ValueError(f"{partition!r} does not name a partition, as orders-0 does")
 
 
-def chosen_ms(text: str, random: Random) -> int:
+def pick_duration_ms(text: str, random: Random) -> int:
     """Parse a duration, or pick a random one from a range such as 3s..8s."""
     first, dots, last = text.partition("..")
-    least = milliseconds(first)
-    return random.randint(least, max(least, milliseconds(last))) if dots else least
+    least = parse_duration_ms(first)
+    return random.randint(least, max(least, parse_duration_ms(last))) if dots else least
 
 
 # --- roles and states -----------------------------------------------------------------------
 
 
-def fill_in(command: str, state: ClusterSnapshot, topic: str, random: Random) -> list[str]:
+def resolve_placeholders(
+    command: str, state: ClusterSnapshot, topic: str, random: Random
+) -> list[str]:
     """Split a command into words, and replace roles such as {leader} with broker ids. Raises
     UsageError when a role has no broker now, and NotFound when its partition does not exist."""
     named: set[int] = set()
 
-    def replace(found: re.Match[str]) -> str:
+    def resolve_role(found: re.Match[str]) -> str:
         role, partition = found.groups()
         if role == "topic":
             return topic
@@ -206,13 +208,17 @@ def fill_in(command: str, state: ClusterSnapshot, topic: str, random: Random) ->
         candidates: Iterable[int]
         if role in ("leader", "follower"):
             of = partition or f"{topic}-0"
-            if (status := _partition(of, state)) is None:
+            if (status := _find_partition(of, state)) is None:
                 raise NotFound(f"there is no partition {of}")
             leader, isr = status.leader, status.isr
             candidates = {leader} - {NO_LEADER} if role == "leader" else {*isr} - {leader}
         else:
             candidates = running
-        ids = sorted(set(candidates) - unnoticed(state) - (named if role != "leader" else set()))
+        ids = sorted(
+            set(candidates)
+            - undetected_dead_brokers(state)
+            - (named if role != "leader" else set())
+        )
         if not ids:
             raise UsageError(f"no broker is now {found[0]}", ROLES[role])
         if role != "others":
@@ -220,7 +226,7 @@ def fill_in(command: str, state: ClusterSnapshot, topic: str, random: Random) ->
         named.update(ids)
         return ",".join(map(str, ids))
 
-    return shlex.split(_ROLE.sub(replace, command))
+    return shlex.split(_ROLE.sub(resolve_role, command))
 
 
 def with_example_roles(command: str) -> list[str]:
@@ -229,19 +235,19 @@ def with_example_roles(command: str) -> list[str]:
     return shlex.split(_ROLE.sub(lambda found: "topic" if found[1] == "topic" else "1", command))
 
 
-def unnoticed(state: ClusterSnapshot) -> set[int]:
+def undetected_dead_brokers(state: ClusterSnapshot) -> set[int]:
     """Return the brokers that have exited silently, and that the metadata still lists as
     running."""
     return {broker.id for broker in state.brokers if broker.session_left_ms}
 
 
-def _partition(text: str, state: ClusterSnapshot) -> PartitionStatus | None:
+def _find_partition(text: str, state: ClusterSnapshot) -> PartitionStatus | None:
     return next(
         (part for part in state.partitions if f"{part.topic}-{part.partition}" == text), None
     )
 
 
-def is_reached(condition: str, state: ClusterSnapshot, topic: str) -> bool:
+def is_condition_met(condition: str, state: ClusterSnapshot, topic: str) -> bool:
     """Whether the cluster is in a state such as:
 
     orders-0 has no leader
@@ -249,15 +255,15 @@ def is_reached(condition: str, state: ClusterSnapshot, topic: str) -> bool:
     broker 2 is down
     all replicas are in sync
     """
-    return _condition(condition.replace("{topic}", topic))(state)
+    return _parse_condition(condition.replace("{topic}", topic))(state)
 
 
-def missing_in(condition: str, state: ClusterSnapshot, topic: str) -> str:
+def missing_in_condition(condition: str, state: ClusterSnapshot, topic: str) -> str:
     """The broker or partition that a condition names and the cluster lacks; "" if there is none."""
     plain = " ".join(condition.replace("{topic}", topic).split())
     if (match := _BROKER.fullmatch(plain)) and all(b.id != int(match[1]) for b in state.brokers):
         return f"broker {match[1]}"
-    if (match := _ISR.fullmatch(plain)) and _partition(match[1], state) is None:
+    if (match := _ISR.fullmatch(plain)) and _find_partition(match[1], state) is None:
         return f"partition {match[1]}"
     return ""
 
@@ -273,16 +279,19 @@ def missing_target(words: list[str], state: ClusterSnapshot) -> str:
         name += f"-{value_after['--partition']}"
     elif any(partition.topic == name for partition in state.partitions):
         return ""
-    if _partition(name, state) is not None:
+    if _find_partition(name, state) is not None:
         return ""
     return f"{'partition' if '--partition' in value_after else 'topic'} {name}"
 
 
-def _condition(text: str) -> Callable[[ClusterSnapshot], bool]:
+def _parse_condition(text: str) -> Callable[[ClusterSnapshot], bool]:
     plain = " ".join(text.split())
     if plain.lower() == _ALL_IN_SYNC:
         return lambda state: (
-            not (unnoticed(state) or any(part.is_under_replicated for part in state.partitions))
+            not (
+                undetected_dead_brokers(state)
+                or any(part.is_under_replicated for part in state.partitions)
+            )
         )
     if match := _BROKER.fullmatch(plain):
         id, is_down = int(match[1]), match[2].lower() == "down"
@@ -295,14 +304,14 @@ def _condition(text: str) -> Callable[[ClusterSnapshot], bool]:
         if number is not None:
             wanted = _NUMBERS.get(number.lower(), int(number) if number.isdecimal() else -2)
         if wanted > -2:
-            return lambda state: _has(_partition(partition, state), wanted)
+            return lambda state: _has_isr_size(_find_partition(partition, state), wanted)
     raise ValueError(
         f"{text!r} is no state of a cluster; states are like 'orders-0 has no leader', 'orders-0"
         f" has one in-sync replica', 'broker 2 is down', '{_ALL_IN_SYNC}' or '{LOAD_IS_WRITING}'"
     )
 
 
-def _has(partition: PartitionStatus | None, in_sync: int) -> bool:
+def _has_isr_size(partition: PartitionStatus | None, in_sync: int) -> bool:
     """Whether a partition has this many in-sync replicas; -1 asks whether it has no leader."""
     if partition is None:
         return False

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from kcluster.basics.interpreter import command, environment
+from kcluster.basics.interpreter import child_environment, python_command
 from kcluster.cluster.operations.repair import repair
 from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.errors import InvalidInput, NotFound, UsageError
@@ -20,19 +20,19 @@ from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.supervisor_client.find import locate
-from kcluster.tools.chaos.judges.faults import effect_ms
+from kcluster.tools.chaos.judges.faults import effect_time_ms
 from kcluster.tools.chaos.scenarios.scenario import (
     SHIPPED,
     Scenario,
-    Step,
-    chosen_ms,
-    fill_in,
-    find,
-    is_reached,
-    missing_in,
+    ScenarioStep,
+    find_scenario,
+    is_condition_met,
+    missing_in_condition,
     missing_target,
-    path_of,
-    unnoticed,
+    pick_duration_ms,
+    resolve_placeholders,
+    scenario_path,
+    undetected_dead_brokers,
     with_example_roles,
 )
 from kcluster.wire.bus.control import Refused
@@ -54,36 +54,37 @@ EVENTS_FIRST: Final = 256
 _REFUSED: Final = msgspec.json.Decoder(Refused)
 
 
-def checked_scenario(name: str) -> Scenario:
+def load_valid_scenario(name: str) -> Scenario:
     """Return the scenario with this name or path. Raises UsageError when there is none, or when it
     has a mistake, such as an unknown command or option."""
-    scenario, path = find(name), path_of(name)
-    if path.parent != SHIPPED and (error := unparsable_command(scenario)):
+    scenario, path = find_scenario(name), scenario_path(name)
+    if path.parent != SHIPPED and (error := find_command_error(scenario)):
         raise InvalidInput(f"{path} is not a scenario", error.what, error.hint)
     return scenario
 
 
-def unparsable_command(scenario: Scenario) -> UsageError | None:
+def find_command_error(scenario: Scenario) -> UsageError | None:
     """Return the error for the first command of a scenario that the command line would refuse."""
     texts = dict.fromkeys(text for step in scenario.steps for text in step.commands)
     done = subprocess.run(
-        command("kcluster.cli.step", "--check"), env=environment(), capture_output=True,
+        python_command("kcluster.cli.step", "--check"), env=child_environment(),
+        capture_output=True,
         input=msgspec.json.encode([with_example_roles(text) for text in texts]), check=False,
     )  # fmt: skip
-    return _error_of(done.stdout, done.returncode)
+    return _step_error(done.stdout, done.returncode)
 
 
-def _error_of(refused: bytes, exit_code: int) -> UsageError | None:
+def _step_error(refused: bytes, exit_code: int) -> UsageError | None:
     """Return the error of a process of `kcluster.cli.step` that has printed `refused`."""
     if refused:
-        return _REFUSED.decode(refused).error()
+        return _REFUSED.decode(refused).to_error()
     return UsageError(f"exit code {exit_code}") if exit_code else None
 
 
-class Due(msgspec.Struct):
+class PendingStep(msgspec.Struct):
     """A step that is still to run."""
 
-    step: Step
+    step: ScenarioStep
     at_s: float | None
     """Time since the beginning; None for one that waits for a state or for the step before it."""
     killed: set[int] = set()
@@ -91,7 +92,7 @@ class Due(msgspec.Struct):
     has_run: bool = False
 
 
-class Steps:
+class StepRunner:
     def __init__(
         self,
         scenario: Scenario,
@@ -110,17 +111,17 @@ class Steps:
         self._note = note
         self._is_writing = is_writing
         self._begun = 0.0
-        self._due = [Due(step, self._first_s(step)) for step in scenario.steps]
-        self._connections = ProcessConnections.to(cluster)
+        self._due = [PendingStep(step, self._first_run_s(step)) for step in scenario.steps]
+        self._connections = ProcessConnections.for_cluster(cluster)
         self._errors: dict[str, UsageError] = {}
         """The last error of each command that has failed."""
         self._succeeded: set[str] = set()
         self._without_target: dict[str, list[str]] = {}
         """The words of each `fault` command whose topic or partition did not exist when it ran."""
 
-    def _first_s(self, step: Step) -> float | None:
+    def _first_run_s(self, step: ScenarioStep) -> float | None:
         text = step.at or step.every
-        return chosen_ms(text, self._random) / 1000 if text and not step.when else None
+        return pick_duration_ms(text, self._random) / 1000 if text and not step.when else None
 
     def run(self, is_over: Callable[[], bool]) -> None:
         """Run the steps until `is_over`. Steps that are due at the same time run in their order."""
@@ -135,43 +136,45 @@ class Steps:
             for text in due.step.commands:
                 if not is_over():
                     due.has_run = True
-                    due.killed |= self._run(text, is_over)
+                    due.killed |= self._run_step_command(text, is_over)
             self._schedule_next(due)
 
-    def _is_due(self, due: Due, now_s: float) -> bool:
+    def _is_due(self, due: PendingStep, now_s: float) -> bool:
         if due.killed:
             # Otherwise a short `every` would kill faster than the cluster can notice it.
-            due.killed &= unnoticed(self._state())
+            due.killed &= undetected_dead_brokers(self._cluster_state())
             if not due.killed:
-                due.at_s = now_s + chosen_ms(due.step.every, self._random) / 1000
+                due.at_s = now_s + pick_duration_ms(due.step.every, self._random) / 1000
             return False
         if due.at_s is not None:
             return now_s >= due.at_s
         if due.step.waits_for_load:
             return self._is_writing()
-        return bool(due.step.when) and is_reached(due.step.when, self._state(), self._topic)
+        return bool(due.step.when) and is_condition_met(
+            due.step.when, self._cluster_state(), self._topic
+        )
 
-    def _schedule_next(self, due: Due) -> None:
+    def _schedule_next(self, due: PendingStep) -> None:
         now_s = time.monotonic() - self._begun
         place = self._due.index(due)
         if place + 1 < len(self._due):
             following = self._due[place + 1]
             if following.step.after and following.at_s is None:
-                following.at_s = now_s + chosen_ms(following.step.after, self._random) / 1000
+                following.at_s = now_s + pick_duration_ms(following.step.after, self._random) / 1000
         if due.step.every:
-            due.at_s = now_s + chosen_ms(due.step.every, self._random) / 1000
+            due.at_s = now_s + pick_duration_ms(due.step.every, self._random) / 1000
         else:
-            self._due[place] = Due(due.step, float("inf"), has_run=due.has_run)
+            self._due[place] = PendingStep(due.step, float("inf"), has_run=due.has_run)
 
-    def _state(self) -> ClusterSnapshot:
+    def _cluster_state(self) -> ClusterSnapshot:
         return request_snapshot(self._connections.control, self._connections.servers)
 
-    def _run(self, text: str, is_over: Callable[[], bool]) -> set[int]:
+    def _run_step_command(self, text: str, is_over: Callable[[], bool]) -> set[int]:
         """Run one command of a step. Returns the brokers that have exited silently meanwhile."""
         started_ms = wall_ms()
         try:
-            state = self._state()
-            words = fill_in(text, state, self._topic, self._random)
+            state = self._cluster_state()
+            words = resolve_placeholders(text, state, self._topic, self._random)
         except UsageError as error:
             self._errors[text] = error
             self._note(started_ms, text, error.what)
@@ -182,11 +185,13 @@ class Steps:
             self._succeeded.add(text)
             if missing_target(words, state):
                 self._without_target[text] = words
-        events = [event for event in self._events(started_ms) if event.at_ms >= started_ms]
-        self._note(effect_ms(events, started_ms), " ".join(words), failure.what if failure else "")
+        events = [event for event in self._recent_events(started_ms) if event.at_ms >= started_ms]
+        self._note(
+            effect_time_ms(events, started_ms), " ".join(words), failure.what if failure else ""
+        )
         return {e.broker for e in events if isinstance(end := trace_of(e), Died) and end.is_silent}
 
-    def _events(self, since_ms: int) -> list[ClusterEvent]:
+    def _recent_events(self, since_ms: int) -> list[ClusterEvent]:
         """Return the end of the journal, from before `since_ms` on. Reading all of it would delay
         the threads of the load."""
         count = EVENTS_FIRST
@@ -211,12 +216,12 @@ class Steps:
             if text not in self._succeeded
             and (isinstance(error, NotFound | InvalidInput) or not self._succeeded)
         ]
-        state = self._state()
+        state = self._cluster_state()
         for text, words in self._without_target.items():
             if missing := missing_target(words, state):
                 problems.append(f"{text}: there is no {missing}")
         for when in (due.step.when for due in self._due if due.at_s is None):
-            if missing := missing_in(when, state, self._topic):
+            if missing := missing_in_condition(when, state, self._topic):
                 problems.append(f"when {when}: there is no {missing}")
         return problems
 
@@ -230,8 +235,8 @@ class Steps:
     def _run_command(self, words: list[str], is_over: Callable[[], bool]) -> UsageError | None:
         """Run a command of kcluster, and return its error."""
         process = subprocess.Popen(
-            command("kcluster.cli.step", *words),
-            env={**environment(), "KCLUSTER_CLUSTER": self._cluster},
+            python_command("kcluster.cli.step", *words),
+            env={**child_environment(), "KCLUSTER_CLUSTER": self._cluster},
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
         )  # fmt: skip
         limit_s: float | None = None
@@ -244,7 +249,7 @@ class Steps:
                     limit_s = time.monotonic() + END_S
                 if limit_s is not None and time.monotonic() > limit_s:
                     process.kill()
-        return _error_of(refused, process.returncode)
+        return _step_error(refused, process.returncode)
 
     def close(self) -> None:
         self._connections.close()

@@ -6,21 +6,21 @@ from decimal import Decimal
 from typing import Any
 
 from kcluster.registry.formats import json_text
-from kcluster.registry.formats.avro_values import Branch
-from kcluster.tools.copy.masks.pseudonyms import Pseudonyms
+from kcluster.registry.formats.avro_values import UnionBranch
+from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer
 from kcluster.tools.copy.masks.rules import CONSTANT, FieldPath, MaskRule, path_text
 from kcluster.tools.copy.masks.search import (
-    Search,
-    Way,
-    deciding,
-    into_field,
-    into_fields,
-    is_in_text,
-    is_nested,
+    FieldSearch,
+    MatchKind,
+    looks_like_json,
+    searches_by_field,
+    searches_for_field,
+    text_has_field,
+    winning_search,
 )
 
 
-class Unmaskable(Exception):
+class MaskingError(Exception):
     """A record cannot be masked. The arguments are the reason, which quotes no value of the record,
     and optionally a hint."""
 
@@ -28,7 +28,7 @@ class Unmaskable(Exception):
 class FieldMasker:
     """Masks one record, and notes what the rules have found in it."""
 
-    def __init__(self, pseudonyms: Pseudonyms, *, lists_fields: bool = False) -> None:
+    def __init__(self, pseudonyms: Pseudonymizer, *, lists_fields: bool = False) -> None:
         """With `lists_fields`, the masker visits all fields to fill `clear` and `replaced`."""
         self._pseudonyms, self._lists_fields = pseudonyms, lists_fields
         self.found: set[MaskRule] = set()
@@ -47,59 +47,65 @@ class FieldMasker:
         self.schema_ids: dict[str, int | str] = {}
         """The ids of the schemas with which the key and the value were decoded."""
 
-    def arrive(self, searches: list[Search], place: FieldPath) -> Search | None:
+    def match_rule(self, searches: list[FieldSearch], place: FieldPath) -> FieldSearch | None:
         """Record the rules whose path ends at this field, and return the search of the one that
         applies."""
         if not (arrived := [search for search in searches if not search.rest]):
             return None
-        self.found.update(match.rule for match in arrived if match.way is not Way.ELSEWHERE)
-        search = deciding(arrived)
-        if search.way is Way.ELSEWHERE:
+        self.found.update(match.rule for match in arrived if match.way is not MatchKind.ELSEWHERE)
+        search = winning_search(arrived)
+        if search.way is MatchKind.ELSEWHERE:
             self.elsewhere.setdefault(search.rule, place)
-        elif not search.rule.keeps:
+        elif not search.rule.keeps_value:
             self.masked[place] = search.rule
         return search
 
-    def note_clear(self, place: FieldPath, value: object) -> None:
+    def note_unmasked(self, place: FieldPath, value: object) -> None:
         self.clear.append(place)
         if isinstance(value, str):
             self.clear_texts.append((place, value))
 
-    def value(
-        self, value: Any, searches: list[Search], place: FieldPath, outer: MaskRule | None = None
+    def mask_value(
+        self,
+        value: Any,
+        searches: list[FieldSearch],
+        place: FieldPath,
+        outer: MaskRule | None = None,
     ) -> Any:
         """Return the masked form of the value at `place`. `outer` is the rule for an object around
         it, which applies to all that has no rule of its own. Raises Unmaskable."""
-        if searches and outer and not outer.keeps:
-            searches = [search for search in searches if search.way is Way.AS_WRITTEN]
+        if searches and outer and not outer.keeps_value:
+            searches = [search for search in searches if search.way is MatchKind.AS_WRITTEN]
         rule = outer
-        if searches and (own := self.arrive(searches, place)):
+        if searches and (own := self.match_rule(searches, place)):
             rule, searches = own.rule, [search for search in searches if search.rest]
-            if rule.keeps and own.is_named:  # The user has decided about this field.
-                written = (search for search in searches if search.way is Way.AS_WRITTEN)
+            if rule.keeps_value and own.is_named:  # The user has decided about this field.
+                written = (search for search in searches if search.way is MatchKind.AS_WRITTEN)
                 searches = [search._replace(is_named=False) for search in written]
-        masks = rule is not None and not rule.keeps
+        masks = rule is not None and not rule.keeps_value
         if not (masks or searches or self._lists_fields):
             return value
         if rule and rule.kind == "null":
             return None
         if isinstance(value, list):
-            return [self.value(item, searches, place, rule) for item in value]
-        if isinstance(value, Branch):
-            return {name: self.value(item, searches, place, rule) for name, item in value.items()}
+            return [self.mask_value(item, searches, place, rule) for item in value]
+        if isinstance(value, UnionBranch):
+            return {
+                name: self.mask_value(item, searches, place, rule) for name, item in value.items()
+            }
         if isinstance(value, dict):
-            return self._object(value, searches, place, rule)
+            return self._mask_object(value, searches, place, rule)
         if rule and masks:
-            return value if value is None else self.leaf(value, rule)
-        return self._unnamed(value, searches, place, rule)
+            return value if value is None else self.mask_scalar(value, rule)
+        return self._mask_unmatched(value, searches, place, rule)
 
-    def leaf(self, value: Any, rule: MaskRule) -> Any:
+    def mask_scalar(self, value: Any, rule: MaskRule) -> Any:
         """Return what replaces a single value. Raises Unmaskable."""
         if self._lists_fields and isinstance(value, str):
             self.replaced[value] = rule
         try:
             if not rule.kind.startswith(CONSTANT):
-                return self._pseudonyms.of(value, rule.kind)
+                return self._pseudonyms.pseudonym_of(value, rule.kind)
             text = rule.kind.removeprefix(CONSTANT)
             if isinstance(value, bool):
                 return {"true": True, "false": False}[text]
@@ -113,57 +119,59 @@ class FieldMasker:
         kind = "text" if isinstance(value, str) else "number"
         why = f"{rule} does not fit the {'boolean' if type(value) is bool else kind}"
         hint = '"digits" for a date that does not begin like 1985-03-02' * (rule.kind == "date")
-        raise Unmaskable(why, hint)
+        raise MaskingError(why, hint)
 
-    def _object(
+    def _mask_object(
         self,
         fields: dict[str, Any],
-        searches: list[Search],
+        searches: list[FieldSearch],
         place: FieldPath,
         rule: MaskRule | None,
     ) -> dict[str, Any]:
         if not searches:
-            return {x: self.value(fields[x], searches, (*place, x), rule) for x in fields}
-        if fields.keys() == {"@type", "@bytes"} and not into_field(searches, "@bytes", fields):
+            return {x: self.mask_value(fields[x], searches, (*place, x), rule) for x in fields}
+        if fields.keys() == {"@type", "@bytes"} and not searches_for_field(
+            searches, "@bytes", fields
+        ):
             for search in searches:
-                if search.way is not Way.ELSEWHERE and not search.rule.keeps:
+                if search.way is not MatchKind.ELSEWHERE and not search.rule.keeps_value:
                     why = f"{search.rule} leads into an Any whose type the schema does not import"
-                    raise Unmaskable(why, f'the rule "null" for {path_text(place)}')
+                    raise MaskingError(why, f'the rule "null" for {path_text(place)}')
         self.parents_found.update(search.rule for search in searches if len(search.rest) == 1)
         return {
-            name: self.value(fields[name], below, (*place, name), rule)
-            for name, below in into_fields(searches, fields).items()
+            name: self.mask_value(fields[name], below, (*place, name), rule)
+            for name, below in searches_by_field(searches, fields).items()
         }
 
-    def _unnamed(
-        self, value: Any, searches: list[Search], place: FieldPath, keep: MaskRule | None
+    def _mask_unmatched(
+        self, value: Any, searches: list[FieldSearch], place: FieldPath, keep: MaskRule | None
     ) -> Any:
         """Handle a single value that no rule masks. JSON inside a string is masked too. Raises
         MaskingError if the value may hide a rule's field in another form."""
-        written = [search for search in searches if search.way is Way.AS_WRITTEN]
-        if is_nested(value):
+        written = [search for search in searches if search.way is MatchKind.AS_WRITTEN]
+        if looks_like_json(value):
             try:
                 inner = json_text.read(value)
             except ValueError:
                 if written:
                     why = f"{written[0].rule} leads into a text that is not valid JSON"
-                    raise Unmaskable(why) from None
+                    raise MaskingError(why) from None
             else:
-                new = self.value(inner, searches, place, keep)
+                new = self.mask_value(inner, searches, place, keep)
                 return json_text.write(new) if written or new != inner else value
         is_empty = value is None or value == "" or isinstance(value, bool)
         for search in () if is_empty else searches:
-            is_inside = isinstance(value, str) and is_in_text(search, value)
-            is_expected = search.is_named and search.way is not Way.ELSEWHERE
-            if not search.rule.keeps and (is_expected or is_inside):
+            is_inside = isinstance(value, str) and text_has_field(search, value)
+            is_expected = search.is_named and search.way is not MatchKind.ELSEWHERE
+            if not search.rule.keeps_value and (is_expected or is_inside):
                 name, kind = path_text(place), "text" if isinstance(value, str) else "number"
                 why = (
                     f"{name} is a {kind} that may hold the field of {search.rule} in another shape"
                 )
-                raise Unmaskable(
+                raise MaskingError(
                     why, f'a rule for {name}, such as "text", or "keep" if it does not'
                 )
         # A rule that keeps the whole key or value has not decided about its single fields.
         if self._lists_fields and not isinstance(value, bool) and not (keep and keep.path[1:]):
-            self.note_clear(place, value)
+            self.note_unmasked(place, value)
         return value

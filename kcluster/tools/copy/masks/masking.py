@@ -15,17 +15,28 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from kcluster.basics.model import first_names, printable
+from kcluster.basics.model import join_first_names, printable
 from kcluster.errors import UsageError
-from kcluster.registry.client import Refused, RegistryClient
+from kcluster.registry.client import RegistryClient, RegistryRefused
 from kcluster.registry.formats.schema import InvalidSchema
-from kcluster.registry.values import Values
+from kcluster.registry.values import ValueDecoder
 from kcluster.tools.copy.masks.fields import FieldMasker
 from kcluster.tools.copy.masks.mistakes import nearest_field, nearest_topic
-from kcluster.tools.copy.masks.pseudonyms import Pseudonyms, read_secret
-from kcluster.tools.copy.masks.records import RecordMasker, searches_in
-from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, path_text, plain, read_rules
-from kcluster.tools.copy.masks.versions import Version, renamed, subjects_of, versions_of
+from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer, read_secret
+from kcluster.tools.copy.masks.records import RecordMasker, initial_searches
+from kcluster.tools.copy.masks.rules import (
+    FieldPath,
+    MaskRule,
+    normalize_name,
+    path_text,
+    read_rules,
+)
+from kcluster.tools.copy.masks.versions import (
+    VersionFields,
+    find_renamed_fields,
+    subjects_of,
+    versions_of,
+)
 from kcluster.wire.records.batches import Record
 
 PATHS_MAX: Final = 5_000
@@ -37,7 +48,7 @@ TWIN_LENGTH_MIN: Final = 6
 """Shorter texts are often equal by chance."""
 
 
-class Doubt(NamedTuple):
+class MaskWarning(NamedTuple):
     """A reason to think that personal data may be copied unmasked."""
 
     topic: str
@@ -48,7 +59,7 @@ class Doubt(NamedTuple):
     """Whether something points to a mistake. Otherwise the user may mean it so."""
 
 
-class _Paths(dict[FieldPath, None]):
+class _BoundedPathSet(dict[FieldPath, None]):
     """An ordered set of field paths with a maximum size."""
 
     def add(self, paths: list[FieldPath]) -> None:
@@ -58,115 +69,121 @@ class _Paths(dict[FieldPath, None]):
 
 
 @dataclass(slots=True)
-class _Use:
+class _RuleUsage:
     """What a rule has found in one topic."""
 
     is_found: bool = False
     has_parent: bool = False
     elsewhere: FieldPath | None = None
     """A field that the rule has masked in another place than it names."""
-    instead: _Paths = field(default_factory=_Paths)
+    instead: _BoundedPathSet = field(default_factory=_BoundedPathSet)
     """The fields without a rule in the records in which this rule has found nothing."""
 
-    def nearest(self, rule: MaskRule, paths: Collection[FieldPath]) -> FieldPath | None:
-        return None if rule.keeps else nearest_field(rule, paths, has_parent=self.has_parent)
+    def similar_field(self, rule: MaskRule, paths: Collection[FieldPath]) -> FieldPath | None:
+        return None if rule.keeps_value else nearest_field(rule, paths, has_parent=self.has_parent)
 
 
 @dataclass(slots=True)
-class _Topic:
+class _TopicMaskState:
     name: str
-    uses: dict[MaskRule, _Use]
+    uses: dict[MaskRule, _RuleUsage]
     is_tried: bool = False
     """Whether the rules were tried on a record or on a schema."""
     schema_ids: set[tuple[str, int | str]] = field(default_factory=set)
     """The schemas of keys and of values that were compared with their neighbouring versions."""
-    doubts: dict[Doubt, None] = field(default_factory=dict)
+    doubts: dict[MaskWarning, None] = field(default_factory=dict)
     """The doubts about its schemas, and about records that cannot be masked."""
-    twins: _Paths = field(default_factory=_Paths)
+    twins: _BoundedPathSet = field(default_factory=_BoundedPathSet)
     """The fields without a rule that have the name or the value of a masked one."""
 
     @property
     def has_masks(self) -> bool:
-        return not all(rule.keeps for rule in self.uses)
+        return not all(rule.keeps_value for rule in self.uses)
 
 
-class Masks:
+class TopicMasker:
     def __init__(self, file: Path, registry: RegistryClient | None) -> None:
         """Read the rules in `file`. `registry` is the source's schema registry. Raises UsageError
         for an invalid file or secret."""
         self._rules = read_rules(file)
         secret, self._secret_place = read_secret()
-        self._pseudonyms = Pseudonyms(secret)
+        self._pseudonyms = Pseudonymizer(secret)
         self._registry = registry
-        self._values = Values(registry, is_patient=True) if registry else None
-        self._topics: dict[str, _Topic] = {}
+        self._values = ValueDecoder(registry, is_patient=True) if registry else None
+        self._topics: dict[str, _TopicMaskState] = {}
         self._found: set[MaskRule] = set()
         """The rules that have found their field in any topic."""
 
-    def for_topic(self, name: str) -> Callable[[Record], Record] | None:
+    def mask_function(self, name: str) -> Callable[[Record], Record] | None:
         """Return the function that masks a record of this topic, or None if the topic has no rule.
         That function raises UsageError if it cannot mask a record."""
-        topic = self._topic(name)
-        return (lambda record: self._masked(topic, record)) if topic.uses else None
+        topic = self._topic_state(name)
+        return (lambda record: self._mask_record(topic, record)) if topic.uses else None
 
-    def label(self, name: str) -> str:
+    def rules_fingerprint(self, name: str) -> str:
         """Return a string that changes with the topic's rules and the secret, and reveals
         neither."""
-        rules = sorted((rule.path, rule.kind) for rule in self._topic(name).uses)
+        rules = sorted((rule.path, rule.kind) for rule in self._topic_state(name).uses)
         return f"mask {self._pseudonyms.digest(f'label {rules}')[:6].hex()}" if rules else ""
 
     def has_masks(self, name: str) -> bool:
         """Whether a rule of this topic changes anything."""
-        return self._topic(name).has_masks
+        return self._topic_state(name).has_masks
 
-    def _topic(self, name: str) -> _Topic:
+    def _topic_state(self, name: str) -> _TopicMaskState:
         if name not in self._topics:
             # If a field has several rules with the same spelling, the last one counts.
             rules = {rule.spelling: rule for rule in self._rules if fnmatchcase(name, rule.topics)}
-            self._topics[name] = _Topic(name, {rule: _Use() for rule in rules.values()})
+            self._topics[name] = _TopicMaskState(
+                name, {rule: _RuleUsage() for rule in rules.values()}
+            )
         return self._topics[name]
 
     # --- the plan
 
     def try_record(self, name: str, record: Record) -> None:
         """Try the rules of a topic on a record of its sample."""
-        topic = self._topic(name)
+        topic = self._topic_state(name)
         masker = RecordMasker(self._pseudonyms, self._values, lists_fields=True)
         try:
-            masker.record(record, list(topic.uses), name)
+            masker.mask_record(record, list(topic.uses), name)
         except UsageError as error:
             if not topic.doubts:
                 text = f"{error.what}, so a copy stops there: {error.why}"
-                topic.doubts[Doubt(name, text, error.hint)] = None
-        self._note(topic, masker, is_sample=True)
+                topic.doubts[MaskWarning(name, text, error.hint)] = None
+        self._record_matches(topic, masker, is_sample=True)
         for value, rule in masker.replaced.items():
             if rule.kind == "digits" and re.fullmatch(r"[^@\s]*\d[^@\s]*@\S+", value):
                 text = f"{rule} keeps the letters of email addresses in the sample"
-                topic.doubts[Doubt(name, text, '"email" or "text" in its place')] = None
+                topic.doubts[MaskWarning(name, text, '"email" or "text" in its place')] = None
 
-    def twins(self, name: str) -> str:
+    def lookalike_warning(self, name: str) -> str:
         """Return a sentence about unmasked fields of a topic that may repeat masked data, or "" if
         it has none. It is not a `MaskWarning`, because most records have an `id` or a `name` in
         several places."""
-        paths = first_names(map(path_text, self._topic(name).twins), NAMED_MAX)
+        paths = join_first_names(map(path_text, self._topic_state(name).twins), NAMED_MAX)
         return paths and f"these have the name or the value of a masked field, and no rule: {paths}"
 
-    def doubts(self, names: Collection[str]) -> list[Doubt]:
+    def check_rules(self, names: Collection[str]) -> list[MaskWarning]:
         """Return the warnings about the rules of these topics, based on their schemas and on the
         records given to `try_record`."""
-        topics = [self._topic(name) for name in names]
+        topics = [self._topic_state(name) for name in names]
         for topic, part in itertools.product(topics, ("key", "value")):
             if not any(tried == part for tried, _ in topic.schema_ids):
                 self._try_schemas(topic, part, None)
-        return self.record_doubts(names)
+        return self.recheck_rules(names)
 
-    def record_doubts(self, names: Collection[str]) -> list[Doubt]:
+    def recheck_rules(self, names: Collection[str]) -> list[MaskWarning]:
         """Return the warnings about the rules again, after further records. This sends no request
         to the registry."""
-        topics = map(self._topic, names)
-        return [doubt for topic in topics for doubt in (*topic.doubts, *self._judge(topic))]
+        topics = map(self._topic_state, names)
+        return [
+            doubt for topic in topics for doubt in (*topic.doubts, *self._check_topic_rules(topic))
+        ]
 
-    def table_doubts(self, in_source: Collection[str], copied: Collection[str]) -> Iterator[Doubt]:
+    def check_unused_tables(
+        self, in_source: Collection[str], copied: Collection[str]
+    ) -> Iterator[MaskWarning]:
         """Yield a warning for each table of the rule file that matches no topic of this copy."""
         tables = dict.fromkeys(rule.topics for rule in self._rules)
         free = [name for name in copied if name not in tables]
@@ -175,15 +192,15 @@ class Masks:
                 continue
             text = printable(f"[{table}] matches no topic of")
             if any(fnmatchcase(name, table) for name in in_source):
-                yield Doubt("masks", f"{text} this copy")
+                yield MaskWarning("masks", f"{text} this copy")
             elif near := nearest_topic(table, free):
                 text += f" the source, and the similar topic {near} has no table"
                 hint = f'["{near}"] in its place, or such a table with value = "keep"'
-                yield Doubt(near, text, hint, is_mistake=True)
+                yield MaskWarning(near, text, hint, is_mistake=True)
             else:
-                yield Doubt("masks", f"{text} the source")
+                yield MaskWarning("masks", f"{text} the source")
 
-    def lines(self) -> list[str]:
+    def plan_lines(self) -> list[str]:
         """Return the lines of the copy's plan that list the rules of each topic."""
         lines = [printable(f"Masks, with the secret in {self._secret_place}:")]
         for name, topic in self._topics.items():
@@ -191,34 +208,40 @@ class Masks:
             lines.append(f"  {name}: {listed}{'' if topic.has_masks else ', so it is unmasked'}")
         return lines
 
-    def _judge(self, topic: _Topic) -> Iterator[Doubt]:
+    def _check_topic_rules(self, topic: _TopicMaskState) -> Iterator[MaskWarning]:
         name = topic.name
         if not topic.uses:
             hint = f'rules under ["{name}"], or value = "keep" there if it has no personal data'
-            yield Doubt(name, "it has no rule, so it is copied unmasked", hint)
+            yield MaskWarning(name, "it has no rule, so it is copied unmasked", hint)
         for rule, use in topic.uses.items():
             is_found = rule in self._found
-            near = use.nearest(rule, use.instead) or (None if is_found else use.elsewhere)
+            near = use.similar_field(rule, use.instead) or (None if is_found else use.elsewhere)
             if near and is_found:
                 text = f"where {rule} finds nothing, records have {path_text(near)}, without a rule"
-                yield Doubt(name, text, _hint(near, rule))
+                yield MaskWarning(name, text, _suggest_rule(near, rule))
             elif near:
-                yield Doubt(name, _typo(rule, near), _hint(near, rule), is_mistake=True)
+                yield MaskWarning(
+                    name, _typo_message(rule, near), _suggest_rule(near, rule), is_mistake=True
+                )
             elif topic.is_tried and not is_found:
-                yield Doubt(name, f"{rule} names no field of its schemas or of the sampled records")
+                yield MaskWarning(
+                    name, f"{rule} names no field of its schemas or of the sampled records"
+                )
             elif not is_found and rule.path[1:]:
-                yield Doubt(name, f"{rule} cannot be checked, as there is no record and no schema")
+                yield MaskWarning(
+                    name, f"{rule} cannot be checked, as there is no record and no schema"
+                )
 
     # --- the copy
 
-    def notes(self, names: Collection[str]) -> Iterator[tuple[str, str]]:
+    def result_notes(self, names: Collection[str]) -> Iterator[tuple[str, str]]:
         """Yield a topic and a sentence for each note about masking in the result, such as a rule
         that matched nothing."""
-        for topic in map(self._topic, names):
+        for topic in map(self._topic_state, names):
             applied = [
                 rule
                 for rule, use in topic.uses.items()
-                if not rule.keeps and (use.is_found or use.elsewhere)
+                if not rule.keeps_value and (use.is_found or use.elsewhere)
             ]
             if not topic.has_masks or (topic.is_tried and not applied):
                 yield topic.name, "copied unmasked"
@@ -228,11 +251,11 @@ class Masks:
                 elif topic.is_tried and rule not in self._found:
                     yield topic.name, f"{rule} has matched nothing"
 
-    def _masked(self, topic: _Topic, record: Record) -> Record:
-        unproven = [rule for rule in topic.uses if not (rule.keeps or rule in self._found)]
+    def _mask_record(self, topic: _TopicMaskState, record: Record) -> Record:
+        unproven = [rule for rule in topic.uses if not (rule.keeps_value or rule in self._found)]
         masker = RecordMasker(self._pseudonyms, self._values, lists_fields=bool(unproven))
-        masked = masker.record(record, list(topic.uses), topic.name)
-        self._note(topic, masker, is_sample=False)
+        masked = masker.mask_record(record, list(topic.uses), topic.name)
+        self._record_matches(topic, masker, is_sample=False)
         what = f"the record at offset {record.offset} of {topic.name} cannot be masked"
         for doubt in topic.doubts if masker.schema_ids else ():
             if doubt.is_mistake:
@@ -241,12 +264,14 @@ class Masks:
             use = topic.uses[rule]
             new = [path for path in masker.clear if path not in use.instead]
             if new and rule not in self._found and rule not in masker.elsewhere:
-                if near := use.nearest(rule, new):
-                    raise UsageError(what, _typo(rule, near), _hint(near, rule))
+                if near := use.similar_field(rule, new):
+                    raise UsageError(what, _typo_message(rule, near), _suggest_rule(near, rule))
                 use.instead.add(new)
         return masked
 
-    def _note(self, topic: _Topic, masker: FieldMasker, *, is_sample: bool) -> None:
+    def _record_matches(
+        self, topic: _TopicMaskState, masker: FieldMasker, *, is_sample: bool
+    ) -> None:
         topic.is_tried = True
         self._found |= masker.found
         for rule, use in topic.uses.items():
@@ -256,61 +281,70 @@ class Masks:
             if is_sample and rule not in masker.found and rule not in masker.elsewhere:
                 use.instead.add(masker.clear)
         if is_sample:
-            topic.twins.add(_twins(masker))
+            topic.twins.add(_lookalike_fields(masker))
         for part, id in masker.schema_ids.items():
             if (part, id) not in topic.schema_ids:
                 self._try_schemas(topic, part, id)
 
     # --- schemas
 
-    def _try_schemas(self, topic: _Topic, part: str, id: int | str | None) -> None:
+    def _try_schemas(self, topic: _TopicMaskState, part: str, id: int | str | None) -> None:
         """Try the rules on all versions of the subjects with this id, or of the topic's own."""
-        searches, own = searches_in(part, list(topic.uses)), f"{topic.name}-{part}"
+        searches, own = initial_searches(part, list(topic.uses)), f"{topic.name}-{part}"
         if self._registry is None or not any(search.rest for search in searches):
             return
         try:
             for subject in subjects_of(self._registry, own, id):
                 versions = versions_of(self._registry, subject, part)
                 self._try_versions(topic, part, versions)
-        except (Refused, InvalidSchema) as error:
-            if isinstance(error, Refused) and error.status not in (401, 403):
+        except (RegistryRefused, InvalidSchema) as error:
+            if isinstance(error, RegistryRefused) and error.status not in (401, 403):
                 raise
-            topic.doubts[_unread(topic.name, "its schemas", str(error))] = None
+            topic.doubts[_unread_schema_warning(topic.name, "its schemas", str(error))] = None
         if id is not None:
             topic.schema_ids.add((part, id))
 
-    def _try_versions(self, topic: _Topic, part: str, versions: Iterator[Version]) -> None:
+    def _try_versions(
+        self, topic: _TopicMaskState, part: str, versions: Iterator[VersionFields]
+    ) -> None:
         tried = []
         for version in versions:
             topic.schema_ids.add((part, version.id))
             if version.flaw:
-                topic.doubts[_unread(topic.name, version.name, version.flaw)] = None
+                topic.doubts[_unread_schema_warning(topic.name, version.name, version.flaw)] = None
                 continue
             masker = FieldMasker(self._pseudonyms, lists_fields=True)
-            masker.value(version.example((part,)), searches_in(part, list(topic.uses)), (part,))
-            self._note(topic, masker, is_sample=True)
+            masker.mask_value(
+                version.example_value((part,)), initial_searches(part, list(topic.uses)), (part,)
+            )
+            self._record_matches(topic, masker, is_sample=True)
             tried.append((version, masker))
-        for rule, text, new in renamed(tried):
-            topic.doubts[Doubt(topic.name, text, _hint(new, rule), is_mistake=True)] = None
+        for rule, text, new in find_renamed_fields(tried):
+            topic.doubts[
+                MaskWarning(topic.name, text, _suggest_rule(new, rule), is_mistake=True)
+            ] = None
 
 
-def _twins(masker: FieldMasker) -> list[FieldPath]:
+def _lookalike_fields(masker: FieldMasker) -> list[FieldPath]:
     names = {rule.path[-1] for rule in masker.masked.values()}
     texts = (
         x
         for x, text in masker.clear_texts
         if text[TWIN_LENGTH_MIN - 1 :] and text in masker.replaced
     )
-    return [*texts, *(path for path in masker.clear if plain(path[-1]) in names and path[1:])]
+    return [
+        *texts,
+        *(path for path in masker.clear if normalize_name(path[-1]) in names and path[1:]),
+    ]
 
 
-def _unread(topic: str, what: str, why: str) -> Doubt:
-    return Doubt(topic, printable(f"a renamed field would not be noticed in {what}: {why}"))
+def _unread_schema_warning(topic: str, what: str, why: str) -> MaskWarning:
+    return MaskWarning(topic, printable(f"a renamed field would not be noticed in {what}: {why}"))
 
 
-def _typo(rule: MaskRule, near: FieldPath) -> str:
+def _typo_message(rule: MaskRule, near: FieldPath) -> str:
     return f"{rule} names no field, and the similar field {path_text(near)} has no rule"
 
 
-def _hint(path: FieldPath, rule: MaskRule) -> str:
+def _suggest_rule(path: FieldPath, rule: MaskRule) -> str:
     return f'{path_text(path)} = "{printable(rule.kind)}", or "keep" if it has no personal data'

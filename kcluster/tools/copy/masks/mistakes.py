@@ -8,7 +8,7 @@ from difflib import SequenceMatcher
 from fnmatch import fnmatchcase
 from typing import Final
 
-from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, plain
+from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, normalize_name
 from kcluster.tools.copy.masks.search import ENVELOPES
 
 LIKENESS_MIN: Final = 0.8
@@ -30,10 +30,12 @@ def nearest_field(
     *parents, wanted = names
     ratings = {}
     for field in dict.fromkeys(x[:end] for x in fields for end in range(2, len(x) + 1)):
-        *around, name = map(plain, field[1:])
+        *around, name = map(normalize_name, field[1:])
         is_beside = parents in (around, [outer for outer in around if outer not in ENVELOPES])
-        if field[0] == part and (likeness := _likeness(wanted, name, counts_parts=is_beside)):
-            is_related = _has_in_order(around, parents) or _has_in_order(parents, around)
+        if field[0] == part and (
+            likeness := _name_similarity(wanted, name, counts_parts=is_beside)
+        ):
+            is_related = _has_subsequence(around, parents) or _has_subsequence(parents, around)
             if is_related or not has_parent:
                 ratings[field] = (is_beside, likeness, is_related)
     return max(ratings, key=ratings.__getitem__, default=None)
@@ -42,19 +44,19 @@ def nearest_field(
 def nearest_topic(table: str, topics: Iterable[str]) -> str | None:
     """Return the topic whose name is most like the name or the pattern of a table."""
     pattern = table.lower().strip()
-    name = plain(pattern).replace("*", "").replace(".", "")
+    name = normalize_name(pattern).replace("*", "").replace(".", "")
 
     def likeness(topic: str) -> float:
         if fnmatchcase(topic.lower(), pattern):
             return 1
-        other = plain(topic).replace(".", "")
+        other = normalize_name(topic).replace(".", "")
         start = other[: len(name)] if pattern.endswith("*") else other
-        return max(_likeness(name, variant, counts_parts=True) for variant in (other, start))
+        return max(_name_similarity(name, variant, counts_parts=True) for variant in (other, start))
 
     return max(filter(likeness, topics), key=likeness, default=None)
 
 
-def _likeness(one: str, other: str, *, counts_parts: bool) -> float:
+def _name_similarity(one: str, other: str, *, counts_parts: bool) -> float:
     """Return a score up to 1 for similar names, and 0 for all others."""
     short, long = sorted((one, other), key=len)
     is_part = counts_parts and len(short) >= PART_LENGTH_MIN and short in long
@@ -67,6 +69,6 @@ def _likeness(one: str, other: str, *, counts_parts: bool) -> float:
     return LIKENESS_MIN * (is_part or is_swap)
 
 
-def _has_in_order(names: list[str], some: list[str]) -> bool:
+def _has_subsequence(names: list[str], some: list[str]) -> bool:
     left = iter(names)
     return all(name in left for name in some)

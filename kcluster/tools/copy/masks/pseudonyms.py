@@ -20,7 +20,7 @@ from typing import Final
 
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.find import data_home
-from kcluster.supervisor_client.passwords import given_password, make_password
+from kcluster.supervisor_client.passwords import make_password, read_password_file
 
 SECRET_VARIABLE: Final = "KCLUSTER_MASK_SECRET"
 SECRET_LENGTH_MIN: Final = 16
@@ -45,7 +45,7 @@ def read_secret() -> tuple[bytes, str]:
         file = data_home() / ".mask-secret"
         if not file.exists():
             _make_secret(file)
-        place, text = str(file), given_password(file)
+        place, text = str(file), read_password_file(file)
     if len(text := text.strip()) < SECRET_LENGTH_MIN:
         why = f"it has {len(text)} characters, and needs at least {SECRET_LENGTH_MIN}"
         raise InvalidInput(f"the secret in {place} is too short", why)
@@ -65,27 +65,27 @@ def _make_secret(file: Path) -> None:
         raise UsageError(f"cannot write {file}", str(error.strerror), hint) from None
 
 
-class Pseudonyms:
+class Pseudonymizer:
     def __init__(self, secret: bytes) -> None:
         self._secret = secret
 
     def digest(self, text: str) -> bytes:
         return hmac.digest(self._secret, text.encode(errors="surrogatepass"), "sha256")
 
-    def of(self, value: str | float | Decimal, kind: str) -> object:
+    def pseudonym_of(self, value: str | float | Decimal, kind: str) -> object:
         """Return a pseudonym of the same type as `value`. Raises ValueError if `kind` is `date` and
         the value is not a date."""
         if isinstance(value, bool):
             return False
         if isinstance(value, str):
-            return value and self._text(value, kind)
+            return value and self._mask_string(value, kind)
         digits, mark, exponent = str(value).lower().partition("e")
-        return type(value)(self._digits(digits) + mark + exponent)
+        return type(value)(self._mask_digits(digits) + mark + exponent)
 
-    def _text(self, text: str, kind: str) -> str:
+    def _mask_string(self, text: str, kind: str) -> str:
         # Protobuf's 64-bit integers and Avro's decimals arrive as text, and have to stay numbers.
         if _NUMBER.fullmatch(text) or (kind == "digits" and re.search(r"\d", text)):
-            return self._digits(text)
+            return self._mask_digits(text)
         if kind == "uuid":
             return str(uuid.UUID(bytes=self.digest(f"uuid {text.lower()}")[:16], version=4))
         digest = self.digest(f"{kind} {text}")
@@ -99,16 +99,16 @@ class Pseudonyms:
         word = base64.b32encode(digest[:10]).decode().lower()
         return f"{word}@example.com" if kind == "email" else word
 
-    def _digits(self, text: str) -> str:
+    def _mask_digits(self, text: str) -> str:
         """Replace the digits in a string. Other characters and leading zeros stay."""
         old, new = "".join(re.findall(r"\d", text)), ""
         for start in range(0, len(old), _DIGITS_AT_ONCE):
             part = old[start : start + _DIGITS_AT_ONCE]
-            new += f"{self._permuted(int(part)):0{len(part)}}"
+            new += f"{self._permute_number(int(part)):0{len(part)}}"
         digits = iter(new)
         return re.sub(r"\d", lambda _: next(digits), text)
 
-    def _permuted(self, number: int) -> int:
+    def _permute_number(self, number: int) -> int:
         """Map a number to another one of the same length. Two numbers never get the same result.
         With a hash, a third of the ids from 1 to 9,999 would merge with others. This is a Feistel
         network with cycle walking (Black and Rogaway, "Ciphers with Arbitrary Finite Domains")."""

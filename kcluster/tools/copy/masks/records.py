@@ -14,124 +14,143 @@ from kcluster.registry.formats.schema import InvalidValue
 from kcluster.registry.values import (
     KEY_HEADER,
     VALUE_HEADER,
-    Decoded,
+    DecodedValue,
     SchemaMismatch,
     Undecodable,
-    Values,
+    ValueDecoder,
 )
-from kcluster.tools.copy.masks.fields import FieldMasker, Unmaskable
-from kcluster.tools.copy.masks.pseudonyms import Pseudonyms
+from kcluster.tools.copy.masks.fields import FieldMasker, MaskingError
+from kcluster.tools.copy.masks.pseudonyms import Pseudonymizer
 from kcluster.tools.copy.masks.rules import INTEGER, FieldPath, MaskRule
-from kcluster.tools.copy.masks.search import Search, Way, into_field, is_nested
+from kcluster.tools.copy.masks.search import (
+    FieldSearch,
+    MatchKind,
+    looks_like_json,
+    searches_for_field,
+)
 from kcluster.wire.records.batches import Header, Record
 
 
-def searches_in(part: str, rules: Sequence[MaskRule]) -> list[Search]:
+def initial_searches(part: str, rules: Sequence[MaskRule]) -> list[FieldSearch]:
     """Return a field search for each rule that is about this part of a record: key, value or
     header."""
-    return [Search(rule, rule.path[1:]) for rule in rules if rule.path[0] == part]
+    return [FieldSearch(rule, rule.path[1:]) for rule in rules if rule.path[0] == part]
 
 
 class RecordMasker(FieldMasker):
     def __init__(
-        self, pseudonyms: Pseudonyms, values: Values | None, *, lists_fields: bool
+        self, pseudonyms: Pseudonymizer, values: ValueDecoder | None, *, lists_fields: bool
     ) -> None:
         """`values` decodes with the registry of the source, if that has one."""
         super().__init__(pseudonyms, lists_fields=lists_fields)
         self._values = values
 
-    def record(self, record: Record, rules: Sequence[MaskRule], topic: str) -> Record:
+    def mask_record(self, record: Record, rules: Sequence[MaskRule], topic: str) -> Record:
         """Return the masked record. Raises UsageError, which names its offset."""
 
-        def masked(content: bytes | None, searches: list[Search], *place: str) -> bytes | None:
+        def mask_or_raise(
+            content: bytes | None, searches: list[FieldSearch], *place: str
+        ) -> bytes | None:
             try:
-                return self._part(content, searches, place, record.headers)
-            except Unmaskable as error:
+                return self._mask_part(content, searches, place, record.headers)
+            except MaskingError as error:
                 reason = error.args
             except (ValueError, RecursionError):
                 reason = ("it is nested too deeply, or has a number that JSON cannot hold",)
             what = f"the {place[0]} at offset {record.offset} of {topic} cannot be masked"
             raise UsageError(what, *reason)
 
-        headers, named, searches = [], dict(record.headers), searches_in("header", rules)
+        headers, named, searches = [], dict(record.headers), initial_searches("header", rules)
         for name, content in record.headers:
-            own = [] if name in (KEY_HEADER, VALUE_HEADER) else into_field(searches, name, named)
+            own = (
+                []
+                if name in (KEY_HEADER, VALUE_HEADER)
+                else searches_for_field(searches, name, named)
+            )
             # The header `user` has nothing to do with a rule for the header `user.id`.
-            own = [search for search in own if search.way is Way.AS_WRITTEN or not search.rest]
-            headers.append((name, masked(content, own, "header", name)))
-        key = masked(record.key, searches_in("key", rules), "key")
-        value = masked(record.value, searches_in("value", rules), "value")
+            own = [
+                search for search in own if search.way is MatchKind.AS_WRITTEN or not search.rest
+            ]
+            headers.append((name, mask_or_raise(content, own, "header", name)))
+        key = mask_or_raise(record.key, initial_searches("key", rules), "key")
+        value = mask_or_raise(record.value, initial_searches("value", rules), "value")
         return Record(value, key, headers or (), record.timestamp, record.offset)
 
-    def _part(
+    def _mask_part(
         self,
         content: bytes | None,
-        searches: list[Search],
+        searches: list[FieldSearch],
         place: FieldPath,
         headers: Sequence[Header],
     ) -> bytes | None:
-        own = self.arrive(searches, place)
+        own = self.match_rule(searches, place)
         if self._lists_fields and not searches:
-            self.note_clear(place, content and content.decode(errors="replace"))
+            self.note_unmasked(place, content and content.decode(errors="replace"))
         if not searches or not content:
             return content
         whole = own.rule if own else None
         if whole and whole.kind == "null":
             return None
-        if whole and whole.keeps and not any(search.rest for search in searches):
+        if whole and whole.keeps_value and not any(search.rest for search in searches):
             return content
         if whole and whole.kind == INTEGER:
             if len(content) not in (4, 8):
-                raise Unmaskable(f"{whole} needs 4 or 8 bytes, and it has {len(content):,}")
-            number = self.leaf(int.from_bytes(content, signed=True), whole)
+                raise MaskingError(f"{whole} needs 4 or 8 bytes, and it has {len(content):,}")
+            number = self.mask_scalar(int.from_bytes(content, signed=True), whole)
             # The pseudonym of the lowest number can lie outside the range.
             return int(number % 256 ** len(content)).to_bytes(len(content))
-        if len(place) == 1 and (decoded := self._decoded(content, headers, place == ("key",))):
+        if len(place) == 1 and (
+            decoded := self._decode_with_schema(content, headers, place == ("key",))
+        ):
             self.schema_ids[place[0]] = decoded.id
-            return self._encoded(decoded, searches, place)
+            return self._mask_and_encode(decoded, searches, place)
         try:
             value = json_text.read(content)
         except ValueError:
             value = None
         if isinstance(value, dict | list | str):
-            if whole or not isinstance(value, str) or is_nested(value):
-                return json_text.write(self.value(value, searches, place)).encode()
-        elif whole and not whole.keeps:
+            if whole or not isinstance(value, str) or looks_like_json(value):
+                return json_text.write(self.mask_value(value, searches, place)).encode()
+        elif whole and not whole.keeps_value:
             text = content.decode(errors="surrogateescape")
             if whole.kind in ("digits", "date") and not text.isprintable():
-                raise Unmaskable(f"it is binary data, most of which {whole} would keep")
-            return str(self.leaf(text, whole)).encode()
+                raise MaskingError(f"it is binary data, most of which {whole} would keep")
+            return str(self.mask_scalar(text, whole)).encode()
         elif content == b"null":
             return content
-        raise Unmaskable("it is no JSON object and names no schema, so rules find no field in it")
+        raise MaskingError("it is no JSON object and names no schema, so rules find no field in it")
 
-    def _decoded(self, content: bytes, headers: Sequence[Header], is_key: bool) -> Decoded | None:
+    def _decode_with_schema(
+        self, content: bytes, headers: Sequence[Header], is_key: bool
+    ) -> DecodedValue | None:
         hint = f'key = "{INTEGER}", if the key is a number in 4 or 8 bytes' * is_key
         try:
             decoded = self._values.decode(content, headers, is_key=is_key) if self._values else None
         except Undecodable as error:
             why = error.summary if isinstance(error, SchemaMismatch) else str(error)
-            raise Unmaskable(why, hint) from None
+            raise MaskingError(why, hint) from None
         header = dict(headers).get(KEY_HEADER if is_key else VALUE_HEADER)
         if decoded or not (content[0] == 0 or header):
             return decoded
         if self._values or len(content) < 5:
-            raise Unmaskable("it is binary data that names no schema", hint)
+            raise MaskingError("it is binary data that names no schema", hint)
         hint = f"--from-registry URL, or {hint}" if is_key else "--from-registry URL"
-        raise Unmaskable("it seems to name a schema, and the source has no registry", hint)
+        raise MaskingError("it seems to name a schema, and the source has no registry", hint)
 
-    def _encoded(self, decoded: Decoded, searches: list[Search], place: FieldPath) -> bytes:
+    def _mask_and_encode(
+        self, decoded: DecodedValue, searches: list[FieldSearch], place: FieldPath
+    ) -> bytes:
         try:
-            return decoded.with_value(self.value(decoded.value, searches, place))
+            return decoded.with_value(self.mask_value(decoded.value, searches, place))
         except InvalidValue:
             pass  # Its message quotes the record, so the cause is found by trying each rule.
         hint = "another kind for this field, such as digits, date, null, keep or constant:VALUE"
         for tried in ([], *([search] for search in searches)):
             try:
-                decoded.with_value(self.value(decoded.value, tried, place))
+                decoded.with_value(self.mask_value(decoded.value, tried, place))
             except InvalidValue:
                 if not tried:
-                    raise Unmaskable(f"it does not fit schema {decoded.id}") from None
+                    raise MaskingError(f"it does not fit schema {decoded.id}") from None
                 why = f"schema {decoded.id} does not allow the result of {tried[0].rule}"
-                raise Unmaskable(why, hint) from None
-        raise Unmaskable(f"schema {decoded.id} does not allow the result of the rules", hint)
+                raise MaskingError(why, hint) from None
+        raise MaskingError(f"schema {decoded.id} does not allow the result of the rules", hint)

@@ -35,20 +35,20 @@ class MaskRule:
     """The path as the file has it."""
     kind: str
     path: FieldPath = field(init=False)
-    """The path as `plain` spells it."""
+    """The path as `normalize_name` spells it."""
 
     def __post_init__(self) -> None:
-        self.path = tuple(map(plain, self.spelling))
+        self.path = tuple(map(normalize_name, self.spelling))
 
     @property
-    def keeps(self) -> bool:
+    def keeps_value(self) -> bool:
         return self.kind == "keep"
 
     def __str__(self) -> str:
         return f'{path_text(self.spelling)} = "{printable(self.kind)}"'
 
 
-def plain(name: str) -> str:
+def normalize_name(name: str) -> str:
     """Remove case, `_` and `-` from a field name. Protobuf's JSON has `firstName` for the field
     `first_name`, and a rule may use either."""
     return name.lower().replace("_", "").replace("-", "")
@@ -62,34 +62,40 @@ def read_rules(file: Path) -> list[MaskRule]:
     """Return the rules in their order, but those with `*` first, so that the others override them.
     Raises UsageError for a wrong file."""
 
-    def wrong(what: str, why: str) -> UsageError:
+    def rule_error(what: str, why: str) -> UsageError:
         return InvalidInput(printable(f"{file}: {what}"), printable(why))
 
     rules = []
     for topics, table in read_toml(file).items():
         if not isinstance(table, dict):
-            raise wrong(f"{topics} belongs to no topic", "rules follow a line such as [orders]")
-        for keys, kind in _flat(table):
+            raise rule_error(
+                f"{topics} belongs to no topic", "rules follow a line such as [orders]"
+            )
+        for keys, kind in _flatten_table(table):
             part, *fields = (*keys[0].split("."), *keys[1:])
             name = ".".join(keys)
             if part not in ("key", "value", "header") or (part == "header" and not fields):
                 why = "a rule begins with key, value or header.NAME; a topic with dots needs quotes"
-                raise wrong(f"[{topics}] has the unknown key {name}", f'{why}: ["shop.orders"]')
+                raise rule_error(
+                    f"[{topics}] has the unknown key {name}", f'{why}: ["shop.orders"]'
+                )
             if not (kind in _ALL_KINDS or (isinstance(kind, str) and kind.startswith(CONSTANT))):
                 why = f"the kinds are {', '.join(_ALL_KINDS)}"
-                raise wrong(f"{name} of [{topics}] has the unknown kind {kind!r}", why)
+                raise rule_error(f"{name} of [{topics}] has the unknown kind {kind!r}", why)
             if any("[" in name for name in fields):
                 why = "a rule applies to all items of an array, as in value.items.note"
-                raise wrong(f"{name} of [{topics}] has brackets", why)
+                raise rule_error(f"{name} of [{topics}] has brackets", why)
             rules.append(MaskRule(topics, (part, *fields), kind))
     if not rules:
-        raise wrong("it has no rule", 'a rule is value.email = "email", after a line like [orders]')
+        raise rule_error(
+            "it has no rule", 'a rule is value.email = "email", after a line like [orders]'
+        )
     return sorted(rules, key=lambda rule: ("*" not in rule.topics, "*" not in rule.path))
 
 
-def _flat(table: dict[str, Any], *keys: str) -> Iterator[tuple[tuple[str, ...], Any]]:
+def _flatten_table(table: dict[str, Any], *keys: str) -> Iterator[tuple[tuple[str, ...], Any]]:
     for name, value in table.items():
         if isinstance(value, dict) and value:
-            yield from _flat(value, *keys, name)
+            yield from _flatten_table(value, *keys, name)
         else:
             yield (*keys, name), value

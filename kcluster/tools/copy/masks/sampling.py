@@ -7,13 +7,13 @@ from collections.abc import Callable
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.admin import Operation, Stopped
+from kcluster.client_core.admin import Operation, OperationStopped
 from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
 from kcluster.client_core.shared_requests import SharedRequests
-from kcluster.client_core.side_by_side import Semaphore, together
-from kcluster.tools.copy.reading import Reader
-from kcluster.tools.copy.task import TopicTask
+from kcluster.client_core.side_by_side import Semaphore, run_concurrently
+from kcluster.tools.copy.reading import RangeReader
+from kcluster.tools.copy.task import TopicCopyTask
 from kcluster.wire.records.batches import Record
 
 RECORDS_MAX: Final = 2_000
@@ -23,35 +23,37 @@ FETCHES_MAX: Final = 2
 responses at each end of a partition."""
 
 
-def sample(
+def sample_records(
     turns: Semaphore,
     source: SharedRequests,
-    task: TopicTask,
+    task: TopicCopyTask,
     on_record: Callable[[str, Record], object],
 ) -> Operation[None]:
     """Read the newest records of the longest partitions, and the oldest ones unless the copy leaves
     these out. The copy itself reports a partition that cannot be read."""
 
-    def offsets(tp: TopicPartition) -> Operation[range]:
-        with contextlib.suppress(Stopped):
-            start = (yield source.ask(LIST, tp, EARLIEST)).offset
-            return range(start, (yield source.ask(LIST_COMMITTED, tp, LATEST)).offset)
+    def offset_range(tp: TopicPartition) -> Operation[range]:
+        with contextlib.suppress(OperationStopped):
+            start = (yield source.submit(LIST, tp, EARLIEST)).offset
+            return range(start, (yield source.submit(LIST_COMMITTED, tp, LATEST)).offset)
         return range(0)
 
-    def read(tp: TopicPartition, wanted: range) -> Operation[None]:
-        reader = Reader(source, tp, wanted.start, wanted.stop)
+    def read_range(tp: TopicPartition, wanted: range) -> Operation[None]:
+        reader = RangeReader(source, tp, wanted.start, wanted.stop)
         reader.fetches_left = FETCHES_MAX
-        with contextlib.suppress(Stopped):
-            while part := (yield from reader.records()):
+        with contextlib.suppress(OperationStopped):
+            while part := (yield from reader.next_records()):
                 for record in part:
                     on_record(task.name, record)
 
-    partitions = [TopicPartition(task.name, index) for index in range(source.partitions(task.name))]
-    spans = yield from together(map(offsets, partitions))
+    partitions = [
+        TopicPartition(task.name, index) for index in range(source.partition_count(task.name))
+    ]
+    spans = yield from run_concurrently(map(offset_range, partitions))
     filled = [(tp, span) for tp, span in zip(partitions, spans, strict=True) if span]
     chosen = sorted(filled, key=lambda entry: -len(entry[1]))[:PARTITIONS_MAX]
     count = RECORDS_MAX // (2 * len(chosen) or 1)
-    reads = [read(tp, span[-count:]) for tp, span in chosen]
+    reads = [read_range(tp, span[-count:]) for tp, span in chosen]
     if task.selection.last is None and task.selection.since_ms is None:
-        reads += [read(tp, span[:-count][:count]) for tp, span in chosen]
-    yield from together(map(turns.run, reads))
+        reads += [read_range(tp, span[:-count][:count]) for tp, span in chosen]
+    yield from run_concurrently(map(turns.run, reads))

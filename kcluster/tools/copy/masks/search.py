@@ -21,8 +21,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from kcluster.registry.formats import json_text
-from kcluster.registry.formats.avro_values import Branch
-from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, plain
+from kcluster.registry.formats.avro_values import UnionBranch
+from kcluster.tools.copy.masks.rules import FieldPath, MaskRule, normalize_name
 
 ENVELOPES: Final = {
     "payload": "schema",  # Kafka Connect's JsonConverter
@@ -44,69 +44,78 @@ _SEPARATOR: Final = re.compile(r"(?:[./]|\[\d+\])+(?:\d+(?:[./]|$))*")
 """A flat name has these between its names, as in `items[0].note` and `items.0.note`."""
 
 
-class Way(enum.IntEnum):
+class MatchKind(enum.IntEnum):
     AS_WRITTEN = 0
     EQUIVALENT = 1
     ELSEWHERE = 2
 
 
-class Search(NamedTuple):
+class FieldSearch(NamedTuple):
     """The state of following a masking rule's path into a record."""
 
     rule: MaskRule
     rest: FieldPath
     """The names that are still to be found. Without any, the rule has arrived at its field."""
-    way: Way = Way.AS_WRITTEN
+    way: MatchKind = MatchKind.AS_WRITTEN
     is_named: bool = True
     """Whether the rule names the present field, and not only through `*`."""
 
 
-def into_fields(searches: list[Search], fields: Mapping[str, Any]) -> dict[str, list[Search]]:
+def searches_by_field(
+    searches: list[FieldSearch], fields: Mapping[str, Any]
+) -> dict[str, list[FieldSearch]]:
     """Return the searches that go on in each field of an object."""
-    inner = {name: into_field(searches, name, fields) for name in fields}
+    inner = {name: searches_for_field(searches, name, fields) for name in fields}
     for search in searches:
-        if search.rule.keeps:
+        if search.rule.keeps_value:
             continue
-        is_lost = not _arrives(search, fields) and _may_be_in(search, fields)
+        is_lost = not _finds_field(search, fields) and _may_contain_field(search, fields)
         for name in fields if is_lost else fields.keys() & ENVELOPES:
-            below = _elsewhere(search, name)
+            below = _search_elsewhere(search, name)
             # Connect's schema has no data, and a search that has entered a field looks on in it.
             is_open = is_lost and not (name == "schema" and "payload" in fields)
-            is_open = is_open and not _steps(search, name, fields)
+            is_open = is_open and not _step_into_field(search, name, fields)
             # An envelope of the user's own may have an `id`, as its payload has.
-            if is_open or (name in ENVELOPES and _arrives(below, fields[name])):
+            if is_open or (name in ENVELOPES and _finds_field(below, fields[name])):
                 inner[name] = list(dict.fromkeys([*inner[name], below]))
     return inner
 
 
-def into_field(searches: Iterable[Search], name: str, fields: Mapping[str, Any]) -> list[Search]:
+def searches_for_field(
+    searches: Iterable[FieldSearch], name: str, fields: Mapping[str, Any]
+) -> list[FieldSearch]:
     """Return the searches whose next name is the field `name`, which is one of `fields`."""
-    steps = [step for search in searches for step in _steps(search, name, fields)]
-    return steps and [x for x in dict.fromkeys(steps) if not _gives_way(x, steps, name, fields)]
+    steps = [step for search in searches for step in _step_into_field(search, name, fields)]
+    return steps and [
+        x for x in dict.fromkeys(steps) if not _yields_to_exact_rule(x, steps, name, fields)
+    ]
 
 
-def deciding(arrived: list[Search]) -> Search:
+def winning_search(arrived: list[FieldSearch]) -> FieldSearch:
     """Choose among the searches that have arrived at a field. The last rule that applies as written
     counts, unless it keeps the field only through `*`."""
-    written = [search for search in arrived if search.way is Way.AS_WRITTEN]
-    others = [search for search in arrived if search.way is not Way.AS_WRITTEN]
-    if written and not (others and written[-1].rule.keeps and not written[-1].is_named):
+    written = [search for search in arrived if search.way is MatchKind.AS_WRITTEN]
+    others = [search for search in arrived if search.way is not MatchKind.AS_WRITTEN]
+    if written and not (others and written[-1].rule.keeps_value and not written[-1].is_named):
         return written[-1]
     return min(reversed(others), key=lambda search: search.way)
 
 
-def is_nested(value: object) -> bool:
+def looks_like_json(value: object) -> bool:
     """Whether a value is a string that seems to hold JSON objects, perhaps encoded several
     times."""
     return isinstance(value, str) and re.match(r'[\s["\\]*{', value) is not None
 
 
-def is_in_text(search: Search, text: str) -> bool:
+def text_has_field(search: FieldSearch, text: str) -> bool:
     """Whether a text seems to hold the field, as `Customer(email=...)`, XML or base64 can."""
     if text.startswith(("eyJ", "W3si")):  # JSON that begins with {" or [{" in base64
         with contextlib.suppress(ValueError):
             text = base64.urlsafe_b64decode(text + "==").decode(errors="replace")
-    names, text = [name for name in _split(search.rest) if name != "*"], plain(text)
+    names, text = (
+        [name for name in _split_flat_names(search.rest) if name != "*"],
+        normalize_name(text),
+    )
     if not names or not all(name in text for name in names):
         return False
     name = re.escape(names[-1])
@@ -114,69 +123,71 @@ def is_in_text(search: Search, text: str) -> bool:
     return re.search(forms, text) is not None
 
 
-def _steps(search: Search, name: str, fields: Mapping[str, Any]) -> list[Search]:
+def _step_into_field(
+    search: FieldSearch, name: str, fields: Mapping[str, Any]
+) -> list[FieldSearch]:
     rule, rest, way, _ = search
-    spelled = plain(name)
-    steps = [Search(rule, rest[1:], way, rest[0] != "*")] if rest[0] in ("*", spelled) else []
+    spelled = normalize_name(name)
+    steps = [FieldSearch(rule, rest[1:], way, rest[0] != "*")] if rest[0] in ("*", spelled) else []
     is_flat = "." in rest[0] or not spelled.isalnum()
-    if rule.keeps or not (is_flat or name in ENVELOPES or name == "value"):
+    if rule.keeps_value or not (is_flat or name in ENVELOPES or name == "value"):
         return steps
-    way = max(way, Way.EQUIVALENT)
-    wanted, given = _split(rest), _split([spelled])
+    way = max(way, MatchKind.EQUIVALENT)
+    wanted, given = _split_flat_names(rest), _split_flat_names([spelled])
     if is_flat and given and all(x in ("*", y) for x, y in zip(wanted, given, strict=False)):
-        steps.append(Search(rule, wanted[len(given) :], way, is_named=False))
+        steps.append(FieldSearch(rule, wanted[len(given) :], way, is_named=False))
     if name in ENVELOPES and ENVELOPES[name] in fields:
-        steps.append(Search(rule, rest, way, is_named=False))
-        if any(name in row and rest[0] in map(plain, row) for row in _STATES):
-            steps.append(Search(rule, rest[1:], way, is_named=False))
+        steps.append(FieldSearch(rule, rest, way, is_named=False))
+        if any(name in row and rest[0] in map(normalize_name, row) for row in _STATES):
+            steps.append(FieldSearch(rule, rest[1:], way, is_named=False))
     # A map can be a list of its entries, as in [{"name": "email", "value": ...}].
     label = fields.get("name", fields.get("key")) if name == "value" else None
-    if isinstance(label, str) and plain(label) == rest[0]:
-        steps.append(Search(rule, rest[1:], way))
+    if isinstance(label, str) and normalize_name(label) == rest[0]:
+        steps.append(FieldSearch(rule, rest[1:], way))
     return steps
 
 
-def _may_be_in(search: Search, fields: Mapping[str, Any]) -> bool:
+def _may_contain_field(search: FieldSearch, fields: Mapping[str, Any]) -> bool:
     """Whether the object's text has the rule's names, or has escapes or base64 that could hide
     them. This quick test spares most records a full search for an optional field."""
-    text = plain(str(fields))
+    text = normalize_name(str(fields))
     is_shown = all(name in text or not name.isalnum() for name in search.rest)
     return is_shown or any(sign in text for sign in ("\\u", "eyj", "w3si"))
 
 
-def _elsewhere(search: Search, name: str) -> Search:
+def _search_elsewhere(search: FieldSearch, name: str) -> FieldSearch:
     """Continue a search inside a field that the rule does not name. A flattened name such as
     `customer.email` can match part of the rule's path."""
-    rest, given = _split(search.rest), _split([plain(name)])
+    rest, given = _split_flat_names(search.rest), _split_flat_names([normalize_name(name)])
     if len(rest) > 1 and "".join(given).endswith("".join(rest)):
         rest = ()
     for part in given if len(given) > 1 else ():
         rest = rest[1:] if rest[:1] == (part,) else rest
-    return Search(search.rule, rest, Way.ELSEWHERE, is_named=False)
+    return FieldSearch(search.rule, rest, MatchKind.ELSEWHERE, is_named=False)
 
 
-def _arrives(search: Search, value: Any) -> bool:
+def _finds_field(search: FieldSearch, value: Any) -> bool:
     """Whether the search finds its field in a value without looking elsewhere."""
     if not search.rest:
         return True
-    if isinstance(value, list | Branch):
-        items = value.values() if isinstance(value, Branch) else value
-        return any(_arrives(search, item) for item in items)
+    if isinstance(value, list | UnionBranch):
+        items = value.values() if isinstance(value, UnionBranch) else value
+        return any(_finds_field(search, item) for item in items)
     if isinstance(value, dict):
-        steps = ((step, name) for name in value for step in _steps(search, name, value))
-        return any(_arrives(step, value[name]) for step, name in steps)
+        steps = ((step, name) for name in value for step in _step_into_field(search, name, value))
+        return any(_finds_field(step, value[name]) for step, name in steps)
     with contextlib.suppress(ValueError):
-        return is_nested(value) and _arrives(search, json_text.read(value))
+        return looks_like_json(value) and _finds_field(search, json_text.read(value))
     return False
 
 
-def _gives_way(
-    search: Search, searches: list[Search], name: str, fields: Mapping[str, Any]
+def _yields_to_exact_rule(
+    search: FieldSearch, searches: list[FieldSearch], name: str, fields: Mapping[str, Any]
 ) -> bool:
     """Whether a rule leaves the field `name` to one that spells it exactly, as `id` leaves `_id`.
     In a doubtful case, the rule that masks stays."""
     rule = search.rule
-    if search.way is not Way.AS_WRITTEN or not search.is_named:
+    if search.way is not MatchKind.AS_WRITTEN or not search.is_named:
         return False
     index = len(rule.path) - len(search.rest) - 1
     if rule.spelling[index] == name:
@@ -184,15 +195,19 @@ def _gives_way(
     twins = [
         other.rule
         for other in searches
-        if other.way is Way.AS_WRITTEN and other.rule is not rule and other.rule.path == rule.path
+        if other.way is MatchKind.AS_WRITTEN
+        and other.rule is not rule
+        and other.rule.path == rule.path
     ]
     exact = [twin for twin in twins if twin.spelling[index] == name]
     if rule.spelling[index] in fields:
-        return rule.keeps or bool(exact)
-    if rule.keeps:
-        return bool(exact) or any(twin.topics == rule.topics and not twin.keeps for twin in twins)
+        return rule.keeps_value or bool(exact)
+    if rule.keeps_value:
+        return bool(exact) or any(
+            twin.topics == rule.topics and not twin.keeps_value for twin in twins
+        )
     return any(twin.topics == rule.topics for twin in exact)
 
 
-def _split(names: Iterable[str]) -> FieldPath:
+def _split_flat_names(names: Iterable[str]) -> FieldPath:
     return tuple(part for name in names for part in _SEPARATOR.split(name) if part)

@@ -18,7 +18,7 @@ DEPTH_MAX: Final = 12
 """A recursive type has fields without end, so only the outermost ones of a version are read."""
 
 
-class Version:
+class VersionFields:
     """The fields of one version of a subject. Their paths begin with `part`: key or value."""
 
     def __init__(self, name: str, id: int, part: str, schema: Schema) -> None:
@@ -33,12 +33,12 @@ class Version:
                 inner = itertools.islice(field.inside(), max(FIELDS_MAX - len(queue), 0))
                 queue += [((*place, field.name), child) for child in inner]
 
-    def example(self, place: FieldPath) -> dict[str, Any] | None:
+    def example_value(self, place: FieldPath) -> dict[str, Any] | None:
         """Return a value that has all fields below `place`. The innermost ones are null."""
         names = dict.fromkeys(field.name for field in self._inside.get(place, ()))
-        return {name: self.example((*place, name)) for name in names} or None
+        return {name: self.example_value((*place, name)) for name in names} or None
 
-    def paths_in(self, other: Version, path: FieldPath) -> Iterator[FieldPath]:
+    def corresponding_paths(self, other: VersionFields, path: FieldPath) -> Iterator[FieldPath]:
         """Yield the paths that the field at `path` of this version may have in the adjacent version
         `other`."""
         if not path[1:]:
@@ -47,7 +47,7 @@ class Version:
         ours = self._inside.get(path[:-1], [])
         own = [field for field in ours if field.name == path[-1]]
         marks, types = {mark for x in own for mark in x.marks}, {x.type for x in own} - {""}
-        for place in self.paths_in(other, path[:-1]):
+        for place in self.corresponding_paths(other, path[:-1]):
             theirs = other._inside.get(place, [])
             names = {x.name for x in theirs if x.name == path[-1] or not marks.isdisjoint(x.marks)}
             if not names:  # A field of the same type may have gone just when this one came.
@@ -55,35 +55,38 @@ class Version:
             yield from ((*place, name) for name in sorted(names))
 
 
-Tried = tuple[Version, FieldMasker]
+Tried = tuple[VersionFields, FieldMasker]
 """A version, and what the rules have found in its example."""
 
 
-def renamed(versions: list[Tried]) -> Iterator[tuple[MaskRule, str, FieldPath]]:
+def find_renamed_fields(versions: list[Tried]) -> Iterator[tuple[MaskRule, str, FieldPath]]:
     """Find the fields that are masked in one version, and pass in clear under another name in
     another version. Yields the rule, a sentence, and the path that lacks a rule."""
     reported = set()
-    for rule, one, path, other, new in (*_by_identity(versions), *_by_name(versions)):
+    for rule, one, path, other, new in (
+        *_renames_by_identity(versions),
+        *_renames_by_name(versions),
+    ):
         if not any(new[:end] in reported for end in range(len(new) + 1)):
             reported.add(new)
             text = f"{path_text(path)} of {one.name} may be {path_text(new)} in {other.name}"
             yield rule, printable(f"{text}, which has no rule"), new
 
 
-_Renaming = tuple[MaskRule, Version, FieldPath, Version, FieldPath]
+_Renaming = tuple[MaskRule, VersionFields, FieldPath, VersionFields, FieldPath]
 
 
-def _by_identity(versions: list[Tried]) -> Iterator[_Renaming]:
+def _renames_by_identity(versions: list[Tried]) -> Iterator[_Renaming]:
     """Follow each masked field into the versions before and after its own."""
     pairs = (*itertools.pairwise(versions), *itertools.pairwise(reversed(versions)))
     for (one, ours), (other, theirs) in pairs:
         for path, rule in ours.masked.items():
-            for new in one.paths_in(other, path):
+            for new in one.corresponding_paths(other, path):
                 if new != path and any(clear[: len(new)] == new for clear in theirs.clear):
                     yield rule, one, path, other, new
 
 
-def _by_name(versions: list[Tried]) -> Iterator[_Renaming]:
+def _renames_by_name(versions: list[Tried]) -> Iterator[_Renaming]:
     """Look for a similar name in the versions that lack the field of a rule. A field is often
     renamed in two steps, so that a version between has both names."""
     paths = {rule: (one, path) for one, ours in versions for path, rule in ours.masked.items()}
@@ -102,16 +105,19 @@ def subjects_of(registry: RegistryClient, own: str, id: int | str | None) -> lis
     """The subjects that have the schema with this id, or `own` if that is one of them."""
     if not isinstance(id, int):
         return [own]
-    names = registry.find(list[str], "GET", f"/schemas/ids/{id}/subjects?deleted=true")
+    names = registry.request_or_none(list[str], "GET", f"/schemas/ids/{id}/subjects?deleted=true")
     return [own] if not names or own in names else names
 
 
-def versions_of(registry: RegistryClient, subject: str, part: str) -> Iterator[Version]:
+def versions_of(registry: RegistryClient, subject: str, part: str) -> Iterator[VersionFields]:
     """Yield all versions of a subject in order, including soft-deleted ones, which records can
     still use."""
     path = f"{subject_path(subject)}/versions?deleted=true"
-    for number in sorted(registry.find(list[int], "GET", path) or ()):
+    for number in sorted(registry.request_or_none(list[int], "GET", path) or ()):
         entry = registry.version(subject, number, deleted=True)
-        yield Version(
-            f"version {number} of {subject}", entry.id or 0, part, registry.parsed(entry)[0]
+        yield VersionFields(
+            f"version {number} of {subject}",
+            entry.id or 0,
+            part,
+            registry.parse_with_references(entry)[0],
         )

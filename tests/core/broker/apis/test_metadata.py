@@ -136,20 +136,20 @@ def test_a_response_waits_until_each_leader_replies_or_is_replaced() -> None:
     call = ask(metadata, broker, named("orders"), 9, brokers_reply=False)
     [held] = broker.held
     assert not held.condition()
-    broker.other_brokers.replied(3, 1)
+    broker.other_brokers.on_probe_response(3, 1)
     assert not held.condition()
     broker.image.replay(led(1, 1, leader_epoch=5))
     assert held.condition()
     held.then(Turn())
     assert call.answers[0].topics[0].partitions[1].leader_id == 1
-    assert broker.other_brokers.silent(1) == set()
+    assert broker.other_brokers.unresponsive_brokers(1) == set()
 
 
 def test_a_response_is_sent_as_soon_as_the_leaders_have_replied() -> None:
     broker = FakeBroker()
     ask(metadata, broker, named("orders"), 9, brokers_reply=False)
     [held] = broker.held
-    broker.other_brokers.replied(2, 1)
+    broker.other_brokers.on_probe_response(2, 1)
     assert held.condition()
 
 
@@ -161,13 +161,13 @@ def test_partitions_that_this_broker_leads_get_responses_at_once() -> None:
 
 def test_a_fenced_broker_stays_listed_for_10_seconds() -> None:
     broker = FakeBroker(image=image(r.BrokerFenced(3, 13)))
-    broker.other_brokers.changed(broker.image, [3], now_ms=1000)
+    broker.other_brokers.update_fenced(broker.image, [3], now_ms=1000)
     for now_ms, listed in ((1000, [1, 2, 3]), (10_999, [1, 2, 3]), (11_000, [1, 2])):
-        found = broker.other_brokers.listed(broker.image, now_ms)
+        found = broker.other_brokers.listed_brokers(broker.image, now_ms)
         assert [member.id for member in found] == listed
     broker.image.replay(r.BrokerUnfenced(3, 13))
-    broker.other_brokers.changed(broker.image, [3], now_ms=20_000)
-    assert [m.id for m in broker.other_brokers.listed(broker.image, 99_999)] == [1, 2, 3]
+    broker.other_brokers.update_fenced(broker.image, [3], now_ms=20_000)
+    assert [m.id for m in broker.other_brokers.listed_brokers(broker.image, 99_999)] == [1, 2, 3]
 
 
 def test_a_stopped_broker_is_listed_only_for_a_second_and_only_with_named_topics() -> None:

@@ -13,7 +13,7 @@ from kcluster.basics.model import ZERO_TOPIC_ID, TopicId
 from kcluster.core.broker.authorization.needs import NEEDS
 from kcluster.core.broker.fast_path import repeated_fetch, repeated_produce
 from kcluster.core.metadata import records as r
-from kcluster.core.metadata.acls import Acls, Authorizer, Client
+from kcluster.core.metadata.acls import Acls, AclSubject, Authorizer
 from kcluster.core.traces import Denied
 from kcluster.errors import ErrorCode
 from kcluster.wire.acl import (
@@ -151,7 +151,7 @@ def test_a_super_user_and_the_owner_are_not_refused(stage: Stage, broker: Member
     allow(stage, *(acl(Operation.ALL, "*", kind, Permission.DENY) for kind in OPERATIONS))
     version = api.versions.high
     request = decode(api.request, encode(example(api.request), version), version)
-    broker.core.connections.of(1).user = "admin"
+    broker.core.connections.get_or_create(1).user = "admin"
     broker.asks(request, version)
     for response in broker.answers():
         assert REFUSALS.isdisjoint(errors(response))
@@ -243,7 +243,7 @@ def test_every_response_follows_the_acls_of_its_moment(stage: Stage, broker: Mem
     random = Random(5)
     users = {1: "alice", 2: "bob", 3: "alice"}
     for connection, user in users.items():
-        broker.core.connections.of(connection).user = user
+        broker.core.connections.get_or_create(connection).user = user
     present: set[Acl] = set()
     refused = 0
     for _ in range(400):
@@ -274,8 +274,8 @@ def test_every_response_follows_the_acls_of_its_moment(stage: Stage, broker: Mem
         acls = Acls()
         for rule in present:
             acls.add(rule)
-        client = Client(users[connection], "")
-        verdict = Authorizer("", False).decide(
+        client = AclSubject(users[connection], "")
+        verdict = Authorizer("", False).authorize(
             acls, client, WRITE if writes else READ, TOPIC, "orders"
         )
         assert code == (0 if verdict.is_allowed else OF_TOPIC)
@@ -312,7 +312,7 @@ def test_a_partly_refused_request_is_not_remembered_as_one_to_repeat(
     allow(stage, acl(WRITE), acl(READ))
     broker.asks(two_topics(produce(b"a"), "topic_data"), 9)
     broker.asks(two_topics(fetch(0), "topics"), 12)
-    connection = broker.core.connections.of(1)
+    connection = broker.core.connections.get_or_create(1)
     assert not connection.produce_templates
     assert not connection.fetch_templates
 

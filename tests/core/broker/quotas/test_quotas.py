@@ -45,7 +45,7 @@ def quotas_of(quotas: dict[Entity, dict[str, float]]) -> ClientQuotas:
 
 
 def produce_limit(quotas: ClientQuotas, client_id: str | None) -> float | None:
-    metered = quotas.of(client_id)
+    metered = quotas.meter_for(client_id)
     return metered.produce.limit if metered is not None and metered.produce is not None else None
 
 
@@ -69,7 +69,7 @@ def test_each_key_finds_its_own_level() -> None:
             entity_of(client_id=None): {PRODUCER_BYTE_RATE: 2.0, CONSUMER_BYTE_RATE: 3.0},
         }
     )
-    metered = quotas.of("app")
+    metered = quotas.meter_for("app")
     assert metered is not None
     assert metered.produce is not None
     assert metered.fetch is not None
@@ -78,12 +78,12 @@ def test_each_key_finds_its_own_level() -> None:
 
 def test_clients_of_one_user_share_its_quota_and_those_of_a_default_client_id_do_not() -> None:
     shared = quotas_of({entity_of(None): {PRODUCER_BYTE_RATE: 1.0}})
-    a, b = shared.of("a"), shared.of("b")
+    a, b = shared.meter_for("a"), shared.meter_for("b")
     assert a is not None
     assert b is not None
     assert a.produce is b.produce
     apart = quotas_of({entity_of(client_id=None): {PRODUCER_BYTE_RATE: 1.0}})
-    a, b = apart.of("a"), apart.of("b")
+    a, b = apart.meter_for("a"), apart.meter_for("b")
     assert a is not None
     assert b is not None
     assert a.produce is not b.produce
@@ -99,7 +99,7 @@ def test_users_with_the_same_client_id_have_quotas_of_their_own() -> None:
     )
     limits = {}
     for user in ("alice", "bob", "carol", "dave"):
-        metered = quotas.of("app", user)
+        metered = quotas.meter_for("app", user)
         assert metered is not None
         assert metered.produce is not None
         limits[user] = metered.produce.limit
@@ -117,12 +117,12 @@ def test_a_client_without_a_name_has_its_users_quotas_only(name: str | None) -> 
 
 def test_a_changed_limit_keeps_what_was_taken() -> None:
     quotas = quotas_of({entity_of(client_id="app"): {PRODUCER_BYTE_RATE: 1e6}})
-    before = quotas.of("app")
+    before = quotas.meter_for("app")
     assert before is not None
     assert before.produce is not None
     assert before.produce.record(50_000, 0) == 0
     quotas.configure({entity_of(client_id="app"): {PRODUCER_BYTE_RATE: 1e3}})
-    after = quotas.of("app")
+    after = quotas.meter_for("app")
     assert after is not None
     assert after.produce is not None
     assert after.produce.record(0, 0) == 40_000
@@ -133,7 +133,7 @@ def test_no_more_clients_are_kept_than_the_bound(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(module, "LIMITS", type(LIMITS)(quota_clients=bound))
     quotas = quotas_of({entity_of(client_id=None): {PRODUCER_BYTE_RATE: 1.0}})
     for number in range(4 * bound):
-        assert quotas.of(f"c{number}") is not None
+        assert quotas.meter_for(f"c{number}") is not None
     assert len(quotas._clients) == len(quotas._rates) == bound
 
 
@@ -174,7 +174,7 @@ def test_a_producer_over_its_quota_is_throttled_and_its_records_are_kept(
     assert member.answer().throttle_time_ms == 0
     member.hears(-3, monitoring.DescribeReplicas(1))
     (told,) = member.heard(monitoring.Replicas)
-    assert told.counters.throttled == monitoring.Throttled(1, muted_ms)
+    assert told.counters.throttled == monitoring.ThrottleCounters(1, muted_ms)
 
 
 def test_a_throttled_producer_with_acks_0_gets_no_response(stage: Stage) -> None:

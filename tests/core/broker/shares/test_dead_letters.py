@@ -298,7 +298,7 @@ def test_a_batch_ends_when_enough_was_read_for_it(monkeypatch: pytest.MonkeyPatc
 def test_a_deleted_or_invalid_record_gets_a_letter_without_a_copy() -> None:
     invalid = bytearray(batch(b"value"))
     invalid[batches.HEADER_BYTES] = 0x7E  # the length of the record
-    batches.stamp(invalid, 0, 1_700_000_000_000, is_log_append_time=False)
+    batches.set_max_timestamp(invalid, 0, 1_700_000_000_000, is_log_append_time=False)
     queue = Letters().write(b"deleted")
     queue.ask(produce(data=bytes(invalid)), 9)
     worker, broker = queue.write(b"valid").worker(), queue.stage[1]

@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import RecordsReturned, Returned
-from kcluster.core.turn import StoodStill
+from kcluster.core.turn import ProcessStalled
 from kcluster.errors import ErrorCode
 from kcluster.wire.acl import Acl, Operation, Pattern, Permission, Resource
 from kcluster.wire.bus import monitoring
@@ -182,7 +182,7 @@ def test_no_lock_ends_while_the_broker_stands_still() -> None:
     queue = Queue().fill(1)
     queue.worker().fetch()
     queue.stage.now_ms += 2 * LOCK_MS
-    queue.stage[1].run(StoodStill(2 * LOCK_MS))
+    queue.stage[1].run(ProcessStalled(2 * LOCK_MS))
     queue.stage.wait(1000)
     assert not queue.stage[1].traced(RecordsReturned)
 

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import TopicId
-from kcluster.config.start import read_start
-from kcluster.core.coordinators.groups.share.assignor import assign
+from kcluster.config.start import parse_settings
+from kcluster.core.coordinators.groups.share.assignor import assign_partitions
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import MemberChange, ShareGroupChanged
 from kcluster.errors import ErrorCode
@@ -53,7 +53,7 @@ def offsets(queue: Queue) -> list[tuple[int, int]]:
 @pytest.mark.parametrize("count", [1, 3, 8])
 def test_each_member_and_each_partition_is_assigned_evenly(members: int, count: int) -> None:
     parts = [(ORDERS, index) for index in range(count)]
-    target = assign({str(id): {ORDERS} for id in range(members)}, parts)
+    target = assign_partitions({str(id): {ORDERS} for id in range(members)}, parts)
     sizes = [len(each) for each in target.values()]
     assert 1 <= min(sizes) >= max(sizes) - 1
     readers = Counter(part for each in target.values() for part in each)
@@ -62,7 +62,9 @@ def test_each_member_and_each_partition_is_assigned_evenly(members: int, count: 
 
 def test_a_member_gets_only_topics_that_it_subscribes_to() -> None:
     other, unread = TopicId(b"o" * 16), TopicId(b"u" * 16)
-    target = assign({"a": {ORDERS}, "b": {ORDERS, other}}, [(ORDERS, 0), (other, 0), (unread, 0)])
+    target = assign_partitions(
+        {"a": {ORDERS}, "b": {ORDERS, other}}, [(ORDERS, 0), (other, 0), (unread, 0)]
+    )
     assert target == {"a": {(ORDERS, 0)}, "b": {(ORDERS, 0), (other, 0)}}
 
 
@@ -251,11 +253,11 @@ print([name for name in sys.modules if name.startswith("kcluster.") and "share" 
 
 
 def test_share_settings_that_earlier_releases_ignored_keep_a_broker_working() -> None:
-    start = read_start(
+    start = parse_settings(
         {"share.coordinator.state.topic.segment.bytes": "1000", "group.share.assignors": "a.Class"}
     )
     assert not start.refused
     queue = Queue(settings={name.replace(".", "_"): text for name, text in start.options.items()})
     queue.join()
-    configs = queue.stage[1].core.context.shares.states.creatable().configs
+    configs = queue.stage[1].core.context.shares.states.topic_definition().configs
     assert {each.name: each.value for each in configs}["segment.bytes"] == "1048576"

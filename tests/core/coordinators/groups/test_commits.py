@@ -81,12 +81,12 @@ def test_an_empty_commit_is_checked_and_answered() -> None:
     told: list[ErrorCode] = []
     id = group.ids["a"]
     done = lambda turn, error: told.append(error)  # noqa: E731
-    commits.commit(group.shard, "g", id, None, 1, {}, group.turn, done)
+    commits.commit_offsets(group.shard, "g", id, None, 1, {}, group.turn, done)
     assert told == [ErrorCode.NONE]
     with pytest.raises(ApiError):
-        commits.commit(group.shard, "g", id, None, 9, {}, group.turn, done)
+        commits.commit_offsets(group.shard, "g", id, None, 9, {}, group.turn, done)
     # The request does not create a group either.
-    commits.commit(group.shard, "h", "", None, -1, {}, group.turn, done)
+    commits.commit_offsets(group.shard, "h", "", None, -1, {}, group.turn, done)
     assert list(group.shard.groups) == ["g"]
 
 
@@ -267,9 +267,9 @@ def test_a_group_whose_last_offset_is_deleted_is_there_until_it_expires() -> Non
     group = Story()
     group >> Commit(offset=5) << Ok("")
     group >> Delete([PLACE]) << Ok("")
-    assert group.shard.find("g") is not None
+    assert group.shard.find_classic("g") is not None
     group.shard.expire(group.turn)
-    assert group.shard.find("g") is None
+    assert group.shard.find_classic("g") is None
     group >> Delete() << Refused("", ErrorCode.GROUP_ID_NOT_FOUND)
 
 

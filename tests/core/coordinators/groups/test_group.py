@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.core.coordinators.groups.group import MAY_FOLLOW, Group, GroupState
+from kcluster.core.coordinators.groups.group import MAY_FOLLOW, ClassicGroup, ClassicGroupState
 from kcluster.errors import ErrorCode
 from kcluster.wire.consumer_protocol import Subscription, encode_subscription
 from tests.support.core.coordinators.groups.playbook import (
@@ -197,16 +197,16 @@ def test_waiting_members_get_not_coordinator_when_the_coordinator_moves() -> Non
 
 
 def test_only_the_transitions_of_the_diagram_are_possible() -> None:
-    group = Group("g")
-    for state in GroupState:
-        for following in GroupState:
+    group = ClassicGroup("g")
+    for state in ClassicGroupState:
+        for following in ClassicGroupState:
             group.state = state
             if following in MAY_FOLLOW[state]:
-                group.enter(following, 1)
+                group.transition_to(following, 1)
                 assert group.state is following
             else:
                 with pytest.raises(AssertionError):
-                    group.enter(following, 1)
+                    group.transition_to(following, 1)
 
 
 # --- generations --------------------------------------------------------------------------

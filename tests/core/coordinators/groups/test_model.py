@@ -17,9 +17,9 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.coordinators.groups.group import GroupState
+from kcluster.core.coordinators.groups.group import ClassicGroupState
 from kcluster.core.coordinators.groups.offsets import TopicAndPartition
-from kcluster.core.coordinators.shard import Phase
+from kcluster.core.coordinators.shard import ShardPhase
 from kcluster.errors import ErrorCode
 from kcluster.wire.consumer_protocol import decode_assignment
 from kcluster.wire.records.group_records import (
@@ -199,7 +199,7 @@ class Run:
     def commits_in_a_transaction(self, name: str, producer: int, place: TopicAndPartition) -> None:
         """A member of an older generation is refused (TXN-13)."""
         self.offset += 1
-        log, group = self.story.log, self.story.shard.find("g")
+        log, group = self.story.log, self.story.shard.find_classic("g")
         end, generation = log.log_end_offset, self.story.generations.get(name, -1)
         self.happen(Commit(name, self.offset, place, producer=producer))
         if group is not None and generation >= 0 and log.log_end_offset > end:
@@ -212,7 +212,7 @@ class Run:
         self.happen(Delete([place]))
 
     def deletes_the_group(self) -> None:
-        if self.group_state() not in (None, GroupState.EMPTY):
+        if self.group_state() not in (None, ClassicGroupState.EMPTY):
             return
         self.incarnation += 1
         self.happen(Delete())
@@ -246,7 +246,7 @@ class Run:
 
     def offsets_expire(self) -> None:
         self.story.turn.wall_ms += DAY_MS
-        if self.group_state() in (None, GroupState.EMPTY):
+        if self.group_state() in (None, ClassicGroupState.EMPTY):
             self.incarnation += 1
         self.story.shard.expire(self.story.turn)
         self.happen(Wait(0), asks=False)
@@ -254,10 +254,10 @@ class Run:
     # --- what must hold -------------------------------------------------------------------
 
     def is_active(self) -> bool:
-        return self.story.shard.phase is Phase.ACTIVE
+        return self.story.shard.phase is ShardPhase.ACTIVE
 
-    def group_state(self) -> GroupState | None:
-        group = self.story.shard.find("g")
+    def group_state(self) -> ClassicGroupState | None:
+        group = self.story.shard.find_classic("g")
         return group.state if group is not None else None
 
     def told_by_the_log(self, upto: int) -> Told:
@@ -287,17 +287,19 @@ class Run:
 
     def _is_read_back(self) -> None:
         told = self.told_by_the_log(self.story.log.log_end_offset).group
-        group = self.story.shard.find("g")
+        group = self.story.shard.find_classic("g")
         if told is None or (not told.members and group is None):
             assert group is None or (not group.generation and not group.members)
             return
         assert group is not None
         assert self._matches(told)
         assert told.protocol or not told.members, "nobody could join them"
-        expected = GroupState.EMPTY
+        expected = ClassicGroupState.EMPTY
         if told.members:
             # A record without a leader was written during a rebalance.
-            expected = GroupState.STABLE if told.leader else GroupState.PREPARING_REBALANCE
+            expected = (
+                ClassicGroupState.STABLE if told.leader else ClassicGroupState.PREPARING_REBALANCE
+            )
         assert group.state is expected
 
     def _matches(self, told: GroupMetadataValue) -> bool:
@@ -326,13 +328,13 @@ class Run:
                 assert self.story.is_unstable(place) is (place in pending or is_replaced)
 
     def a_stable_group_is_what_its_log_says(self) -> None:
-        if self.is_active() and self.group_state() is GroupState.STABLE:
+        if self.is_active() and self.group_state() is ClassicGroupState.STABLE:
             told = self.told_by_the_log(self.story.log.log_end_offset).group
             assert told is not None
             assert self._matches(told)
 
     def the_group_is_sound(self) -> None:
-        group = self.story.shard.find("g")
+        group = self.story.shard.find_classic("g")
         if group is None:
             return
         members = group.members
@@ -341,19 +343,21 @@ class Run:
         assert not set(group.pending) & set(members)
         if group.leader is None:
             # This applies to a rebalance that was loaded, until a member has joined.
-            is_settled = group.state is not GroupState.PREPARING_REBALANCE and self.is_active()
+            is_settled = (
+                group.state is not ClassicGroupState.PREPARING_REBALANCE and self.is_active()
+            )
             assert not members or not is_settled
         else:
             assert group.leader in members
         waits = [each for each in members.values() if each.join is not None]
-        if group.state is not GroupState.PREPARING_REBALANCE:
+        if group.state is not ClassicGroupState.PREPARING_REBALANCE:
             # Only a static member whose return is being written may be missing.
-            assert group.state is GroupState.STABLE or not waits
+            assert group.state is ClassicGroupState.STABLE or not waits
             assert all(each.instance_id is not None for each in waits)
-            assert bool(members) is (group.state is not GroupState.EMPTY)
-        if group.state is GroupState.PREPARING_REBALANCE:
+            assert bool(members) is (group.state is not ClassicGroupState.EMPTY)
+        if group.state is ClassicGroupState.PREPARING_REBALANCE:
             assert group.deadline is not None
-        if group.state is not GroupState.COMPLETING_REBALANCE:
+        if group.state is not ClassicGroupState.COMPLETING_REBALANCE:
             assert not [each for each in members.values() if each.sync is not None]
 
     def end(self) -> None:

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.core.coordinators.groups.offsets import Committed, Offsets, deletion
+from kcluster.core.coordinators.groups.offsets import (
+    GroupOffsetStore,
+    OffsetAndMetadata,
+    deletion_entry,
+)
 from kcluster.core.coordinators.groups.shard import EXPIRED_PER_TURN
 from kcluster.core.traces import OffsetsExpired
 from kcluster.wire.records.batches import Record
@@ -222,34 +226,34 @@ def test_a_topic_deleted_while_nothing_can_be_written_is_forgotten_later() -> No
 # --- slots --------------------------------------------------------------------------------
 
 
-def entry(offset: int, log_offset: int) -> Committed:
-    return Committed(offset, -1, "", WALL_MS, -1, log_offset)
+def entry(offset: int, log_offset: int) -> OffsetAndMetadata:
+    return OffsetAndMetadata(offset, -1, "", WALL_MS, -1, log_offset)
 
 
 def test_a_slot_shows_the_newest_below_the_high_watermark() -> None:
-    offsets = Offsets()
+    offsets = GroupOffsetStore()
     for at in range(4):
         offsets.replay(PLACE, entry(10 + at, at), 0)
-    shown = [offsets.settle(PLACE, high_watermark) for high_watermark in range(5)]
+    shown = [offsets.committed_offset(PLACE, high_watermark) for high_watermark in range(5)]
     assert [each.offset if each else None for each in shown] == [None, 10, 11, 12, 13]
 
 
 def test_a_deletion_hides_what_was_before_and_then_itself() -> None:
-    offsets = Offsets()
+    offsets = GroupOffsetStore()
     offsets.replay(PLACE, entry(10, 0), 0)
-    offsets.replay(PLACE, deletion(1), 1)
+    offsets.replay(PLACE, deletion_entry(1), 1)
     assert not offsets
     assert offsets.partitions() == []
-    assert not offsets.is_forgotten(1)
-    assert dict(offsets.committed(1)) == {PLACE: entry(10, 0)}
-    assert offsets.is_forgotten(2)
-    assert offsets.settle(PLACE, 2) is None
+    assert not offsets.has_no_entries(1)
+    assert dict(offsets.committed_offsets(1)) == {PLACE: entry(10, 0)}
+    assert offsets.has_no_entries(2)
+    assert offsets.committed_offset(PLACE, 2) is None
 
 
 def test_deleting_a_missing_offset_leaves_no_entry() -> None:
-    offsets = Offsets()
-    offsets.replay(PLACE, deletion(0), 1)
-    assert offsets.is_forgotten(1)
+    offsets = GroupOffsetStore()
+    offsets.replay(PLACE, deletion_entry(0), 1)
+    assert offsets.has_no_entries(1)
 
 
 def test_waiting_does_not_bring_an_expired_offset_back() -> None:

@@ -509,7 +509,9 @@ def test_a_static_member_leaves_by_its_id_and_instance_only() -> None:
 def test_members_that_leave_together_each_have_their_own_outcome() -> None:
     group = stable("a", "b", "c")
     outcomes = [
-        leave_group._leave(group.shard, "g", MemberIdentity(member_id=id), group.turn).error_code
+        leave_group._remove_member(
+            group.shard, "g", MemberIdentity(member_id=id), group.turn
+        ).error_code
         for id in (group.ids["a"], "nobody", group.ids["b"], group.ids["a"])
     ]
     assert outcomes == [0, UNKNOWN, 0, UNKNOWN]

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from kcluster.core.coordinators.groups import records
-from kcluster.core.coordinators.groups.sessions import Sessions
+from kcluster.core.coordinators.groups.sessions import SessionDeadlines
 from kcluster.core.coordinators.groups.settings import GroupSettings
 from kcluster.core.coordinators.groups.shard import GroupShard
-from kcluster.core.coordinators.shard import Phase
+from kcluster.core.coordinators.shard import ShardPhase
 from kcluster.core.traces import Warned
 from kcluster.core.turn import Turn
 from kcluster.errors import ErrorCode
@@ -49,7 +49,7 @@ from tests.support.core.coordinators.groups.playbook import (
 
 def loaded(*found: Record) -> GroupShard:
     log = FakeShardLog(found, len(found))
-    shard = GroupShard(log, Sessions(), Random(1), GroupSettings())
+    shard = GroupShard(log, SessionDeadlines(), Random(1), GroupSettings())
     turn = Turn()
     while shard.load(turn):
         pass
@@ -58,7 +58,9 @@ def loaded(*found: Record) -> GroupShard:
 
 def offset_of(shard: GroupShard, group: str = "g") -> int | None:
     offsets = shard.offsets_of(group)
-    entry = offsets.settle(PLACE, shard.log.high_watermark) if offsets is not None else None
+    entry = (
+        offsets.committed_offset(PLACE, shard.log.high_watermark) if offsets is not None else None
+    )
     return entry.offset if entry is not None else None
 
 
@@ -88,7 +90,7 @@ def snapshot(shard: GroupShard) -> Any:
                 )
                 for m in group.members.values()
             ],
-            dict(group.offsets.committed(shard.log.high_watermark)),
+            dict(group.offsets.committed_offsets(shard.log.high_watermark)),
         )
         for group in shard.groups.values()
     }
@@ -119,10 +121,10 @@ def test_a_shard_serves_when_the_log_that_it_loaded_is_committed() -> None:
     group >> FailOver()
     group.forget()
     group >> Replicate(1)
-    assert group.shard.phase is Phase.LOADING
+    assert group.shard.phase is ShardPhase.LOADING
     group >> Beat("a") << Refused("a", ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     group >> Replicate(1)
-    assert group.shard.phase is Phase.ACTIVE
+    assert group.shard.phase is ShardPhase.ACTIVE
     assert group.offset() == 6
 
 
@@ -167,7 +169,7 @@ def test_offsets_are_read_back_in_each_version() -> None:
             data = version.to_bytes(2, "big") + encode(value, version)
             key = kind + encode(OffsetCommitKey("g", *PLACE), 0)
             shard = loaded(Record(data, key))
-            entry = shard.groups["g"].offsets.settle(PLACE, 1)
+            entry = shard.groups["g"].offsets.committed_offset(PLACE, 1)
             assert entry is not None
             assert (entry.offset, entry.metadata, entry.commit_ms) == (5, "note", WALL_MS)
             assert entry.leader_epoch == (3 if version >= 3 else -1)
@@ -235,7 +237,7 @@ def test_a_record_that_cannot_be_decoded_fails_only_the_shard(bad: Record) -> No
     good = Record(encode_value(OffsetCommitValue(offset=5)), encode_key(OffsetCommitKey("h", "t")))
     log = FakeShardLog([good, bad, good], 3)
     group = Story(log)
-    assert group.shard.phase is Phase.FAILED
+    assert group.shard.phase is ShardPhase.FAILED
     assert group.shard.groups == {}
     [warned] = [trace for trace in group.traces if isinstance(trace, Warned)]
     assert "the record at offset 1" in warned.text

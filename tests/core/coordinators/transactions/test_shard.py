@@ -6,11 +6,11 @@ import msgspec
 import pytest
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.coordinators.shard import LOAD_WAIT_MS, Phase
+from kcluster.core.coordinators.shard import LOAD_WAIT_MS, ShardPhase
 from kcluster.core.coordinators.transactions import markers, records, shard
 from kcluster.core.coordinators.transactions.markers import RETRY_MS
 from kcluster.core.coordinators.transactions.shard import TransactionSettings
-from kcluster.core.coordinators.transactions.transaction import Producer, State
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch, State
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import ProducerFenced, TransactionTimedOut
 from kcluster.errors import ErrorCode
@@ -116,7 +116,7 @@ def test_a_failed_append_changes_nothing_and_may_be_repeated(event: str) -> None
             case "overdue":
                 return coordinator.shard.abort_overdue(coordinator.turn, 10)
             case _:
-                return coordinator.shard.expire(coordinator.turn)
+                return coordinator.shard.expire_ids(coordinator.turn)
 
     coordinator.wait(TIMEOUT_MS)
     coordinator.log.failures = [ErrorCode.NOT_ENOUGH_REPLICAS] * 3
@@ -128,7 +128,7 @@ def test_a_failed_append_changes_nothing_and_may_be_repeated(event: str) -> None
     assert len(coordinator.written) == 2
     raised = 1 if event in ("init", "overdue") else 0
     if event != "unused":
-        assert coordinator.last.producer == Producer(PRODUCER.id, PRODUCER.epoch + raised)
+        assert coordinator.last.producer == ProducerIdAndEpoch(PRODUCER.id, PRODUCER.epoch + raised)
 
 
 def test_a_transaction_is_completed_once_and_not_before_its_record_can_be_written() -> None:
@@ -221,7 +221,7 @@ def test_the_number_of_unanswered_marker_requests_is_limited(
 ) -> None:
     monkeypatch.setattr(markers, "REQUESTS_MAX", 2)
     open_one = stored(State.PREPARE_COMMIT, partitions=frozenset({A0}))
-    batch = [records.record(f"id-{number}", open_one) for number in range(5)]
+    batch = [records.state_record(f"id-{number}", open_one) for number in range(5)]
     coordinator = Coordinator(log=FakeShardLog(batch, 5))
     coordinator.commit()
     responded = 0
@@ -261,7 +261,7 @@ def test_the_next_coordinator_goes_on_in_every_state(state: State) -> None:
 def test_the_next_coordinator_sends_markers_only_after_a_record_of_its_own_is_committed() -> None:
     """TXN-1. Before that, its predecessor may lead again with the transaction complete."""
     decided = stored(State.PREPARE_COMMIT)
-    log = FakeShardLog([records.record(ID, decided)], 1)
+    log = FakeShardLog([records.state_record(ID, decided)], 1)
     log.failures = [ErrorCode.NOT_ENOUGH_REPLICAS] * 2
     coordinator = Coordinator(log=log)
     coordinator.wait(2 * RETRY_MS)
@@ -308,12 +308,12 @@ def test_a_coordinator_that_is_replaced_answers_and_sends_nothing_more(state: St
 
 @pytest.mark.parametrize("state", STATES)
 def test_a_coordinator_that_is_loading_decides_nothing(state: State) -> None:
-    log = FakeShardLog([records.record(ID, stored(state))])
+    log = FakeShardLog([records.state_record(ID, stored(state))])
     coordinator = Coordinator(log=log)
-    assert coordinator.shard.phase is Phase.LOADING
+    assert coordinator.shard.phase is ShardPhase.LOADING
     assert coordinator.end(commits=True) == []
     coordinator.shard.abort_overdue(coordinator.turn, 10)
-    assert not coordinator.shard.expire(coordinator.turn)
+    assert not coordinator.shard.expire_ids(coordinator.turn)
     coordinator.wait(LOAD_WAIT_MS)
     assert coordinator.answers() == [ErrorCode.COORDINATOR_LOAD_IN_PROGRESS]
     assert (coordinator.markers, len(log.records)) == ([], 1)
@@ -340,7 +340,7 @@ def test_a_restore_fences_all_producers_from_before(state: State) -> None:
     coordinator = Coordinator(stored(state), fenced=PRODUCER.id + 1)
     coordinator.commit()
     for epoch in (PRODUCER.epoch, PRODUCER.epoch + 1):
-        old = Producer(PRODUCER.id, epoch)
+        old = ProducerIdAndEpoch(PRODUCER.id, epoch)
         assert coordinator.add(A0, producer=old) == [ErrorCode.PRODUCER_FENCED]
         for commits in (True, False):
             assert coordinator.end(commits=commits, producer=old) == [ErrorCode.PRODUCER_FENCED]
@@ -349,9 +349,9 @@ def test_a_restore_fences_all_producers_from_before(state: State) -> None:
     coordinator.answer_markers()
     coordinator.commit()
     coordinator.initialize()
-    assert coordinator.commit() == [Producer(100, 0)]
+    assert coordinator.commit() == [ProducerIdAndEpoch(100, 0)]
     assert coordinator.initialize(PRODUCER) == [ErrorCode.PRODUCER_FENCED]
-    assert coordinator.add(A0, producer=Producer(100, 0)) == []
+    assert coordinator.add(A0, producer=ProducerIdAndEpoch(100, 0)) == []
 
 
 def test_a_restore_aborts_open_transactions_at_once() -> None:
@@ -386,7 +386,7 @@ def test_a_transaction_that_lasts_too_long_is_aborted_and_its_producer_fenced() 
     coordinator.commit()
     assert coordinator.initialize(PRODUCER) == [ErrorCode.PRODUCER_FENCED]
     coordinator.initialize()
-    assert coordinator.commit() == [Producer(PRODUCER.id, PRODUCER.epoch + 2)]
+    assert coordinator.commit() == [ProducerIdAndEpoch(PRODUCER.id, PRODUCER.epoch + 2)]
 
 
 @pytest.mark.parametrize(
@@ -407,11 +407,11 @@ def test_the_next_coordinator_counts_the_rest_of_the_timeout(started_ms: int, le
 
 def test_unused_ids_expire_in_portions(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shard, "EXPIRED_PER_TURN", 2)
-    batch = [records.record(f"id-{number}", stored(State.EMPTY)) for number in range(3)]
+    batch = [records.state_record(f"id-{number}", stored(State.EMPTY)) for number in range(3)]
     coordinator = Coordinator(log=FakeShardLog(batch, 3))
     coordinator.pass_time(TransactionSettings().expiration_ms)
-    assert coordinator.shard.expire(coordinator.turn)
-    assert not coordinator.shard.expire(coordinator.turn)
+    assert coordinator.shard.expire_ids(coordinator.turn)
+    assert not coordinator.shard.expire_ids(coordinator.turn)
     assert [record.value for record in coordinator.log.records[3:]] == [None] * 3
     assert coordinator.shard.entries == {}
 
@@ -422,4 +422,4 @@ def test_the_number_of_ids_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     coordinator = Coordinator(stored(State.EMPTY))
     assert coordinator.initialize(id="other") == [ErrorCode.COORDINATOR_NOT_AVAILABLE]
     coordinator.initialize()
-    assert coordinator.commit() == [Producer(PRODUCER.id, PRODUCER.epoch + 1)]
+    assert coordinator.commit() == [ProducerIdAndEpoch(PRODUCER.id, PRODUCER.epoch + 1)]

@@ -9,7 +9,7 @@ import pytest
 
 from kcluster.core.coordinators.transactions import records
 from kcluster.core.coordinators.transactions.shard import TransactionSettings
-from kcluster.core.coordinators.transactions.transaction import Producer, State
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch, State
 from kcluster.errors import CorruptLogError, ErrorCode
 from kcluster.wire.records.transaction_records import TransactionLogValue, encode_value
 from tests.support.core.coordinators.transactions.playbook import (
@@ -22,7 +22,7 @@ from tests.support.core.coordinators.transactions.playbook import (
     stored,
 )
 
-BEFORE = Producer(PRODUCER.id, PRODUCER.epoch - 1)
+BEFORE = ProducerIdAndEpoch(PRODUCER.id, PRODUCER.epoch - 1)
 """The current producer, before its last EndTxn in version 2 of the protocol."""
 
 EXPIRATION_MS = 30 * TIMEOUT_MS
@@ -35,7 +35,7 @@ def _overdue(coordinator: Coordinator) -> None:
 
 def _unused(coordinator: Coordinator) -> None:
     coordinator.pass_time(EXPIRATION_MS)
-    coordinator.shard.expire(coordinator.turn)
+    coordinator.shard.expire_ids(coordinator.turn)
 
 
 EVENTS: dict[str, Callable[[Coordinator], Any]] = {
@@ -106,12 +106,12 @@ def test_an_event_makes_of_a_state_what_the_table_says(event: str, state: str, c
         # A transaction without partitions is complete at once.
         assert len(written) == (2 if event == "abort 2" and not new.partitions else 1)
         assert new.state is State[name]
-        assert new.producer == Producer(PRODUCER.id, PRODUCER.epoch + int(raised or 0))
+        assert new.producer == ProducerIdAndEpoch(PRODUCER.id, PRODUCER.epoch + int(raised or 0))
     if event in ("marked", "overdue", "unused"):
         return
     [response] = responses
     assert (response if isinstance(response, ErrorCode) else 0) == ERRORS.get(error, 0)
-    if isinstance(response, Producer):
+    if isinstance(response, ProducerIdAndEpoch):
         assert response == coordinator.last.producer
 
 
@@ -121,14 +121,14 @@ def test_an_event_makes_of_a_state_what_the_table_says(event: str, state: str, c
 @pytest.mark.parametrize(
     ("producer", "error"),
     [
-        (Producer(8, 3), ErrorCode.INVALID_PRODUCER_ID_MAPPING),
-        (Producer(7, 2), ErrorCode.PRODUCER_FENCED),
-        (Producer(7, 4), ErrorCode.PRODUCER_FENCED),
+        (ProducerIdAndEpoch(8, 3), ErrorCode.INVALID_PRODUCER_ID_MAPPING),
+        (ProducerIdAndEpoch(7, 2), ErrorCode.PRODUCER_FENCED),
+        (ProducerIdAndEpoch(7, 4), ErrorCode.PRODUCER_FENCED),
     ],
 )
 @pytest.mark.parametrize("state", [state for state in State if state is not State.DEAD])
 def test_only_the_current_producer_adds_partitions_and_ends_transactions(
-    state: State, producer: Producer, error: ErrorCode
+    state: State, producer: ProducerIdAndEpoch, error: ErrorCode
 ) -> None:
     """TXN-5. KAFKA-9600: EndTxn with a higher epoch was accepted."""
     coordinator = Coordinator(stored(state))
@@ -169,7 +169,7 @@ def test_a_producer_of_an_unknown_id_gets_a_new_producer_id() -> None:
     for expected in (None, PRODUCER):
         coordinator = Coordinator()
         assert coordinator.initialize(expected) == []
-        assert coordinator.commit() == [Producer(100, 0)]
+        assert coordinator.commit() == [ProducerIdAndEpoch(100, 0)]
         assert coordinator.last.state is State.EMPTY
 
 
@@ -177,7 +177,7 @@ def test_a_producer_that_goes_on_after_an_error_gets_the_next_epoch_and_may_retr
     """KIP-360. Its retry also works with the next coordinator."""
     coordinator = Coordinator(stored(State.COMPLETE_ABORT))
     coordinator.initialize(PRODUCER)
-    next_producer = Producer(7, 4)
+    next_producer = ProducerIdAndEpoch(7, 4)
     assert coordinator.commit() == [next_producer]
     for each in (coordinator, Coordinator(coordinator.last)):
         each.initialize(PRODUCER)
@@ -192,7 +192,7 @@ def test_a_producer_that_goes_on_after_an_error_gets_the_next_epoch_and_may_retr
 def test_a_fenced_producer_does_not_go_on_and_aborts_nothing(state: State) -> None:
     """TXN-5. Kafka 4.3.1 aborts the transaction of the successor."""
     coordinator = Coordinator(stored(state))
-    for zombie in (Producer(7, 2), Producer(6, 3), Producer(7, 4)):
+    for zombie in (ProducerIdAndEpoch(7, 2), ProducerIdAndEpoch(6, 3), ProducerIdAndEpoch(7, 4)):
         assert coordinator.initialize(zombie) == [ErrorCode.PRODUCER_FENCED]
     assert len(coordinator.written) == 1
 
@@ -204,7 +204,7 @@ def test_a_producer_that_goes_on_in_the_middle_of_its_transaction_aborts_it_firs
     coordinator.answer_markers()
     coordinator.commit()
     coordinator.initialize(PRODUCER)
-    assert coordinator.commit() == [Producer(7, 4)]
+    assert coordinator.commit() == [ProducerIdAndEpoch(7, 4)]
 
 
 @pytest.mark.parametrize("timeout_ms", [-1, 0, 900_001])
@@ -213,31 +213,31 @@ def test_a_timeout_has_bounds(timeout_ms: int) -> None:
     responses = coordinator.initialize(timeout_ms=timeout_ms)
     assert responses == [ErrorCode.INVALID_TRANSACTION_TIMEOUT]
     coordinator.initialize(timeout_ms=900_000)
-    assert coordinator.commit() == [Producer(100, 0)]
+    assert coordinator.commit() == [ProducerIdAndEpoch(100, 0)]
 
 
 # --- the last epochs --------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("expected", [None, Producer(7, 32766)])
-def test_after_the_last_epoch_comes_a_new_producer_id(expected: Producer | None) -> None:
+@pytest.mark.parametrize("expected", [None, ProducerIdAndEpoch(7, 32766)])
+def test_after_the_last_epoch_comes_a_new_producer_id(expected: ProducerIdAndEpoch | None) -> None:
     """TXN-8."""
-    coordinator = Coordinator(stored(State.COMPLETE_COMMIT, producer=Producer(7, 32765)))
+    coordinator = Coordinator(stored(State.COMPLETE_COMMIT, producer=ProducerIdAndEpoch(7, 32765)))
     coordinator.initialize()
-    assert coordinator.commit() == [Producer(7, 32766)]
+    assert coordinator.commit() == [ProducerIdAndEpoch(7, 32766)]
     coordinator.initialize(expected)
-    assert coordinator.commit() == [Producer(100, 0)]
-    responses = coordinator.initialize(Producer(7, 32766))
+    assert coordinator.commit() == [ProducerIdAndEpoch(100, 0)]
+    responses = coordinator.initialize(ProducerIdAndEpoch(7, 32766))
     # The second request is a retry only if the first one named the same producer.
     assert (responses or coordinator.commit()) == [
-        Producer(100, 0) if expected else ErrorCode.PRODUCER_FENCED
+        ProducerIdAndEpoch(100, 0) if expected else ErrorCode.PRODUCER_FENCED
     ]
 
 
 @pytest.mark.parametrize("fence", ["init", "go on", "overdue"])
 def test_no_client_gets_the_epoch_that_fences_the_last_one(fence: str) -> None:
     """TXN-8. KAFKA-20090: no new producer id after a timeout at the last epoch."""
-    last = Producer(7, 32766)
+    last = ProducerIdAndEpoch(7, 32766)
     coordinator = Coordinator(stored(State.ONGOING, producer=last))
     if fence == "overdue":
         _overdue(coordinator)
@@ -249,11 +249,11 @@ def test_no_client_gets_the_epoch_that_fences_the_last_one(fence: str) -> None:
     coordinator.commit()
     coordinator = Coordinator(coordinator.last)
     coordinator.initialize(last if fence == "go on" else None)
-    assert coordinator.commit() == [Producer(100, 0)]
+    assert coordinator.commit() == [ProducerIdAndEpoch(100, 0)]
 
 
 def test_without_a_new_producer_id_the_request_fails() -> None:
-    coordinator = Coordinator(stored(State.EMPTY, producer=Producer(7, 32766)))
+    coordinator = Coordinator(stored(State.EMPTY, producer=ProducerIdAndEpoch(7, 32766)))
     coordinator.next_producer_id = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     assert coordinator.initialize() == [ErrorCode.COORDINATOR_LOAD_IN_PROGRESS]
     assert coordinator.initialize(id="other") == [ErrorCode.COORDINATOR_LOAD_IN_PROGRESS]
@@ -281,7 +281,7 @@ def test_a_late_request_does_not_touch_the_next_transaction() -> None:
 @pytest.mark.parametrize("commits", [True, False])
 def test_the_transaction_of_the_last_epoch_ends_with_a_new_producer_id(commits: bool) -> None:
     """TXN-8. The next coordinator goes on with it, and recognizes a retry."""
-    last, successor = Producer(7, 32766), Producer(100, 0)
+    last, successor = ProducerIdAndEpoch(7, 32766), ProducerIdAndEpoch(100, 0)
     coordinator = Coordinator(stored(State.ONGOING, producer=last))
     coordinator.end_2(commits=commits, producer=last)
     assert coordinator.commit() == [successor]
@@ -308,24 +308,24 @@ def test_a_producer_goes_on_after_a_timeout() -> None:
     coordinator.answer_markers()
     coordinator.commit()
     assert coordinator.end_2(commits=True) == [ErrorCode.PRODUCER_FENCED]
-    assert coordinator.end_2(commits=False) == [Producer(7, 4)]
+    assert coordinator.end_2(commits=False) == [ProducerIdAndEpoch(7, 4)]
     coordinator.initialize(PRODUCER)
-    assert coordinator.commit() == [Producer(7, 4)]
+    assert coordinator.commit() == [ProducerIdAndEpoch(7, 4)]
 
 
 def test_no_client_gets_the_highest_epoch_after_a_timeout() -> None:
     """TXN-8, KAFKA-20090."""
-    last = Producer(7, 32766)
+    last = ProducerIdAndEpoch(7, 32766)
     coordinator = Coordinator(stored(State.ONGOING, producer=last))
     _overdue(coordinator)
     coordinator.commit()
     coordinator.answer_markers()
     coordinator.commit()
     assert coordinator.end_2(commits=False, producer=last) == [ErrorCode.PRODUCER_FENCED]
-    highest = Producer(7, 32767)
+    highest = ProducerIdAndEpoch(7, 32767)
     assert coordinator.end_2(commits=False, producer=highest) == [ErrorCode.PRODUCER_FENCED]
     coordinator.initialize(last)
-    assert coordinator.commit() == [Producer(102, 0)]
+    assert coordinator.commit() == [ProducerIdAndEpoch(102, 0)]
 
 
 # --- records ----------------------------------------------------------------------------------
@@ -337,10 +337,10 @@ def test_a_state_survives_as_a_record(state: State) -> None:
     before = stored(
         state, partitions=partitions, previous_producer_id=6, next_producer_id=8, version=2
     )
-    assert records.restore(records.record("id", before).value or b"") == before
+    assert records.decode_transaction(records.state_record("id", before).value or b"") == before
 
 
 @pytest.mark.parametrize("status", [-1, 6, 7])
 def test_an_unknown_state_in_the_log_is_an_error(status: int) -> None:
     with pytest.raises(CorruptLogError, match="no stored state"):
-        records.restore(encode_value(TransactionLogValue(transaction_status=status)))
+        records.decode_transaction(encode_value(TransactionLogValue(transaction_status=status)))

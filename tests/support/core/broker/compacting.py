@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcluster.basics.model import SUPERVISOR
-from kcluster.core.log.compaction.cleaning import carry_out
+from kcluster.core.log.compaction.cleaning import run_compactor
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.records.batches import Record, build_batch
 from tests.support.core.broker.stage import Member, Stage, produce
@@ -49,7 +49,7 @@ def asked(made: Stage, id: int = 1) -> bus.StartCompaction:
 
 
 def work(member: Member) -> None:
-    for operation in carry_out(member.disk):
+    for operation in run_compactor(member.disk):
         assert member.disk.perform(operation) == 0
 
 

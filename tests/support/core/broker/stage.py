@@ -20,12 +20,12 @@ from kcluster.core.turn import (
     ON_THE_BUS,
     Disconnected,
     Event,
-    Origin,
+    FileSpan,
     Received,
     Reply,
     Request,
+    RequestOrigin,
     Send,
-    Span,
     Sync,
     Synced,
     Turn,
@@ -44,7 +44,7 @@ from kcluster.wire.messages.produce import (
     TopicProduceData,
 )
 from kcluster.wire.records.batches import Record, build_batch, read_records
-from kcluster.wire.records.batches import batches as batches_in
+from kcluster.wire.records.batches import iter_batches as batches_in
 from kcluster.wire.security import Security
 
 NO_SECURITY = Security()
@@ -128,7 +128,7 @@ class Member:
         self.closed += closes
 
     def _part(self, part: Any) -> bytes:
-        if isinstance(part, Span):
+        if isinstance(part, FileSpan):
             return self.disk.read(part.path, part.position, part.size)
         return bytes(part)
 
@@ -164,7 +164,7 @@ class Member:
 
     def asks(
         self, request: Message, version: int, connection: int = 1, correlation: int = 7,
-        origin: Origin = ON_THE_BUS,
+        origin: RequestOrigin = ON_THE_BUS,
     ) -> None:  # fmt: skip
         parts = request_frame(request, version, correlation, "test")
         frame = bytearray(b"".join(bytes(part) for part in parts))[4:]

@@ -7,7 +7,7 @@ from itertools import count
 from typing import Any
 
 from kcluster.basics.model import COORDINATOR, TRANSACTIONS_TOPIC, TopicPartition
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.metadata import records as r
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.message import Message
@@ -24,7 +24,7 @@ STATE_ID = bytes(range(32, 48))
 STATE = TopicPartition(TRANSACTIONS_TOPIC, 0)
 ID = "pay"
 TIMEOUT_MS = 10_000
-NOBODY = Producer(-1, -1)
+NOBODY = ProducerIdAndEpoch(-1, -1)
 """Sent by a producer that does not go on after an error."""
 
 
@@ -71,11 +71,11 @@ class Transactions:
         self.settle()
         return self.stage[to].answer()
 
-    def begin(self, *, to: int = 1) -> Producer:
+    def begin(self, *, to: int = 1) -> ProducerIdAndEpoch:
         """A new producer with one transaction in both partitions."""
         given = self.ask(initialize(), 5, to=to)
         assert given.error_code == 0
-        producer = Producer(given.producer_id, given.producer_epoch)
+        producer = ProducerIdAndEpoch(given.producer_id, given.producer_epoch)
         assert errors(self.ask(add(producer, 0, 1), 3, to=to)) == [0, 0]
         return producer
 
@@ -85,7 +85,7 @@ class Transactions:
         return str(shard.entries[ID].transaction.state.name)
 
 
-def initialize(producer: Producer = NOBODY) -> InitProducerIdRequest:
+def initialize(producer: ProducerIdAndEpoch = NOBODY) -> InitProducerIdRequest:
     return InitProducerIdRequest(
         transactional_id=ID,
         transaction_timeout_ms=TIMEOUT_MS,
@@ -95,7 +95,7 @@ def initialize(producer: Producer = NOBODY) -> InitProducerIdRequest:
 
 
 def add(
-    producer: Producer, *indexes: int, topic: str = "orders", verifies: bool = False
+    producer: ProducerIdAndEpoch, *indexes: int, topic: str = "orders", verifies: bool = False
 ) -> AddPartitionsToTxnRequest:
     """`verifies` counts from version 4 on."""
     topics = [AddPartitionsToTxnTopic(name=topic, partitions=list(indexes))]
@@ -110,7 +110,7 @@ def add(
     )
 
 
-def end(producer: Producer, *, commits: bool = True) -> EndTxnRequest:
+def end(producer: ProducerIdAndEpoch, *, commits: bool = True) -> EndTxnRequest:
     return EndTxnRequest(
         transactional_id=ID,
         producer_id=producer.id,

@@ -238,7 +238,7 @@ class Playbook:
         self, name: str = "t", *assignments: list[int], configs: dict[str, str] | None = None
     ) -> bytes:
         """Write a topic directly to the metadata log. All running replicas are in sync."""
-        decision = self.core._decide(self.turn)
+        decision = self.core._new_decision(self.turn)
         topic_id = name.encode().ljust(16, b".")
         decision.add(r.TopicCreated(name, topic_id))
         for key, value in (configs or {}).items():
@@ -248,7 +248,7 @@ class Playbook:
             decision.add(
                 r.PartitionChanged(topic_id, index, replicas, isr, isr[0] if isr else -1, 0, 0)
             )
-        self.core._commit(self.turn, decision)
+        self.core._append_decision(self.turn, decision)
         self.run()
         return topic_id
 

@@ -7,7 +7,7 @@ from types import MappingProxyType
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.coordinators.shard import Done
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import (
@@ -55,7 +55,7 @@ class FakeShardLog:
     def log_end_offset(self) -> int:
         return len(self.records)
 
-    def check_producer(self, producer: Producer) -> None:
+    def check_producer(self, producer: ProducerIdAndEpoch) -> None:
         if producer.id in self.refused_producers:
             raise ApiError(self.refused_producers[producer.id])
 

@@ -7,7 +7,7 @@ import struct
 
 from kcluster.basics.model import TopicPartition
 from kcluster.config import LogConfig
-from kcluster.core.log.partition_log import Appended, PartitionLog, Restart
+from kcluster.core.log.partition_log import LogAppendInfo, PartitionLog, Restart
 from kcluster.core.log.retention import delete_files
 from kcluster.core.turn import Append, DiskOperation, Sync, Synced, Turn
 from kcluster.sim.disk import SimDisk
@@ -100,9 +100,9 @@ class Bench:
     def end_syncs(self, errno: int = 0) -> None:
         syncs, self.syncs = self.syncs, []
         for sync in syncs:
-            self.log.syncs.ended(Synced(sync.path, sync.token, errno))
+            self.log.syncs.on_synced(Synced(sync.path, sync.token, errno))
 
-    def produce(self, data: bytearray | None = None, epoch: int = 0) -> Appended:
+    def produce(self, data: bytearray | None = None, epoch: int = 0) -> LogAppendInfo:
         return self.log.append_as_leader(self.turn, memoryview(data or batch()), epoch)
 
     def replicate(self, data: bytes | bytearray) -> None:

@@ -7,9 +7,9 @@ from random import Random
 
 from kcluster.config import LogConfig
 from kcluster.core.log.compaction import plan
-from kcluster.core.log.compaction.cleaning import clean
+from kcluster.core.log.compaction.cleaning import compact_segments
 from kcluster.core.log.compaction.job import CompactionResult, Job
-from kcluster.core.log.compaction.swap import Stage, Swap
+from kcluster.core.log.compaction.swap import SegmentSwap, SwapStage
 from kcluster.core.turn import DiskOperation
 from kcluster.sim.disk import SimDisk
 from kcluster.wire.records.batches import Record, build_batch
@@ -56,7 +56,7 @@ class FragileDisk(SimDisk):
 
 def clean_now(job: Job, disk: SimDisk) -> CompactionResult:
     """Do the work of the compactor's process."""
-    work = clean(job, disk)
+    work = compact_segments(job, disk)
     try:
         while True:
             assert disk.perform(next(work)) == 0
@@ -74,26 +74,26 @@ def compact(
     """Compact the log once. Returns None when there is nothing to do. `between` is called while the
     compactor works, and while the swap waits for its sync."""
     log = bench.log
-    found = plan.plan(log, bench.turn)
+    found = plan.plan_compaction(log, bench.turn)
     bench.commit()
     if found is None:
         return None
-    outcome = clean_now(found.job(1, bench.turn.wall_ms, map_bytes), bench.disk)
+    outcome = clean_now(found.make_job(1, bench.turn.wall_ms, map_bytes), bench.disk)
     between()
-    swap = Swap(log, outcome, found.segments)
+    swap = SegmentSwap(log, outcome, found.segments)
     swap.prepare(bench.turn)
     bench.commit(synced=False)
     between()
     bench.end_syncs()
-    if swap.stage is Stage.READY:
-        swap.replace(bench.turn)
+    if swap.stage is SwapStage.READY:
+        swap.replace_files(bench.turn)
         bench.commit(synced=False)
-        swap.replaced(bench.turn)
+        swap.replace_segments(bench.turn)
         bench.commit()
     assert not bench.failed, bench.failed
     assert not log.failure
     assert log.swap is None
-    return outcome if swap.stage is Stage.DONE else None
+    return outcome if swap.stage is SwapStage.DONE else None
 
 
 def records_in(bench: Bench) -> Iterator[Record]:
@@ -141,7 +141,7 @@ class Writer:
             )
         if producer_id is None:
             producer_id = random.choice([-1, -1, 1, 2, 3])
-        known = self.bench.log.producers.view().get(producer_id)
+        known = self.bench.log.producers.last_batches().get(producer_id)
         sequence = (known[1][-1][1] + 1 if known else 0) if producer_id >= 0 else -1
         data = build_batch(
             records,

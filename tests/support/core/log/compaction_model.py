@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from kcluster.wire.records.batches import (
-    batches,
     check_crc,
+    iter_batches,
     read_records,
 )
 from tests.support.core.log.bench import Bench
@@ -15,7 +15,7 @@ def check_against(bench: Bench, writer: Writer) -> None:
     """All batches are valid, offsets have no gaps, and each record was written before."""
     data = bench.content()
     expected, epoch = bench.log.log_start_offset, -1
-    for position, header in batches(data):
+    for position, header in iter_batches(data):
         assert check_crc(data, position, header.size)
         assert header.base_offset == expected
         assert header.leader_epoch >= epoch

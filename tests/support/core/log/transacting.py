@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
-from kcluster.core.log.partition_log import Appended, PartitionLog
-from kcluster.wire.records.batches import TRANSACTIONAL, Record, batches, build_batch, read_records
+from kcluster.core.log.partition_log import LogAppendInfo, PartitionLog
+from kcluster.wire.records.batches import (
+    TRANSACTIONAL,
+    Record,
+    build_batch,
+    iter_batches,
+    read_records,
+)
 from kcluster.wire.records.markers import Marker, build_marker, read_marker
 from tests.support.core.log.bench import WALL_MS, Bench
 
@@ -31,7 +37,7 @@ def end(
     version: int = 1,
     timestamp: int = WALL_MS,
     leader_epoch: int = 0,
-) -> Appended:
+) -> LogAppendInfo:
     """Append the marker that ends a transaction."""
     marker = build_marker(Marker(is_commit, coordinator_epoch), producer_id, epoch, timestamp)
     return bench.log.append_marker(bench.turn, marker, leader_epoch, version)
@@ -48,7 +54,7 @@ def read_committed(log: PartitionLog, offset: int, max_bytes: int = 1 << 20) -> 
             break
         waiting = sorted(log.aborted_transactions(offset, following), key=lambda each: each[1])
         aborted: set[int] = set()
-        for position, header in batches(data):
+        for position, header in iter_batches(data):
             while waiting and waiting[0].first_offset <= header.last_offset:
                 aborted.add(waiting.pop(0).producer_id)
             if header.is_control:

@@ -2,13 +2,13 @@ from __future__ import annotations
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces as t
-from kcluster.observe.fault_history import count_struck
+from kcluster.observe.fault_history import count_injected_faults
 from kcluster.tools.chaos.judges import faults as bounds
-from kcluster.tools.chaos.judges.faults import Fault, effect_ms, faults_during
+from kcluster.tools.chaos.judges.faults import FaultPeriod, effect_time_ms, faults_during
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal, clock
 
 
-def faults(journal: FakeJournal, until_ms: int = 10_000) -> list[Fault]:
+def faults(journal: FakeJournal, until_ms: int = 10_000) -> list[FaultPeriod]:
     return faults_during(journal.events, NOON_MS, until_ms, clock)
 
 
@@ -20,8 +20,8 @@ def test_a_process_is_broken_from_its_end_until_it_is_ready_again() -> None:
     journal.asked(3_000, COORDINATOR)
     journal.died(3_010, COORDINATOR, "stopped")
     assert faults(journal) == [
-        Fault("broker 2", "down: SIGKILL by kill-broker", 1_003, 2_200, 1, "down", "2"),
-        Fault(
+        FaultPeriod("broker 2", "down: SIGKILL by kill-broker", 1_003, 2_200, 1, "down", "2"),
+        FaultPeriod(
             "coordinator",
             "down: stopped by stop-broker or restart",
             3_010,
@@ -41,12 +41,12 @@ def test_only_faults_count_that_commands_caused_during_the_run() -> None:
     journal._did(300, "chaos", "FaultHealed", "", -1, {"fault": 1})
     journal._did(310, "chaos", "Asked", "", 2, {"is_repair": True})
     journal.killed(1_001, 2)
-    assert count_struck(journal.events, NOON_MS, NOON_MS + 1_000) == 0
+    assert count_injected_faults(journal.events, NOON_MS, NOON_MS + 1_000) == 0
     journal.killed(0, 2)
     journal.asked(400, 1)
     journal.paused(500, 3)
     journal._did(1_000, "chaos", "FaultSet", "", -1, {"fault": 2})
-    assert count_struck(journal.events, NOON_MS, NOON_MS + 1_000) == 4
+    assert count_injected_faults(journal.events, NOON_MS, NOON_MS + 1_000) == 4
 
 
 def test_a_pause_ends_with_the_process() -> None:
@@ -67,7 +67,9 @@ def test_faults_that_commands_set_have_their_own_spans() -> None:
     fields = {"fault": 4, "kind": "link", "target": "1-2", "effect": "drops all messages"}
     for at, event in ((100, "FaultSet"), (900, "FaultHealed")):
         journal._did(at, "chaos", event, "", -1, fields)  # type: ignore[arg-type]
-    assert faults(journal) == [Fault("link 1-2", "drops all messages", 100, 900, 1, "link", "1-2")]
+    assert faults(journal) == [
+        FaultPeriod("link 1-2", "drops all messages", 100, 900, 1, "link", "1-2")
+    ]
 
 
 def test_a_moved_clock_is_listed_at_its_moment() -> None:
@@ -112,7 +114,7 @@ def test_a_command_takes_effect_when_its_fault_begins_on_the_time_line() -> None
     journal.ready(2_100, 2)
     journal.killed(2_500, 1)
     _, fault = faults_during(journal.events, NOON_MS, 10_000, clock)
-    assert effect_ms(journal.events, NOON_MS + 2_000) == NOON_MS + fault.begin_ms
-    assert effect_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_000
+    assert effect_time_ms(journal.events, NOON_MS + 2_000) == NOON_MS + fault.begin_ms
+    assert effect_time_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_000
     journal.ready(3_400, 1)
-    assert effect_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_400
+    assert effect_time_ms(journal.events, NOON_MS + 3_000) == NOON_MS + 3_400

@@ -5,18 +5,20 @@ from __future__ import annotations
 from kcluster.core import traces as t
 from kcluster.observe.process_history import UNKNOWN
 from kcluster.tools.chaos.judges import findings
-from kcluster.tools.chaos.judges.faults import Fault
-from kcluster.tools.chaos.judges.findings import Finding, ProducerGuarantees
-from kcluster.tools.chaos.judges.verdict import Place, Verdict
+from kcluster.tools.chaos.judges.faults import FaultPeriod
+from kcluster.tools.chaos.judges.findings import AnomalyFinding, ProducerGuarantees
+from kcluster.tools.chaos.judges.verdict import AnomalyLocation, CheckResult
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal, clock
 
 ONE = ProducerGuarantees(1, is_idempotent=False)
 ALL = ProducerGuarantees(-1, is_idempotent=True)
 
 
-def fault(subject: str, text: str, begin_ms: int, end_ms: int | None) -> Fault:
+def fault(subject: str, text: str, begin_ms: int, end_ms: int | None) -> FaultPeriod:
     kind, target = subject.split()
-    return Fault(subject, text, begin_ms, end_ms, 1, text if kind == "broker" else kind, target)
+    return FaultPeriod(
+        subject, text, begin_ms, end_ms, 1, text if kind == "broker" else kind, target
+    )
 
 
 class Case:
@@ -25,7 +27,7 @@ class Case:
     def __init__(self, producer: ProducerGuarantees = ONE) -> None:
         self.producer = producer
         self.journal = FakeJournal()
-        self.verdict = Verdict()
+        self.verdict = CheckResult()
         self.journal.coordinator(-90, t.TopicCreated("orders", 2, 3))
         self.journal.by(-80, 1, t.BecameLeader("orders", 0, 0, 0, 0))
 
@@ -43,10 +45,10 @@ class Case:
 
     def lose(self, offsets: range, at_ms: int, brokers: tuple[int, ...] = ()) -> None:
         for offset in offsets:
-            self.verdict.add("lost-write", "", Place(0, offset, brokers, at_ms))
+            self.verdict.add("lost-write", "", AnomalyLocation(0, offset, brokers, at_ms))
 
-    def find(self, *faults: Fault) -> list[Finding]:
-        return findings.find(
+    def find(self, *faults: FaultPeriod) -> list[AnomalyFinding]:
+        return findings.explain_anomalies(
             self.verdict, "orders", self.producer, self.journal.events, NOON_MS, clock, faults
         )
 
@@ -78,7 +80,7 @@ def test_what_readers_notice_of_an_unclean_election_has_the_same_cause() -> None
     case.elect(5_000, 1, 3, 1, 812, "unclean")
     case.elect(9_000, 3, 1, 2, 2_000, "unclean")
     for offset in (500, 820, 2_000):
-        case.verdict.add("nonmonotonic-poll", "", Place(0, offset))
+        case.verdict.add("nonmonotonic-poll", "", AnomalyLocation(0, offset))
     assert [(each.first_offset, each.causes[0]) for each in case.find()] == [
         (500, UNKNOWN),
         (820, "broker 3 was elected without being in sync (epoch 0 to 1)"),
@@ -138,7 +140,7 @@ def test_a_loss_names_the_faults_that_kept_the_records_from_the_new_leader() -> 
         fault("link 1-3", "ended earlier", 1_000, 2_000),
         fault("link 2-3", "is between others", 4_000, None),
         fault("disk 3", "delays nothing", 4_000, None),
-        Fault("disk 3", "delays writes", 4_000, None, 1, "disk", "3", is_slow_disk=True),
+        FaultPeriod("disk 3", "delays writes", 4_000, None, 1, "disk", "3", is_slow_disk=True),
         fault("broker 2", "paused", 4_000, 4_995),
         fault("broker 3", "paused", 4_000, 4_995),
     )
@@ -147,7 +149,7 @@ def test_a_loss_names_the_faults_that_kept_the_records_from_the_new_leader() -> 
 
 def test_all_faults_that_may_have_held_up_a_response_are_named() -> None:
     case = Case()
-    case.verdict.add("duplicate", "", Place(0, 300, (), 5_000, 290))
+    case.verdict.add("duplicate", "", AnomalyLocation(0, 300, (), 5_000, 290))
     [finding] = case.find(
         fault("request Produce", "fails", 1_000, None), fault("request Fetch", "fails", 2_000, None)
     )
@@ -208,7 +210,7 @@ def test_a_repeated_record_is_explained_by_the_settings_of_the_producer() -> Non
     case = Case()
     case.elect(5_000, 1, 3, 1, 812)
     for offset, first_copy in ((812, 811), (300, 290)):
-        case.verdict.add("duplicate", "", Place(0, offset, (), 5_100, first_copy))
+        case.verdict.add("duplicate", "", AnomalyLocation(0, offset, (), 5_100, first_copy))
     assert [finding.causes[0] for finding in case.find()] == [
         "the producer is not idempotent, and sent them again because the first response was late",
         "the producer is not idempotent, and sent them again when broker 3 led (epoch 0 to 1)",
@@ -219,7 +221,7 @@ def test_a_repeated_record_is_explained_by_the_settings_of_the_producer() -> Non
 
 def test_a_repeated_record_is_explained_by_the_fault_that_held_up_the_response() -> None:
     case = Case()
-    case.verdict.add("duplicate", "", Place(0, 300, (), 50_000, 290))
+    case.verdict.add("duplicate", "", AnomalyLocation(0, 300, (), 50_000, 290))
     faults = [
         fault("broker 2", "paused", 1_000, 2_000),
         fault("request Produce", "never answers", 40_000, 41_000),
@@ -248,6 +250,6 @@ def test_findings_with_the_most_records_come_first() -> None:
 def test_partitions_with_unclean_elections_are_known() -> None:
     case = Case()
     case.elect(5_000, 1, 3, 1, 812, "unclean")
-    assert findings.without_promise(case.journal.events, "orders", NOON_MS) == {0}
-    assert findings.without_promise(case.journal.events, "orders", NOON_MS + 6_000) == frozenset()
-    assert findings.without_promise(case.journal.events, "clicks", NOON_MS) == frozenset()
+    assert findings.unsafe_partitions(case.journal.events, "orders", NOON_MS) == {0}
+    assert findings.unsafe_partitions(case.journal.events, "orders", NOON_MS + 6_000) == frozenset()
+    assert findings.unsafe_partitions(case.journal.events, "clicks", NOON_MS) == frozenset()

@@ -1,8 +1,8 @@
 from __future__ import annotations
 
 from kcluster.core import traces as t
-from kcluster.tools.chaos.judges.findings import Finding
-from kcluster.tools.chaos.judges.marks import marks_of
+from kcluster.tools.chaos.judges.findings import AnomalyFinding
+from kcluster.tools.chaos.judges.marks import timeline_marks
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal
 
 
@@ -16,10 +16,10 @@ def test_elections_at_the_same_time_become_one_mark() -> None:
             t.IsrShrunk("orders", 0, [1, 2], [2], "died"),
         )
     losses = [
-        Finding("lost-write", 0, 7, 9, 3, [], f"loss {at_ms}", [], at_ms)
+        AnomalyFinding("lost-write", 0, 7, 9, 3, [], f"loss {at_ms}", [], at_ms)
         for at_ms in (8_001, 8_000, -1)
     ]
-    found = marks_of(journal.events, losses, "orders", NOON_MS, 60_000)
+    found = timeline_marks(journal.events, losses, "orders", NOON_MS, 60_000)
     assert [(each.at_ms, each.type, each.events) for each in found] == [
         (1_000, "election", 6), (1_000, "isr", 2), (8_000, "anomaly", 2), (9_000, "election", 3),
         (9_000, "isr", 1),

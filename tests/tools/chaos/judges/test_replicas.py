@@ -7,7 +7,11 @@ import pytest
 
 from kcluster.client_core.admin import Operation
 from kcluster.errors import CorruptLogError, ErrorCode
-from kcluster.tools.chaos.judges.replicas import Unreadable, from_broker, from_files
+from kcluster.tools.chaos.judges.replicas import (
+    UnreadableReplica,
+    read_from_broker,
+    read_from_files,
+)
 from kcluster.wire.messages.fetch import FetchableTopicResponse, FetchResponse, PartitionData
 from kcluster.wire.records.batches import read_records
 from tests.support.chaos.logs import TP, in_order, write
@@ -16,7 +20,7 @@ COUNT = 43
 
 
 def test_all_batches_are_read_in_order_across_segments(tmp_path: Path) -> None:
-    found = list(from_files(write(tmp_path / "load-0", in_order(COUNT), epoch=3), None))
+    found = list(read_from_files(write(tmp_path / "load-0", in_order(COUNT), epoch=3), None))
     assert [(batch.base_offset, batch.last_offset) for batch in found][:2] == [(0, 4), (5, 9)]
     assert found[-1].last_offset == COUNT - 1
     values = [record.value for batch in found for record in read_records(batch.read())]
@@ -28,7 +32,7 @@ def test_all_batches_are_read_in_order_across_segments(tmp_path: Path) -> None:
 def test_files_are_read_up_to_the_batch_that_reaches_the_end(
     tmp_path: Path, end: int, last: int
 ) -> None:
-    *_, batch = from_files(write(tmp_path / "load-0", in_order(COUNT)), end)
+    *_, batch = read_from_files(write(tmp_path / "load-0", in_order(COUNT)), end)
     assert batch.last_offset == last
 
 
@@ -36,10 +40,10 @@ def test_an_incomplete_batch_after_the_end_is_not_damage(tmp_path: Path) -> None
     directory = write(tmp_path / "load-0", in_order(20))
     [path] = directory.glob("*.log")
     path.write_bytes(path.read_bytes()[:-30])
-    *_, batch = from_files(directory, 15)
+    *_, batch = read_from_files(directory, 15)
     assert batch.last_offset == 14
     with pytest.raises(CorruptLogError, match="no complete batch"):
-        list(from_files(directory, 20))
+        list(read_from_files(directory, 20))
 
 
 def test_a_missing_segment_between_two_others_is_damage(tmp_path: Path) -> None:
@@ -47,14 +51,14 @@ def test_a_missing_segment_between_two_others_is_damage(tmp_path: Path) -> None:
     [_, second, _] = sorted(directory.glob("*.log"))
     second.unlink()
     with pytest.raises(CorruptLogError, match="ends at 20"):
-        list(from_files(directory, None))
+        list(read_from_files(directory, None))
 
 
 def test_other_files_in_the_directory_are_ignored(tmp_path: Path) -> None:
     directory = write(tmp_path / "load-0", in_order(5))
     (directory / "other.log").write_bytes(b"x")
     (directory / "00000000000000000000.index").write_bytes(b"x")
-    assert len(list(from_files(directory, None))) == 1
+    assert len(list(read_from_files(directory, None))) == 1
 
 
 class Broker:
@@ -91,7 +95,7 @@ def served(tmp_path: Path, begin: int, end: int) -> PartitionData:
 
 def fetched(broker: Broker, end: int = 15, behind_s: float = 15) -> list[int]:
     """The last offset of each fetched batch."""
-    batches = from_broker(broker, 2, TP, 0, end, behind_s)  # type: ignore[arg-type]
+    batches = read_from_broker(broker, 2, TP, 0, end, behind_s)  # type: ignore[arg-type]
     return [batch.last_offset for batch in batches]
 
 
@@ -103,13 +107,13 @@ def test_a_broker_is_asked_until_the_end_is_reached(tmp_path: Path) -> None:
 
 
 def test_a_follower_that_does_not_serve_consumers_is_unreadable() -> None:
-    with pytest.raises(Unreadable, match="does not serve this replica to consumers"):
+    with pytest.raises(UnreadableReplica, match="does not serve this replica to consumers"):
         fetched(Broker(PartitionData(error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER, records=None)))
 
 
 def test_a_broker_without_new_records_is_unreadable_after_a_while(tmp_path: Path) -> None:
     broker = Broker(served(tmp_path, 0, 10), None)
-    with pytest.raises(Unreadable, match="only up to 10"):
+    with pytest.raises(UnreadableReplica, match="only up to 10"):
         fetched(broker, behind_s=0)
 
 

@@ -2,13 +2,13 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.tools.chaos.load.latencies import Latencies
+from kcluster.tools.chaos.load.latencies import LatencyHistogram
 
 MS = 1_000_000
 
 
 def test_percentiles_are_precise_to_two_percent() -> None:
-    latencies = Latencies()
+    latencies = LatencyHistogram()
     assert latencies.percentile(0.5) is None
     for ms in range(1, 1001):
         latencies.add(ms * MS)
@@ -19,7 +19,7 @@ def test_percentiles_are_precise_to_two_percent() -> None:
 
 
 def test_merged_latencies_have_the_values_of_both() -> None:
-    one, other = Latencies(), Latencies()
+    one, other = LatencyHistogram(), LatencyHistogram()
     one.add(1 * MS, 60)
     other.add(100 * MS, 40)
     one.merge(other)

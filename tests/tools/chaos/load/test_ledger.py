@@ -2,16 +2,16 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, Meter, Stream
+from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, LoadMetrics, SentRecords
 
 MS = 1_000_000
 
 
 def test_a_send_is_unknown_until_it_is_settled() -> None:
-    stream = Stream()
-    assert [stream.send() for _ in range(5)] == [0, 1, 2, 3, 4]
-    stream.settle(1, 2, OK, 70, at_ms=12)
-    stream.settle(3, 1, FAIL)
+    stream = SentRecords()
+    assert [stream.add_record() for _ in range(5)] == [0, 1, 2, 3, 4]
+    stream.set_outcome(1, 2, OK, 70, at_ms=12)
+    stream.set_outcome(3, 1, FAIL)
     assert list(stream.outcomes) == [UNKNOWN, OK, OK, FAIL, UNKNOWN]
     assert list(stream.offsets) == [-1, 70, 71, -1, -1]
     assert list(stream.settled_ms) == [0, 12, 12, 0, 0]
@@ -19,74 +19,74 @@ def test_a_send_is_unknown_until_it_is_settled() -> None:
 
 @pytest.mark.extended
 def test_a_sent_record_takes_13_bytes() -> None:
-    stream = Stream()
+    stream = SentRecords()
     for _ in range(1_000_000):
-        stream.send()
-    stream.settle(0, 1_000_000, OK, 0)
+        stream.add_record()
+    stream.set_outcome(0, 1_000_000, OK, 0)
     parts = (stream.outcomes, stream.offsets, stream.settled_ms)
     assert sum(part.__sizeof__() for part in parts) < 13_000_000 * 1.2
     assert len(stream) == 1_000_000
 
 
 def test_the_gap_is_the_longest_wait_for_an_acknowledgement() -> None:
-    meter = Meter(2)
-    meter.acknowledge(0, [(0, 1)], MS)
-    meter.acknowledge(0, [(MS, 1)], 6 * MS)
+    meter = LoadMetrics(2)
+    meter.count_acknowledged(0, [(0, 1)], MS)
+    meter.count_acknowledged(0, [(MS, 1)], 6 * MS)
     assert meter.longest_gap_ns == 5 * MS
     # A second without sent records is not a gap.
-    meter.acknowledge(0, [(1000 * MS, 1)], 1003 * MS)
+    meter.count_acknowledged(0, [(1000 * MS, 1)], 1003 * MS)
     assert meter.longest_gap_ns == 5 * MS
     # Partition 0 has no acknowledgements while partition 1 continues.
     for at in range(1010, 1100, 3):
-        meter.acknowledge(1, [((at - 2) * MS, 1)], at * MS)
-    meter.acknowledge(0, [(1004 * MS, 3)], 1100 * MS)
+        meter.count_acknowledged(1, [((at - 2) * MS, 1)], at * MS)
+    meter.count_acknowledged(0, [(1004 * MS, 3)], 1100 * MS)
     assert meter.longest_gap_ns == 5 * MS
     assert meter.longest_partition_gap_ns == 96 * MS
     assert meter.gap_ns(2000 * MS) == 900 * MS
 
 
 def test_the_time_in_which_a_writer_connects_is_no_gap_unless_it_is_long() -> None:
-    meter = Meter(2)
-    meter.acknowledge(0, [(23 * MS, 1)], 144 * MS)
+    meter = LoadMetrics(2)
+    meter.count_acknowledged(0, [(23 * MS, 1)], 144 * MS)
     assert (meter.longest_gap_ns, meter.writer_waits.outage().times) == (0, 0)
-    meter.acknowledge(1, [(23 * MS, 1)], 3_023 * MS)
+    meter.count_acknowledged(1, [(23 * MS, 1)], 3_023 * MS)
     assert meter.writer_waits.outage().total_ms == 3_000
 
 
 def test_a_wait_without_any_acknowledgement_is_a_gap() -> None:
-    meter = Meter(1)
-    meter.acknowledge(0, [(0, 1)], 5 * MS)
-    meter.waited(0, 6 * MS, 1000 * MS)
+    meter = LoadMetrics(1)
+    meter.count_acknowledged(0, [(0, 1)], 5 * MS)
+    meter.record_final_gap(0, 6 * MS, 1000 * MS)
     assert meter.longest_gap_ns == 994 * MS
 
 
 def test_records_that_are_given_up_count_as_failed_or_unknown() -> None:
-    meter = Meter(1)
-    meter.sending(10)
-    meter.give_up(4, "REQUEST_TIMED_OUT", is_refused=False)
-    meter.give_up(2, "MESSAGE_TOO_LARGE", is_refused=True)
-    meter.give_up(1, "REQUEST_TIMED_OUT", is_refused=False)
+    meter = LoadMetrics(1)
+    meter.count_sent(10)
+    meter.count_unacknowledged(4, "REQUEST_TIMED_OUT", is_refused=False)
+    meter.count_unacknowledged(2, "MESSAGE_TOO_LARGE", is_refused=True)
+    meter.count_unacknowledged(1, "REQUEST_TIMED_OUT", is_refused=False)
     assert (meter.failed, meter.unknown) == (2, 5)
     assert meter.errors == {"REQUEST_TIMED_OUT": 5, "MESSAGE_TOO_LARGE": 2}
 
 
 def test_recent_latencies_are_those_since_the_last_call() -> None:
-    meter = Meter(1)
-    meter.acknowledge(0, [(0, 3)], MS)
+    meter = LoadMetrics(1)
+    meter.count_acknowledged(0, [(0, 3)], MS)
     assert meter.take_recent().count == 3
-    meter.acknowledge(0, [(0, 2), (MS, 1)], 2 * MS)
+    meter.count_acknowledged(0, [(0, 2), (MS, 1)], 2 * MS)
     assert (meter.take_recent().count, meter.take_recent().count) == (3, 0)
     assert meter.latencies.count == 6
 
 
 def test_waits_of_writers_and_readers_are_counted_apart() -> None:
-    meter = Meter(1)
-    meter.acknowledge(0, [(0, 1)], MS)
-    meter.acknowledge(0, [(MS, 4)], 300 * MS, end_offset=5)
-    meter.reach([(0, 5)], 310 * MS)
-    meter.acknowledge(0, [(400 * MS, 5)], 410 * MS, end_offset=10)
-    meter.reach([(0, 5)], 500 * MS)
-    meter.reach([(0, 10)], 910 * MS)
+    meter = LoadMetrics(1)
+    meter.count_acknowledged(0, [(0, 1)], MS)
+    meter.count_acknowledged(0, [(MS, 4)], 300 * MS, end_offset=5)
+    meter.record_positions([(0, 5)], 310 * MS)
+    meter.count_acknowledged(0, [(400 * MS, 5)], 410 * MS, end_offset=10)
+    meter.record_positions([(0, 5)], 500 * MS)
+    meter.record_positions([(0, 10)], 910 * MS)
     assert [(wait.begin_ms, wait.end_ms) for wait in meter.writer_waits.outage().waits] == [
         (1, 300)
     ]

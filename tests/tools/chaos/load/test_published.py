@@ -1,4 +1,4 @@
-"""Loads publish their figures, and `loads_of` finds them."""
+"""Loads publish their figures, and `list_loads` finds them."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ import pytest
 
 from kcluster.tools.chaos.load import published
 from kcluster.tools.chaos.load.published import (
-    Figures,
-    Publication,
+    LoadPublisher,
+    PublishedFigures,
     PublishedLoad,
     PublishedVerdict,
-    loads_of,
+    list_loads,
 )
 
-FIGURES = Figures(1.0, 1_000, 0, 0, 3.5, 9.0, 12.0)
+FIGURES = PublishedFigures(1.0, 1_000, 0, 0, 3.5, 9.0, 12.0)
 
 
 @pytest.fixture
@@ -36,21 +36,21 @@ def test_a_load_is_found_while_it_runs_and_afterwards_with_its_verdict(
     monkeypatch.setattr(published, "EVERY_S", 0.001)
     looks = threading.Semaphore(0)
 
-    def look() -> tuple[str, Figures]:
+    def look() -> tuple[str, PublishedFigures]:
         looks.release()
         return "running", FIGURES
 
-    publication = Publication("dev", "a1", "kcluster load", "load", look)
+    publication = LoadPublisher("dev", "a1", "kcluster load", "load", look)
     publication.start()
     looks.acquire()
     looks.acquire()  # the figures of the first look are written
-    [load] = loads_of("dev")
+    [load] = list_loads("dev")
     assert (load.pid, load.command, load.phase) == (os.getpid(), "kcluster load", "running")
     assert load.figures == FIGURES
     assert load.verdict is None
     verdict = PublishedVerdict("lost", 1_000, 132, 0, 0, 40.0)
-    publication.conclude(verdict)
-    [load] = loads_of("dev")
+    publication.publish_verdict(verdict)
+    [load] = list_loads("dev")
     assert (load.phase, load.verdict) == ("over", verdict)
 
 
@@ -68,31 +68,31 @@ def test_files_of_loads_that_ended_without_a_verdict_are_removed(
     ) as process:
         assert process.stdout is not None
         process.stdout.readline()
-        assert [load.pid for load in loads_of("dev")] == [process.pid]
+        assert [load.pid for load in list_loads("dev")] == [process.pid]
         process.kill()
     (logs / f"load-{process.pid}-a1.json.tmp").write_bytes(b"{")
     (logs / f"load-{os.getpid()}-b2.json").write_bytes(b"{")
-    assert loads_of("dev") == []
+    assert list_loads("dev") == []
     assert [path.name for path in logs.iterdir()] == [f"load-{os.getpid()}-b2.json"]
     monkeypatch.setattr(published, "SILENT_MS", -1)
-    assert loads_of("dev") == []
+    assert list_loads("dev") == []
     assert not [*logs.iterdir()]
 
 
 def test_old_verdicts_are_removed(logs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    publication = Publication("dev", "a1", "", "load", lambda: ("ending", FIGURES))
+    publication = LoadPublisher("dev", "a1", "", "load", lambda: ("ending", FIGURES))
     publication.start()
-    publication.conclude(PublishedVerdict("ok", 1, 0, 0, 0, None))
-    assert [type(load) for load in loads_of("dev")] == [PublishedLoad]
+    publication.publish_verdict(PublishedVerdict("ok", 1, 0, 0, 0, None))
+    assert [type(load) for load in list_loads("dev")] == [PublishedLoad]
     monkeypatch.setattr(published, "KEPT_MS", -1)
     monkeypatch.setattr(published, "SILENT_MS", -1)
-    assert loads_of("dev") == []
+    assert list_loads("dev") == []
     assert not [*logs.iterdir()]
 
 
 def test_a_cluster_that_is_gone_has_no_loads(logs: Path) -> None:
-    publication = Publication("gone", "a1", "", "load", lambda: ("running", FIGURES))
+    publication = LoadPublisher("gone", "a1", "", "load", lambda: ("running", FIGURES))
     publication.start()
-    publication.conclude(PublishedVerdict("ok", 1, 0, 0, 0, None))
-    assert loads_of("gone") == []
+    publication.publish_verdict(PublishedVerdict("ok", 1, 0, 0, 0, None))
+    assert list_loads("gone") == []
     assert not logs.parent.with_name("gone").exists()

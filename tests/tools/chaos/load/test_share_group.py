@@ -5,7 +5,7 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.client.transport.connect import Target
 from kcluster.client_core.share_operations import Start
-from kcluster.tools.chaos.load.share_group import ShareGroup
+from kcluster.tools.chaos.load.share_group import LoadShareGroup
 
 
 @pytest.mark.parametrize(
@@ -15,6 +15,6 @@ from kcluster.tools.chaos.load.share_group import ShareGroup
 def test_a_group_is_at_the_end_by_its_start_offset_or_its_lag(
     start: Start, is_at_end: bool
 ) -> None:
-    group = ShareGroup("load-1", Target(cluster="dev"), "jobs", [0], 10)
-    assert group._is_at([9], {TopicPartition("jobs", 0): start}) == is_at_end
+    group = LoadShareGroup("load-1", Target(cluster="dev"), "jobs", [0], 10)
+    assert group._has_reached_ends([9], {TopicPartition("jobs", 0): start}) == is_at_end
     assert (group.start_offsets == [9]) == is_at_end

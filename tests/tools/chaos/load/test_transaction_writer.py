@@ -14,9 +14,9 @@ from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import ErrorCode, ProducerFailed, ProducerFenced, TransactionAborted
 from kcluster.tools.chaos.judges.transactions import ABORTED
 from kcluster.tools.chaos.load import transaction_writer
-from kcluster.tools.chaos.load.ledger import OK, UNKNOWN, Meter, Stream
+from kcluster.tools.chaos.load.ledger import OK, UNKNOWN, LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
-from kcluster.tools.chaos.load.workload import Workload
+from kcluster.tools.chaos.load.workload import RecordGenerator
 
 
 class Client:
@@ -50,13 +50,13 @@ def writer(monkeypatch: pytest.MonkeyPatch, **shares: float) -> TransactionWrite
     for name in ("ABORTS", "TAKEOVERS"):
         monkeypatch.setattr(transaction_writer, name, shares.get(name.lower(), 0))
     monkeypatch.setattr(transaction_writer, "AGAIN_S", 0)
-    workload = Workload("c0ffee00", "load", 3, 1, 60)
+    workload = RecordGenerator("c0ffee00", "load", 3, 1, 60)
     made = TransactionWriter(
-        0, Target(cluster="nowhere"), workload, Meter(3), threading.Event(),
-        [Stream() for _ in range(3)], ProducerSettings(), rate=None, sends_max=100, drain_s=1,
+        0, Target(cluster="nowhere"), workload, LoadMetrics(3), threading.Event(),
+        [SentRecords() for _ in range(3)], ProducerSettings(), rate=None, sends_max=100, drain_s=1,
     )  # fmt: skip
     made._chance = random.Random(1)
-    monkeypatch.setattr(made, "_client", Client)
+    monkeypatch.setattr(made, "_create_producer", Client)
     return made
 
 
@@ -68,7 +68,7 @@ def outcomes(made: TransactionWriter) -> tuple[int, set[int]]:
 
 def test_records_are_acknowledged_by_the_commit(monkeypatch: pytest.MonkeyPatch) -> None:
     made, client = writer(monkeypatch), Client()
-    assert not made._transact(client, 10)  # type: ignore[arg-type]
+    assert not made._run_transaction(client, 10)  # type: ignore[arg-type]
     assert outcomes(made) == (OK, {OK})
     assert client.sent == made.meter.sent == made.meter.acknowledged == 10
 
@@ -94,9 +94,9 @@ def test_records_are_not_acknowledged_without_a_commit(
     if outcome == UNKNOWN:
         assert error is not None
         with pytest.raises(type(error)):
-            made._transact(Client(error), 10)  # type: ignore[arg-type]
+            made._run_transaction(Client(error), 10)  # type: ignore[arg-type]
         assert made._may_be_open, "a successor has to end the transaction"
     else:
-        assert made._transact(Client(error), 10) == ("takeovers" in shares)  # type: ignore[arg-type]
+        assert made._run_transaction(Client(error), 10) == ("takeovers" in shares)  # type: ignore[arg-type]
     assert outcomes(made) == (outcome, {UNKNOWN})
     assert (made.meter.acknowledged, made.meter.unknown) == (0, 10)

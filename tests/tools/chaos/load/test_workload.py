@@ -7,13 +7,13 @@ from kcluster.tools.chaos.load.workload import (
     FOREIGN,
     OTHER,
     VALUE_BYTES_MIN,
-    Workload,
+    RecordGenerator,
     sequence_of,
     stream_of,
     token_of,
 )
 
-WORKLOAD = Workload("c0ffee00", "load", 6, 3, 100)
+WORKLOAD = RecordGenerator("c0ffee00", "load", 6, 3, 100)
 
 
 def test_each_key_goes_to_the_partition_of_its_stream_by_kafkas_partitioner() -> None:
@@ -34,7 +34,7 @@ def test_a_value_identifies_its_record(place: tuple[int, int]) -> None:
 def test_records_of_other_programs_differ_from_damaged_ones() -> None:
     assert WORKLOAD.token(None) == OTHER
     assert WORKLOAD.token(b"") == OTHER
-    assert WORKLOAD.token(Workload("decade00", "load", 6, 3, 100).value(1, 1)) == OTHER
+    assert WORKLOAD.token(RecordGenerator("decade00", "load", 6, 3, 100).value(1, 1)) == OTHER
     value = WORKLOAD.value(2, 3)
     assert WORKLOAD.token(value[:-1]) == FOREIGN
     assert WORKLOAD.token(value.replace(b"....", b"..x.", 1)) == FOREIGN
@@ -45,6 +45,6 @@ def test_records_of_other_programs_differ_from_damaged_ones() -> None:
 
 @pytest.mark.extended
 def test_a_value_has_at_least_the_size_of_its_numbers() -> None:
-    small = Workload("c0ffee00", "load", 100, 100, 1)
+    small = RecordGenerator("c0ffee00", "load", 100, 100, 1)
     assert small.size == VALUE_BYTES_MIN
     assert small.token(small.value(9_999, 10**11)) == token_of(9_999, 10**11)

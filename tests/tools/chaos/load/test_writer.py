@@ -6,9 +6,9 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client.transport.connect import Target
 from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
 from kcluster.errors import ErrorCode
-from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, Meter, Stream
-from kcluster.tools.chaos.load.workload import Workload
-from kcluster.tools.chaos.load.writer import Writer
+from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, LoadMetrics, SentRecords
+from kcluster.tools.chaos.load.workload import RecordGenerator
+from kcluster.tools.chaos.load.writer import PlainWriter
 
 
 class Sends:
@@ -23,11 +23,11 @@ class Sends:
 
 class Case:
     def __init__(self, partitions: int = 2, producers: int = 2, number: int = 1) -> None:
-        self.workload = Workload("c0ffee00", "load", partitions, producers, 50)
-        self.streams = [Stream() for _ in range(self.workload.streams)]
-        self.meter = Meter(partitions)
+        self.workload = RecordGenerator("c0ffee00", "load", partitions, producers, 50)
+        self.streams = [SentRecords() for _ in range(self.workload.streams)]
+        self.meter = LoadMetrics(partitions)
         self.client = Sends()
-        self.writer = Writer(
+        self.writer = PlainWriter(
             number,
             Target(cluster="nowhere"),
             self.workload,

@@ -5,10 +5,10 @@ import xml.etree.ElementTree as ET
 import pytest
 from msgspec.structs import replace
 
-from kcluster.cli.reports.verdict import VerdictFormat, exit_code, show
+from kcluster.cli.reports.verdict import VerdictFormat, exit_code, print_verdict
 from kcluster.tools.chaos.judges.hazards import Hazard
 from kcluster.tools.chaos.reports import junit
-from kcluster.tools.chaos.reports.report import AnomalyReport, Report
+from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport
 from tests.support.chaos.reports import HOSTILE, largest, lost, small
 
 ALLOWED = small(anomalies={"duplicate": AnomalyReport(3, False, ["an example"], "duplicate")})
@@ -26,8 +26,8 @@ UNKNOWN = small("violated", anomalies={"two-owners": AnomalyReport(1, True, ["of
         (small("incomplete", notes=["no leader"]), [junit.COMPLETE]),
     ],
 )
-def test_a_case_fails_when_the_command_does(report: Report, wrong: list[str]) -> None:
-    [suite] = ET.fromstring(junit.document(report))
+def test_a_case_fails_when_the_command_does(report: LoadReport, wrong: list[str]) -> None:
+    [suite] = ET.fromstring(junit.render_junit(report))
     assert [case.get("name") for case in suite if len(case)] == wrong
     assert len(suite) == int(suite.get("tests", "")) == len(junit.CASES) + 2
     failed = int(suite.get("failures", "")), int(suite.get("errors", ""))
@@ -35,13 +35,13 @@ def test_a_case_fails_when_the_command_does(report: Report, wrong: list[str]) ->
 
 
 def test_a_failure_has_the_place_and_the_cause() -> None:
-    [failure] = ET.fromstring(junit.document(lost())).iter("failure")
+    [failure] = ET.fromstring(junit.render_junit(lost())).iter("failure")
     assert failure.text is not None
     assert "orders-0, offset 7 lost: broker 3 was elected: SIGKILL" in failure.text
 
 
 def test_text_of_clients_stays_text() -> None:
-    suites = ET.fromstring(junit.document(largest(HOSTILE)))
+    suites = ET.fromstring(junit.render_junit(largest(HOSTILE)))
     assert {element.tag for element in suites.iter()} == {
         "testsuites", "testsuite", "testcase", "failure",
     }  # fmt: skip
@@ -53,9 +53,9 @@ def test_all_formats_say_what_the_counts_are_about_and_warn_of_the_program(
     hazards = [Hazard("acks", "out", "it writes with acks=0")]
     report = replace(small(), has_program=True, program_warnings=hazards)
     for each in VerdictFormat:
-        show(report, each)
+        print_verdict(report, each)
         printed = capsys.readouterr().out
         assert "kcluster test-app" in printed and "it writes with acks=0" in printed
-        show(small(), each)
+        print_verdict(small(), each)
         assert "test-app" not in capsys.readouterr().out
-    assert exit_code(report) == 0 and 'failures="0"' in junit.document(report)
+    assert exit_code(report) == 0 and 'failures="0"' in junit.render_junit(report)

@@ -3,20 +3,20 @@ from __future__ import annotations
 import pytest
 
 from kcluster.cli.reports.verdict import exit_code
-from kcluster.tools.chaos.judges.records import Verdict
-from kcluster.tools.chaos.load.ledger import Meter
-from kcluster.tools.chaos.reports.report import LoadSettings, ReplicaReport, Report, make_report
+from kcluster.tools.chaos.judges.records import CheckResult
+from kcluster.tools.chaos.load.ledger import LoadMetrics
+from kcluster.tools.chaos.reports.report import LoadReport, LoadSettings, ReplicaReport, make_report
 
 
 def report(
     *names: str, acks: int = -1, lost: int = 0, is_settled: bool = True, end_offset: int = 9
-) -> Report:
-    meter = Meter(1)
-    meter.sending(10)
-    meter.acknowledge(0, [(0, 1)], 2_000_000)
-    meter.acknowledge(0, [(2_000_000, 7)], 4_000_000)
-    meter.give_up(2, "REQUEST_TIMED_OUT", is_refused=False)
-    verdict = Verdict(lost=lost)
+) -> LoadReport:
+    meter = LoadMetrics(1)
+    meter.count_sent(10)
+    meter.count_acknowledged(0, [(0, 1)], 2_000_000)
+    meter.count_acknowledged(0, [(2_000_000, 7)], 4_000_000)
+    meter.count_unacknowledged(2, "REQUEST_TIMED_OUT", is_refused=False)
+    verdict = CheckResult(lost=lost)
     for name in names:
         verdict.add(name, "an example")
     settings = LoadSettings("c", "load", "run", acks, acks == -1, 1, 0, None, 1000, 100, 1, 2.0)
@@ -40,7 +40,7 @@ def report(
     ],
 )
 def test_the_exit_code_says_whether_something_acknowledged_is_missing(
-    made: Report, verdict: str, code: int
+    made: LoadReport, verdict: str, code: int
 ) -> None:
     assert (made.verdict, exit_code(made)) == (verdict, code)
 

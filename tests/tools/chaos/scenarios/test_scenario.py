@@ -11,16 +11,16 @@ import pytest
 from kcluster.cli import main
 from kcluster.errors import InvalidInput, NotFound, UsageError
 from kcluster.tools.chaos.scenarios.scenario import (
-    chosen_ms,
-    fill_in,
-    find,
-    is_reached,
-    missing_in,
+    builtin_scenarios,
+    find_scenario,
+    is_condition_met,
+    missing_in_condition,
     missing_target,
-    read,
-    shipped,
+    parse_scenario,
+    pick_duration_ms,
+    resolve_placeholders,
 )
-from kcluster.tools.chaos.scenarios.steps import checked_scenario, unparsable_command
+from kcluster.tools.chaos.scenarios.steps import find_command_error, load_valid_scenario
 
 TOPIC = "checked"
 STEP = '[[steps]]\nat = "1s"\nrun = "heal"\n'
@@ -58,7 +58,7 @@ def state(
 
 
 def filled(command: str, now: Any = None, seed: int = 0) -> str:
-    return " ".join(fill_in(command, now or state(), TOPIC, Random(seed)))
+    return " ".join(resolve_placeholders(command, now or state(), TOPIC, Random(seed)))
 
 
 def test_roles_stand_for_the_brokers_that_have_them_now() -> None:
@@ -83,7 +83,7 @@ def test_a_role_without_a_broker_is_an_error() -> None:
 def test_a_broker_whose_silent_end_is_not_noticed_has_no_role_and_is_not_in_sync() -> None:
     assert filled("{follower}", state(down=(2,), session_left_ms=5)) == "3"
     now = state(down=(1,), session_left_ms=5)
-    assert not is_reached("all replicas are in sync", now, TOPIC)
+    assert not is_condition_met("all replicas are in sync", now, TOPIC)
     with pytest.raises(UsageError, match=r"no broker is now \{leader\}"):
         filled("kill-broker {leader}", now)
 
@@ -91,7 +91,7 @@ def test_a_broker_whose_silent_end_is_not_noticed_has_no_role_and_is_not_in_sync
 def test_a_seed_makes_the_same_choices() -> None:
     assert [filled("{random}", seed=5) for _ in range(3)] == [filled("{random}", seed=5)] * 3
     assert {filled("{random}", seed=seed) for seed in range(20)} == {"1", "2", "3"}
-    assert {chosen_ms("1s..3s", Random(seed)) // 1000 for seed in range(40)} == {1, 2}
+    assert {pick_duration_ms("1s..3s", Random(seed)) // 1000 for seed in range(40)} == {1, 2}
 
 
 @pytest.mark.parametrize(
@@ -108,17 +108,17 @@ def test_a_seed_makes_the_same_choices() -> None:
     ],
 )
 def test_a_step_waits_for_a_state(condition: str, now: Any, expected: bool) -> None:
-    assert is_reached(condition, now, TOPIC) is expected
+    assert is_condition_met(condition, now, TOPIC) is expected
 
 
-@pytest.mark.parametrize("name", shipped())
+@pytest.mark.parametrize("name", builtin_scenarios())
 def test_a_shipped_scenario_strikes_as_soon_as_the_load_is_writing(name: str) -> None:
-    assert any(step.waits_for_load for step in find(name).steps)
+    assert any(step.waits_for_load for step in find_scenario(name).steps)
 
 
-@pytest.mark.parametrize("name", shipped())
+@pytest.mark.parametrize("name", builtin_scenarios())
 def test_the_shipped_scenarios_are_valid_and_say_what_happens(name: str) -> None:
-    scenario = find(name)
+    scenario = find_scenario(name)
     assert scenario.about.endswith(".")
     assert scenario.steps
 
@@ -127,7 +127,7 @@ def test_the_shipped_scenarios_are_valid_and_say_what_happens(name: str) -> None
 def test_files_are_read_as_editors_save_them(encoding: str, tmp_path: Path) -> None:
     path = tmp_path / "My scenario.toml"
     path.write_bytes(f'about = "Grüße"\n\n{STEP}'.replace("\n", "\r\n").encode(encoding))
-    assert find(str(path)).about == "Grüße"
+    assert find_scenario(str(path)).about == "Grüße"
 
 
 @pytest.mark.parametrize(
@@ -148,7 +148,7 @@ def test_a_mistake_in_a_file_is_named(text: str, why: str, tmp_path: Path) -> No
     path = tmp_path / "wrong.toml"
     path.write_text(text)
     with pytest.raises(UsageError) as refused:
-        read(path)
+        parse_scenario(path)
     assert why in f"{refused.value.what} {refused.value.why}"
 
 
@@ -174,19 +174,22 @@ def test_a_command_that_cannot_be_parsed_is_refused_before_the_run(
 def test_the_check_of_commands_runs_none(tmp_path: Path) -> None:
     path = tmp_path / "right.toml"
     path.write_text(STEP.replace("heal", "kill-broker {leader} -c nowhere"))
-    assert checked_scenario(str(path)) == read(path)
+    assert load_valid_scenario(str(path)) == parse_scenario(path)
 
 
 @pytest.mark.extended
 def test_the_commands_of_the_shipped_scenarios_can_be_parsed() -> None:
-    assert unparsable_command(Some(steps=[s for x in shipped().values() for s in x.steps])) is None
+    assert (
+        find_command_error(Some(steps=[s for x in builtin_scenarios().values() for s in x.steps]))
+        is None
+    )
 
 
 def test_what_a_step_names_has_to_exist() -> None:
     with pytest.raises(NotFound, match="there is no partition ordrs-0"):
         filled("kill-broker {leader ordrs-0}")
     conditions = ["ordrs-0 has no leader", "9 is down", "{topic}-0 has no leader", "2 is down", ""]
-    missing = [missing_in(condition, state(), TOPIC) for condition in conditions]
+    missing = [missing_in_condition(condition, state(), TOPIC) for condition in conditions]
     assert missing == ["partition ordrs-0", "broker 9", "", "", ""]
 
 

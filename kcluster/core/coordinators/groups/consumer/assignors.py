@@ -27,7 +27,7 @@ BALANCING_ROUNDS: Final = 16
 halves the differences."""
 
 
-class Spec(msgspec.Struct, frozen=True):
+class MemberSpec(msgspec.Struct, frozen=True):
     """The properties of a member that an assignor uses."""
 
     topics: frozenset[TopicId]
@@ -40,28 +40,33 @@ Target = dict[str, frozenset[Part]]
 """{member id: partitions}, with every member of the group."""
 
 
-def assign(assignor: str, members: Mapping[str, Spec], partitions: Mapping[TopicId, int]) -> Target:
+def assign_partitions(
+    assignor: str, members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]
+) -> Target:
     """Compute the new target assignment of a group. `partitions` has the number of partitions of
     each existing topic that a member subscribes to."""
     if not members:
         return {}
     if assignor == RANGE:
-        return _range(members, partitions)
+        return _assign_ranges(members, partitions)
     subscriptions = {spec.topics for spec in members.values()}
     if len(subscriptions) == 1:
-        return _uniform(members, partitions)
-    return _uniform_of_unequal(members, partitions)
+        return _assign_homogeneous(members, partitions)
+    return _assign_heterogeneous(members, partitions)
 
 
 # --- range --------------------------------------------------------------------------------
 
 
-def _range(members: Mapping[str, Spec], partitions: Mapping[TopicId, int]) -> Target:
+def _assign_ranges(members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]) -> Target:
     targets: dict[str, set[Part]] = {id: set() for id in members}
     # Static members come first, because their order stays the same when they restart.
     order = sorted(
         members,
-        key=lambda id: (members[id].instance_id is None, members[id].instance_id or id),
+        key=lambda member: (
+            members[member].instance_id is None,
+            members[member].instance_id or member,
+        ),
     )
     for topic, count in partitions.items():
         subscribers = [id for id in order if topic in members[id].topics]
@@ -79,7 +84,7 @@ def _range(members: Mapping[str, Spec], partitions: Mapping[TopicId, int]) -> Ta
 # --- uniform ------------------------------------------------------------------------------
 
 
-def _kept(spec: Spec, partitions: Mapping[TopicId, int]) -> set[Part]:
+def _retainable_partitions(spec: MemberSpec, partitions: Mapping[TopicId, int]) -> set[Part]:
     """Return the previous partitions that the member still subscribes to, and that still exist."""
     return {
         (topic, partition)
@@ -88,14 +93,16 @@ def _kept(spec: Spec, partitions: Mapping[TopicId, int]) -> set[Part]:
     }
 
 
-def _uniform(members: Mapping[str, Spec], partitions: Mapping[TopicId, int]) -> Target:
+def _assign_homogeneous(
+    members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]
+) -> Target:
     """Compute the uniform assignment for members that all subscribe to the same topics."""
-    targets = {id: _kept(spec, partitions) for id, spec in sorted(members.items())}
+    targets = {id: _retainable_partitions(spec, partitions) for id, spec in sorted(members.items())}
     quota, extra = divmod(sum(partitions.values()), len(members))
     taken: set[Part] = set()
     room: dict[str, int] = {}
     # The members with the most partitions keep one more than the others, so that fewer move.
-    for id in sorted(targets, key=lambda id: (-len(targets[id]), id)):
+    for id in sorted(targets, key=lambda member: (-len(targets[member]), member)):
         # In a log that Kafka has written, two members may have the same partition.
         mine = sorted(targets[id] - taken)
         limit = quota + (extra > 0)
@@ -103,24 +110,26 @@ def _uniform(members: Mapping[str, Spec], partitions: Mapping[TopicId, int]) -> 
         targets[id] = set(mine[:limit])
         taken |= targets[id]
         room[id] = limit - len(targets[id])
-    unassigned = iter(sorted(set(_all(partitions)) - taken))
+    unassigned = iter(sorted(set(_all_partitions(partitions)) - taken))
     for id, count in room.items():
         targets[id].update(part for _, part in zip(range(count), unassigned, strict=False))
     return {id: frozenset(parts) for id, parts in targets.items()}
 
 
-def _all(partitions: Mapping[TopicId, int]) -> list[Part]:
+def _all_partitions(partitions: Mapping[TopicId, int]) -> list[Part]:
     return [(topic, index) for topic, count in partitions.items() for index in range(count)]
 
 
-def _uniform_of_unequal(members: Mapping[str, Spec], partitions: Mapping[TopicId, int]) -> Target:
+def _assign_heterogeneous(
+    members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]
+) -> Target:
     subscribers = {
         topic: [id for id in sorted(members) if topic in members[id].topics] for topic in partitions
     }
     targets: dict[str, set[Part]] = {}
     taken: set[Part] = set()
     for id, spec in sorted(members.items()):
-        targets[id] = _kept(spec, partitions) - taken
+        targets[id] = _retainable_partitions(spec, partitions) - taken
         taken |= targets[id]
     # Begin with the topics that have the most partitions for each subscriber.
     topics = sorted(
@@ -130,16 +139,16 @@ def _uniform_of_unequal(members: Mapping[str, Spec], partitions: Mapping[TopicId
     for topic in topics:
         for index in range(partitions[topic]):
             if (topic, index) not in taken:
-                least = min(subscribers[topic], key=lambda id: (len(targets[id]), id))
+                least = min(subscribers[topic], key=lambda member: (len(targets[member]), member))
                 targets[least].add((topic, index))
     for _ in range(BALANCING_ROUNDS):
-        moved = [_even_out(topic, subscribers[topic], targets) for topic in topics]
+        moved = [_balance_topic(topic, subscribers[topic], targets) for topic in topics]
         if not any(moved):
             break
     return {id: frozenset(parts) for id, parts in targets.items()}
 
 
-def _even_out(topic: TopicId, subscribers: list[str], targets: dict[str, set[Part]]) -> bool:
+def _balance_topic(topic: TopicId, subscribers: list[str], targets: dict[str, set[Part]]) -> bool:
     """Move partitions of one topic from the member with the most partitions to the one with the
     fewest, until they are even. Returns whether any was moved."""
     has_moved = False
@@ -147,8 +156,8 @@ def _even_out(topic: TopicId, subscribers: list[str], targets: dict[str, set[Par
         givers = [id for id in subscribers if any(part[0] == topic for part in targets[id])]
         if not givers:
             return has_moved
-        most = max(givers, key=lambda id: (len(targets[id]), id))
-        least = min(subscribers, key=lambda id: (len(targets[id]), id))
+        most = max(givers, key=lambda member: (len(targets[member]), member))
+        least = min(subscribers, key=lambda member: (len(targets[member]), member))
         if len(targets[most]) - len(targets[least]) <= 1:
             return has_moved
         part = max(part for part in targets[most] if part[0] == topic)

@@ -18,15 +18,15 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from kcluster.core.coordinators.groups.consumer import clocks, conversion, transitions
-from kcluster.core.coordinators.groups.consumer.draft import Draft
-from kcluster.core.coordinators.groups.consumer.group import ClockKind, ConsumerGroup
+from kcluster.core.coordinators.groups.consumer.draft import GroupDraft
+from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, DeadlineKind
 from kcluster.core.coordinators.groups.consumer.member import (
-    ClassicTerms,
+    ClassicMetadata,
     ConsumerMember,
     MemberState,
 )
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
-from kcluster.core.coordinators.groups.group import Terms, join_error
+from kcluster.core.coordinators.groups.group import JoinProperties, join_error
 from kcluster.core.coordinators.groups.handovers import leaving_cause
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.consumer_protocol import (
@@ -45,11 +45,11 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 
-def join(
+def handle_join(
     shard: GroupShard,
     group: ConsumerGroup,
     request: JoinGroupRequest,
-    terms: Terms,
+    terms: JoinProperties,
     turn: Turn,
     respond: RespondToJoin,
     sees: Sees,
@@ -58,17 +58,17 @@ def join(
 ) -> None:
     """Handle JoinGroup. `respond` is called when the change is committed. With `requires_id`, a new
     member first gets an id, with which it has to join again (KIP-394). Raises ApiError."""
-    member_id = request.member_id or shard.new_id()
+    member_id = request.member_id or shard.new_member_id()
     protocols = terms.protocols
-    transitions.check_room(shard, group, member_id)
+    transitions.check_group_size(shard, group, member_id)
     if not group.supports_classic(request.protocol_type, [name for name, _ in protocols]):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     if requires_id and not request.member_id and request.group_instance_id is None:
         respond(turn, join_error(ErrorCode.MEMBER_ID_REQUIRED, member_id))
         return
-    subscription = _subscription(protocols[0][1])
-    with Draft(shard, group) as draft:
-        before = _find(draft, request, member_id, subscription)
+    subscription = _parse_subscription(protocols[0][1])
+    with GroupDraft(shard, group) as draft:
+        before = _joining_member(draft, request, member_id, subscription)
         updated = msgspec.structs.replace(
             before,
             client_id=terms.client_id,
@@ -76,21 +76,21 @@ def join(
             topics=tuple(sorted(set(subscription.topics))),
             pattern=None,
             rebalance_timeout_ms=terms.rebalance_timeout_ms,
-            classic=ClassicTerms(request.session_timeout_ms, protocols),
+            classic=ClassicMetadata(request.session_timeout_ms, protocols),
         )
-        owned = conversion.parts_of(subscription.owned, shard.image())
+        owned = conversion.with_topic_ids(subscription.owned, shard.image())
         member = transitions.advance_group(draft, before, updated, owned, turn, sees)
 
-        def joined(later: Turn) -> None:
-            for kind in (ClockKind.JOIN, ClockKind.REBALANCE):
+        def start_deadlines(later: Turn) -> None:
+            for kind in (DeadlineKind.JOIN, DeadlineKind.REBALANCE):
                 clocks.stop(shard, group, member.id, kind)
             transitions.renew_session(shard, group, member, later)
             wait_ms = member.rebalance_timeout_ms
-            clocks.start(shard, group, member.id, ClockKind.SYNC, wait_ms, later)
+            clocks.start(shard, group, member.id, DeadlineKind.SYNC, wait_ms, later)
 
-        draft.then.append(joined)
+        draft.then.append(start_deadlines)
 
-        def done(later: Turn, error: ErrorCode) -> None:
+        def send_response(later: Turn, error: ErrorCode) -> None:
             response = JoinGroupResponse(error_code=error, protocol_name=None, member_id=member.id)
             if not error:
                 response.generation_id = member.epoch
@@ -98,7 +98,7 @@ def join(
                 response.protocol_name = protocols[0][0]
             respond(later, response)
 
-        draft.commit(turn, done)
+        draft.commit(turn, send_response)
     if conversion.may_downgrade(shard, group, ()):
         # This member has replaced the last one of the consumer protocol.
         conversion.downgrade(
@@ -106,15 +106,15 @@ def join(
         )
 
 
-def _subscription(metadata: bytes) -> Subscription:
+def _parse_subscription(metadata: bytes) -> Subscription:
     try:
         return decode_subscription(metadata)
     except RemoteProtocolError as error:
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, str(error)) from None
 
 
-def _find(
-    draft: Draft, request: JoinGroupRequest, member_id: str, subscription: Subscription
+def _joining_member(
+    draft: GroupDraft, request: JoinGroupRequest, member_id: str, subscription: Subscription
 ) -> ConsumerMember:
     """Return the member that sends JoinGroup, existing or new. Raises ApiError."""
     group, instance_id = draft.group, request.group_instance_id
@@ -128,13 +128,15 @@ def _find(
             )
         return group.members.get(member_id) or ConsumerMember(member_id)
     if not request.member_id:
-        return transitions.static_member(draft, member_id, instance_id, is_classic=True)
-    return group.find(member_id, instance_id)
+        return transitions.join_static_member(draft, member_id, instance_id, is_classic=True)
+    return group.find_member(member_id, instance_id)
 
 
-def _classic(group: ConsumerGroup, member_id: str, instance_id: str | None) -> ConsumerMember:
+def _find_classic_member(
+    group: ConsumerGroup, member_id: str, instance_id: str | None
+) -> ConsumerMember:
     """Return the classic member that a request names. Raises ApiError."""
-    member = group.find(member_id, instance_id)
+    member = group.find_member(member_id, instance_id)
     if member.classic is None:
         raise ApiError(
             ErrorCode.UNKNOWN_MEMBER_ID, f"Member {member_id} does not use the classic protocol."
@@ -142,7 +144,7 @@ def _classic(group: ConsumerGroup, member_id: str, instance_id: str | None) -> C
     return member
 
 
-def sync(
+def handle_sync(
     shard: GroupShard,
     group: ConsumerGroup,
     request: SyncGroupRequest,
@@ -150,7 +152,7 @@ def sync(
     respond: RespondToSync,
 ) -> None:
     """Handle SyncGroup. `respond` is called when the assignment is committed. Raises ApiError."""
-    member = _classic(group, request.member_id, request.group_instance_id)
+    member = _find_classic_member(group, request.member_id, request.group_instance_id)
     assert member.classic is not None
     if request.generation_id != member.epoch:
         raise ApiError(ErrorCode.ILLEGAL_GENERATION)
@@ -161,13 +163,13 @@ def sync(
     ):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     if group.epoch > member.epoch and member.state is not MemberState.UNREVOKED_PARTITIONS:
-        _expect_join(shard, group, member, turn)
+        _start_join_deadline(shard, group, member, turn)
         raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
-    clocks.stop(shard, group, member.id, ClockKind.SYNC)
+    clocks.stop(shard, group, member.id, DeadlineKind.SYNC)
     transitions.renew_session(shard, group, member, turn)
     assignment = encode_assignment(group.partitions_of(member.assigned, shard.image()))
 
-    def done(later: Turn, error: ErrorCode) -> None:
+    def send_response(later: Turn, error: ErrorCode) -> None:
         response = SyncGroupResponse(error_code=error)
         if not error:
             response.protocol_type = PROTOCOL_TYPE
@@ -175,10 +177,10 @@ def sync(
             response.assignment = assignment
         respond(later, response)
 
-    shard.when_committed(turn, group.written_end, done)
+    shard.when_committed(turn, group.written_end, send_response)
 
 
-def heartbeat(
+def handle_heartbeat(
     shard: GroupShard,
     group: ConsumerGroup,
     member_id: str,
@@ -187,20 +189,22 @@ def heartbeat(
     turn: Turn,
 ) -> None:
     """Handle Heartbeat. Raises ApiError with the error for the member."""
-    member = _classic(group, member_id, instance_id)
+    member = _find_classic_member(group, member_id, instance_id)
     if generation != member.epoch:
         raise ApiError(ErrorCode.ILLEGAL_GENERATION)
     transitions.renew_session(shard, group, member, turn)
     if (
         member.epoch < group.epoch
         or member.state is MemberState.UNREVOKED_PARTITIONS
-        or (member.state is MemberState.UNRELEASED_PARTITIONS and not _waits(group, member))
+        or (
+            member.state is MemberState.UNRELEASED_PARTITIONS and not _awaits_release(group, member)
+        )
     ):
-        _expect_join(shard, group, member, turn)
+        _start_join_deadline(shard, group, member, turn)
         raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
 
 
-def _waits(group: ConsumerGroup, member: ConsumerMember) -> bool:
+def _awaits_release(group: ConsumerGroup, member: ConsumerMember) -> bool:
     """Whether another member still has a partition of this member's target."""
     target = group.facts.target.get(member.id, frozenset())
     return any(
@@ -208,14 +212,14 @@ def _waits(group: ConsumerGroup, member: ConsumerMember) -> bool:
     )
 
 
-def _expect_join(
+def _start_join_deadline(
     shard: GroupShard, group: ConsumerGroup, member: ConsumerMember, turn: Turn
 ) -> None:
     wait_ms = member.rebalance_timeout_ms
-    clocks.start_if_absent(shard, group, member.id, ClockKind.JOIN, wait_ms, turn)
+    clocks.start_if_absent(shard, group, member.id, DeadlineKind.JOIN, wait_ms, turn)
 
 
-def leave(
+def handle_leave(
     shard: GroupShard,
     group: ConsumerGroup,
     identities: Sequence[MemberIdentity],
@@ -237,16 +241,16 @@ def leave(
             member_id = group.facts.static.get(identity.group_instance_id, "")
         try:
             # An administrator may also remove a member of the consumer protocol.
-            member = group.find(member_id, identity.group_instance_id)
+            member = group.find_member(member_id, identity.group_instance_id)
             leaving[member.id] = member
         except ApiError as error:
             outcome.error_code = error.code
 
-    def done(later: Turn, error: ErrorCode) -> None:
+    def send_response(later: Turn, error: ErrorCode) -> None:
         respond(later, error, outcomes)
 
     if leaving:
         cause = leaving_cause(identities[0].reason or "")
-        transitions.fence(shard, group, leaving.values(), turn, cause, done)
+        transitions.fence_members(shard, group, leaving.values(), turn, cause, send_response)
     else:
-        done(turn, ErrorCode.NONE)
+        send_response(turn, ErrorCode.NONE)

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups.consumer.group import (
     ANY_EPOCH,
-    Clock,
-    ClockKind,
     ConsumerGroup,
+    DeadlineKind,
+    MemberDeadline,
 )
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ def start(
     shard: GroupTable,
     group: ConsumerGroup,
     member_id: str,
-    kind: ClockKind,
+    kind: DeadlineKind,
     wait_ms: int,
     turn: Turn,
     *,
@@ -31,7 +31,7 @@ def start(
 ) -> None:
     """Start a deadline. If it is running already, it begins anew."""
     stop(shard, group, member_id, kind)
-    clock = group.clocks[member_id, kind] = Clock(shard, group, member_id, kind, epoch)
+    clock = group.clocks[member_id, kind] = MemberDeadline(shard, group, member_id, kind, epoch)
     shard.deadlines.add(turn, max(wait_ms, 0), clock)
 
 
@@ -39,7 +39,7 @@ def start_if_absent(
     shard: GroupTable,
     group: ConsumerGroup,
     member_id: str,
-    kind: ClockKind,
+    kind: DeadlineKind,
     wait_ms: int,
     turn: Turn,
 ) -> None:
@@ -47,18 +47,18 @@ def start_if_absent(
         start(shard, group, member_id, kind, wait_ms, turn)
 
 
-def stop(shard: GroupTable, group: ConsumerGroup, member_id: str, kind: ClockKind) -> None:
+def stop(shard: GroupTable, group: ConsumerGroup, member_id: str, kind: DeadlineKind) -> None:
     clock = group.clocks.pop((member_id, kind), None)
     if clock is not None:
         shard.deadlines.remove(clock)
 
 
-def stop_all_of(shard: GroupTable, group: ConsumerGroup, member_id: str) -> None:
-    for kind in ClockKind:
+def stop_for_member(shard: GroupTable, group: ConsumerGroup, member_id: str) -> None:
+    for kind in DeadlineKind:
         stop(shard, group, member_id, kind)
 
 
-def stop_all(shard: GroupTable, group: ConsumerGroup) -> None:
+def stop_for_group(shard: GroupTable, group: ConsumerGroup) -> None:
     for clock in group.clocks.values():
         shard.deadlines.remove(clock)
     group.clocks.clear()

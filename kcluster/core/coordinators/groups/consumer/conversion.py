@@ -26,9 +26,9 @@ from kcluster.core import traces
 from kcluster.core.coordinators.groups import rebalance
 from kcluster.core.coordinators.groups import records as classic_records
 from kcluster.core.coordinators.groups.consumer import clocks
-from kcluster.core.coordinators.groups.consumer.draft import Draft
-from kcluster.core.coordinators.groups.consumer.group import ClockKind, ConsumerGroup
-from kcluster.core.coordinators.groups.consumer.member import ClassicTerms, ConsumerMember, Part
+from kcluster.core.coordinators.groups.consumer.draft import GroupDraft
+from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, DeadlineKind
+from kcluster.core.coordinators.groups.consumer.member import ClassicMetadata, ConsumerMember, Part
 from kcluster.core.coordinators.groups.consumer.records import (
     current_entry,
     epoch_entry,
@@ -37,8 +37,8 @@ from kcluster.core.coordinators.groups.consumer.records import (
     target_entry,
     target_epoch_entry,
 )
-from kcluster.core.coordinators.groups.group import ClassicMember, Group, GroupState
-from kcluster.core.coordinators.groups.handovers import handovers_of
+from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicGroupState, ClassicMember
+from kcluster.core.coordinators.groups.handovers import rebalance_tracker
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.consumer_protocol import (
     PROTOCOL_TYPE,
@@ -47,7 +47,7 @@ from kcluster.wire.consumer_protocol import (
     encode_assignment,
     user_data_of,
 )
-from kcluster.wire.records.group_records import encoded
+from kcluster.wire.records.group_records import encode_records
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable
@@ -60,48 +60,50 @@ DOWNGRADING: Final = frozenset({"bidirectional", "downgrade"})
 """The values of `group.consumer.migration.policy` that allow each conversion."""
 
 
-def draft_of(
+def begin_update(
     shard: GroupTable,
     group_id: str,
     turn: Turn,
     *,
     creates: bool,
     kind: type[ConsumerGroup] = ConsumerGroup,
-) -> Draft:
+) -> GroupDraft:
     """Return a draft for changes of a group of the class `kind`. If `creates`, the group is created
     when it does not exist, and a classic group is converted if that is allowed. Raises ApiError
     with GROUP_ID_NOT_FOUND."""
     existing = shard.find_any(group_id)
     if isinstance(existing, ConsumerGroup) and type(existing) is kind:
-        return Draft(shard, existing)
+        return GroupDraft(shard, existing)
     group = kind(group_id, shard.offsets_of(group_id))
     if not shard.exists(group_id):
         if not creates:
             text = f"{kind.TYPE.capitalize()} group {group_id} not found."
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, text)
-        shard.check_room_for(group_id)
-        return Draft(shard, group)
+        shard.check_may_create(group_id)
+        return GroupDraft(shard, group)
     # A classic group becomes a streams group only while it has no members (KIP-1071).
     if not (
-        creates and isinstance(existing, Group) and (existing.is_empty or kind is ConsumerGroup)
+        creates
+        and isinstance(existing, ClassicGroup)
+        and (existing.is_empty or kind is ConsumerGroup)
     ):
         text = f"Group {group_id} is not a {kind.TYPE} group."
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, text)
     before = [classic_records.group_tombstone(group_id, turn.wall_ms)]
-    draft = Draft(shard, group, before)
+    draft = GroupDraft(shard, group, before)
     if not existing.is_empty:
         _check_upgrade(shard, existing)
-        _take_over(draft, existing, turn)
+        _upgrade_members(draft, existing, turn)
     elif existing.generation:
         draft.add(draft.records.epoch_entry(shard, group, existing.generation, 0))
-    draft.then.append(lambda later: _end_classic(shard, existing, group, later))
+    draft.then.append(lambda later: _finish_upgrade(shard, existing, group, later))
     return draft
 
 
 # --- upgrade ------------------------------------------------------------------------------
 
 
-def _check_upgrade(shard: GroupTable, classic: Group) -> None:
+def _check_upgrade(shard: GroupTable, classic: ClassicGroup) -> None:
     """Raise ApiError with GROUP_ID_NOT_FOUND, as in Kafka, if a classic group cannot be converted
     to the consumer protocol."""
     problem = ""
@@ -118,14 +120,14 @@ def _check_upgrade(shard: GroupTable, classic: Group) -> None:
         )
 
 
-def _take_over(draft: Draft, classic: Group, turn: Turn) -> None:
+def _upgrade_members(draft: GroupDraft, classic: ClassicGroup, turn: Turn) -> None:
     """Add records for the members of a classic group. Raises ApiError."""
     group, image = draft.group, draft.shard.image()
     taken: set[Part] = set()
     # Members whose first JoinGroup has no response yet have no partitions, and will join again.
     members = [member for member in classic.members.values() if not member.is_new]
     try:
-        converted = [_converted(member, classic, image, taken) for member in members]
+        converted = [_to_consumer_member(member, classic, image, taken) for member in members]
     except RemoteProtocolError as error:
         raise ApiError(
             ErrorCode.GROUP_ID_NOT_FOUND,
@@ -142,8 +144,8 @@ def _take_over(draft: Draft, classic: Group, turn: Turn) -> None:
     )
 
 
-def _converted(
-    member: ClassicMember, classic: Group, image: ClusterImage, taken: set[Part]
+def _to_consumer_member(
+    member: ClassicMember, classic: ClassicGroup, image: ClusterImage, taken: set[Part]
 ) -> ConsumerMember:
     """Convert a member of a classic group to one of a consumer group. Raises RemoteProtocolError
     when its metadata is malformed, and ApiError when the group depends on the assignor of its
@@ -157,7 +159,7 @@ def _converted(
     metadata = member.metadata(classic.protocol) or member.protocols[0][1]
     subscription = decode_subscription(metadata)
     owned = decode_assignment(member.assignment) or subscription.owned
-    parts = sorted(parts_of(owned, image) - taken)
+    parts = sorted(with_topic_ids(owned, image) - taken)
     taken.update(parts)
     return ConsumerMember(
         member.id,
@@ -167,14 +169,14 @@ def _converted(
         member.client_host,
         tuple(sorted(set(subscription.topics))),
         rebalance_timeout_ms=member.rebalance_timeout_ms,
-        classic=ClassicTerms(member.session_timeout_ms, member.protocols),
+        classic=ClassicMetadata(member.session_timeout_ms, member.protocols),
         epoch=classic.generation,
         previous_epoch=classic.generation,
         assigned=dict.fromkeys(parts, classic.generation),
     )
 
 
-def parts_of(partitions: Iterable[TopicPartition], image: ClusterImage) -> set[Part]:
+def with_topic_ids(partitions: Iterable[TopicPartition], image: ClusterImage) -> set[Part]:
     """Return the partitions with topic ids instead of names. Deleted topics are left out."""
     return {
         (TopicId(image.topics[tp.topic].id), tp.partition)
@@ -183,15 +185,17 @@ def parts_of(partitions: Iterable[TopicPartition], image: ClusterImage) -> set[P
     }
 
 
-def _end_classic(shard: GroupTable, classic: Group, group: ConsumerGroup, turn: Turn) -> None:
+def _finish_upgrade(
+    shard: GroupTable, classic: ClassicGroup, group: ConsumerGroup, turn: Turn
+) -> None:
     had_members = bool(classic.members)
-    rebalance.abandon(shard, classic, turn, ErrorCode.REBALANCE_IN_PROGRESS)
+    rebalance.unload_group(shard, classic, turn, ErrorCode.REBALANCE_IN_PROGRESS)
     for member in group.classic_members:
         assert member.classic is not None
         known = classic.members.get(member.id)
         group.heard_ms[member.id] = known.heard_ms if known is not None else turn.now_ms
         session_ms = member.classic.session_timeout_ms
-        clocks.start(shard, group, member.id, ClockKind.SESSION, session_ms, turn)
+        clocks.start(shard, group, member.id, DeadlineKind.SESSION, session_ms, turn)
     if had_members:
         turn.trace(traces.GroupConverted(group.id, group.TYPE, len(group.members)))
 
@@ -223,26 +227,26 @@ def downgrade(
 ) -> None:
     """Convert a consumer group to a classic group, without the members `gone`. Raises ApiError when
     nothing was changed."""
-    classic = _empty_classic(group, turn)
+    classic = _new_classic_group(group, turn)
     classic.assigned = group.epoch
     for member in group.members.values():
         if member.id not in gone:
-            classic.add(_reverted(shard, classic, member, group))
+            classic.add(_to_classic_member(shard, classic, member, group))
     classic.protocol = classic.choose_protocol()
-    classic.state = GroupState.STABLE
-    _replace(shard, group, classic, turn, done)
+    classic.state = ClassicGroupState.STABLE
+    _replace_with_classic(shard, group, classic, turn, done)
     if rebalances:
-        classic.handovers = handovers_of(group)
+        classic.handovers = rebalance_tracker(group)
     turn.trace(traces.GroupConverted(group.id, "classic", len(classic.members)))
     for remaining in classic.members.values():
         rebalance.renew_session(shard, remaining, turn)
     if rebalances:
         reason = f"{', '.join(sorted(gone))}: {cause}; only classic members are left"
-        rebalance.rebalance_or_join(shard, classic, turn, reason)
+        rebalance.advance_rebalance(shard, classic, turn, reason)
 
 
-def _reverted(
-    shard: GroupTable, classic: Group, member: ConsumerMember, group: ConsumerGroup
+def _to_classic_member(
+    shard: GroupTable, classic: ClassicGroup, member: ConsumerMember, group: ConsumerGroup
 ) -> ClassicMember:
     assert member.classic is not None
     reverted = ClassicMember(
@@ -266,11 +270,11 @@ def _reverted(
 def become_classic(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
     """Convert an empty consumer or streams group that a classic member joins. Raises ApiError."""
     assert group.is_empty
-    _replace(shard, group, _empty_classic(group, turn), turn, None)
+    _replace_with_classic(shard, group, _new_classic_group(group, turn), turn, None)
 
 
-def _empty_classic(group: ConsumerGroup, turn: Turn) -> Group:
-    classic = Group(group.id)
+def _new_classic_group(group: ConsumerGroup, turn: Turn) -> ClassicGroup:
+    classic = ClassicGroup(group.id)
     classic.offsets = group.offsets
     classic.protocol_type = PROTOCOL_TYPE
     classic.generation = classic.settled = group.epoch
@@ -278,14 +282,14 @@ def _empty_classic(group: ConsumerGroup, turn: Turn) -> Group:
     return classic
 
 
-def _replace(
-    shard: GroupTable, group: ConsumerGroup, classic: Group, turn: Turn, done: Done | None
+def _replace_with_classic(
+    shard: GroupTable, group: ConsumerGroup, classic: ClassicGroup, turn: Turn, done: Done | None
 ) -> None:
     """Put a classic group in the place of a consumer group, in the log and in the shard."""
     assignments = {member.id: member.assignment for member in classic.members.values()}
     record = classic_records.group_record(classic, assignments, turn.wall_ms)
     tombstones = records_of(group.TYPE).group_tombstones(group)
-    shard.append(turn, [*encoded(tombstones, turn.wall_ms), record], done)
-    clocks.stop_all(shard, group)
+    shard.append(turn, [*encode_records(tombstones, turn.wall_ms), record], done)
+    clocks.stop_for_group(shard, group)
     group.is_dead = True
     shard.groups[group.id] = classic

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, Facts
+from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, StoredGroupState
 from kcluster.core.coordinators.groups.consumer.records import Entry, records_of
 from kcluster.wire.records.batches import Record
-from kcluster.wire.records.group_records import encoded
+from kcluster.wire.records.group_records import encode_records
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.table import GroupTable
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 
-class Draft:
+class GroupDraft:
     def __init__(
         self, shard: GroupTable, group: ConsumerGroup, before: Sequence[Record] = ()
     ) -> None:
@@ -35,9 +35,9 @@ class Draft:
         """Functions to call when the records are appended."""
         self._before = list(before)
         self._entries: list[Entry] = []
-        self._was: Facts | None = None
+        self._was: StoredGroupState | None = None
 
-    def __enter__(self) -> Draft:
+    def __enter__(self) -> GroupDraft:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -62,7 +62,7 @@ class Draft:
         committed. Raises ApiError when nothing was changed."""
         shard, group = self.shard, self.group
         if self.has_records:
-            batch = [*self._before, *encoded(self._entries, turn.wall_ms)]
+            batch = [*self._before, *encode_records(self._entries, turn.wall_ms)]
             base_offset = shard.append(turn, batch, done)
             group.written_end = base_offset + len(batch)
             shard.groups[group.id] = group

@@ -33,8 +33,8 @@ import msgspec
 from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, MemberState, Part
 from kcluster.core.coordinators.groups.consumer.reconcile import reconcile
-from kcluster.core.coordinators.groups.handovers import Handovers
-from kcluster.core.coordinators.groups.offsets import Expiry, Offsets
+from kcluster.core.coordinators.groups.handovers import RebalanceTracker
+from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiry
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.consumer_protocol import PROTOCOL_TYPE
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
 NO_EPOCH: Final = -1
 ANY_EPOCH: Final = -1
-"""The epoch of a `Clock` that applies to its member in any epoch."""
+"""The epoch of a `MemberDeadline` that applies to its member in any epoch."""
 
 
 class ConsumerGroupState(enum.Enum):
@@ -58,7 +58,7 @@ class ConsumerGroupState(enum.Enum):
     DEAD = "Dead"
 
 
-class ClockKind(enum.Enum):
+class DeadlineKind(enum.Enum):
     """What a member must do before its deadline. The values are the causes that events show."""
 
     SESSION = "its session has expired"
@@ -71,19 +71,19 @@ class ClockKind(enum.Enum):
     """A classic member must ask for its assignment."""
 
 
-class ClockShard(Protocol):
+class DeadlineHandler(Protocol):
     """The part of a group's shard that is told when a member misses a deadline."""
 
-    def deadline_missed(self, clock: Clock, turn: Turn) -> None: ...
+    def deadline_missed(self, clock: MemberDeadline, turn: Turn) -> None: ...
 
 
-class Clock(Waiter):
+class MemberDeadline(Waiter):
     """A deadline for a member of a consumer group. `deadlines.py` starts and stops it."""
 
-    shard: ClockShard
+    shard: DeadlineHandler
     group: ConsumerGroup
     member_id: str
-    kind: ClockKind
+    kind: DeadlineKind
     epoch: int
     """The deadline applies only while the member has this epoch; ANY_EPOCH means always."""
 
@@ -93,7 +93,7 @@ class Clock(Waiter):
             self.shard.deadline_missed(self, turn)
 
 
-class Resolved(msgspec.Struct, frozen=True):
+class ResolvedPattern(msgspec.Struct, frozen=True):
     """The topics that match a member's subscription pattern."""
 
     topics: tuple[str, ...]
@@ -102,7 +102,7 @@ class Resolved(msgspec.Struct, frozen=True):
     wall_ms: int
 
 
-class Facts(msgspec.Struct):
+class StoredGroupState(msgspec.Struct):
     """The state of a group that is stored in records. A copy is made before each decision, to which
     the group returns when the decision cannot be appended."""
 
@@ -117,9 +117,9 @@ class Facts(msgspec.Struct):
     """{member id: its target assignment}"""
     holders: dict[Part, str] = {}
     """{partition: the member that has it, or still has to give it up}"""
-    patterns: dict[str, Resolved] = {}
+    patterns: dict[str, ResolvedPattern] = {}
 
-    def copy(self) -> Facts:
+    def copy(self) -> StoredGroupState:
         return msgspec.structs.replace(
             self,
             members=dict(self.members),
@@ -136,14 +136,14 @@ class ConsumerGroup:
     IS_ASSIGNED_WHEN_EMPTY: ClassVar[bool] = False
     """If this is true, the assignment epoch becomes the group epoch when the last member leaves."""
 
-    def __init__(self, id: str, offsets: Offsets | None = None) -> None:
+    def __init__(self, id: str, offsets: GroupOffsetStore | None = None) -> None:
         self.id = id
-        self.facts = Facts()
-        self.offsets = offsets if offsets is not None else Offsets()
-        self.clocks: dict[tuple[str, ClockKind], Clock] = {}
+        self.facts = StoredGroupState()
+        self.offsets = offsets if offsets is not None else GroupOffsetStore()
+        self.clocks: dict[tuple[str, DeadlineKind], MemberDeadline] = {}
         self.heard_ms: dict[str, int] = {}
         """{member id: when its session was last renewed}"""
-        self.handovers: Handovers | None = None
+        self.handovers: RebalanceTracker | None = None
         self.is_stale = True
         """Topics may have changed since the last target assignment."""
         self.written_end = 0
@@ -192,14 +192,14 @@ class ConsumerGroup:
         """Whether the group has no state at all. For clients such a group does not exist."""
         return self.is_empty and not self.epoch and not self.offsets
 
-    def expiry(self) -> Expiry:
+    def offset_expiry(self) -> OffsetExpiry:
         """Return which offsets may expire. Their retention time always counts from the commit, as
         in Kafka."""
-        return Expiry(self.subscribed_topics(), -1)
+        return OffsetExpiry(self.subscribed_topics(), -1)
 
     # --- members --------------------------------------------------------------------------
 
-    def find(self, member_id: str, instance_id: str | None = None) -> ConsumerMember:
+    def find_member(self, member_id: str, instance_id: str | None = None) -> ConsumerMember:
         """Return the member that a request names. Raises ApiError with UNKNOWN_MEMBER_ID, or with
         FENCED_INSTANCE_ID when another client uses its instance id now (KIP-345)."""
         if instance_id is not None:
@@ -249,7 +249,7 @@ class ConsumerGroup:
         names = image.topic_names
         return [TopicPartition(names[id], index) for id, index in sorted(parts) if id in names]
 
-    def step(
+    def reconcile_member(
         self, member: ConsumerMember, target: frozenset[Part], owned: Collection[Part] | None
     ) -> ConsumerMember:
         """Return the member after its next step towards the assignment `target`: see
@@ -257,7 +257,7 @@ class ConsumerGroup:
         epoch = self.assignment_epoch
         return reconcile(member, epoch, target, lambda part: self.is_free(part, member.id), owned)
 
-    def topics_counted(self) -> None:
+    def mark_topics_current(self) -> None:
         self.is_stale = False
 
     def is_free(self, part: Part, member_id: str) -> bool:
@@ -299,13 +299,13 @@ class ConsumerGroup:
         old = facts.members.get(member.id)
         facts.members[member.id] = member
         if old is not None:
-            self._let_go(old)
+            self._release_member(old)
         if member.instance_id is not None:
             facts.static[member.instance_id] = member.id
-        for part in self._held_alone(member):
+        for part in self._exclusive_parts(member):
             facts.holders[part] = member.id
 
-    def _held_alone(self, member: ConsumerMember) -> Iterable[Part]:
+    def _exclusive_parts(self, member: ConsumerMember) -> Iterable[Part]:
         """Return the member's partitions (or tasks) that no other member may have at the same
         time."""
         return (*member.assigned, *member.revoking)
@@ -313,7 +313,7 @@ class ConsumerGroup:
     def drop_member(self, member_id: str) -> None:
         member = self.facts.members.pop(member_id, None)
         if member is not None:
-            self._let_go(member)
+            self._release_member(member)
 
     def drop_assignment(self, member_id: str) -> None:
         member = self.facts.members.get(member_id)
@@ -329,7 +329,7 @@ class ConsumerGroup:
                 )
             )
 
-    def _let_go(self, member: ConsumerMember) -> None:
+    def _release_member(self, member: ConsumerMember) -> None:
         """Free the member's instance id and its partitions."""
         static, holders = self.facts.static, self.facts.holders
         if member.instance_id is not None and static.get(member.instance_id) == member.id:

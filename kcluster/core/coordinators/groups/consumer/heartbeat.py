@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import msgspec
 
 from kcluster.core.coordinators.groups.consumer import clocks, conversion, transitions
-from kcluster.core.coordinators.groups.consumer.group import ClockKind
+from kcluster.core.coordinators.groups.consumer.group import DeadlineKind
 from kcluster.core.coordinators.groups.consumer.member import (
     JOINS,
     LEAVES,
@@ -29,7 +29,7 @@ from kcluster.core.coordinators.groups.consumer.member import (
     Part,
 )
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
-from kcluster.core.coordinators.groups.consumer.records import by_topic
+from kcluster.core.coordinators.groups.consumer.records import partitions_by_topic
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.consumer_group_heartbeat import (
     Assignment,
@@ -49,7 +49,7 @@ OWN_IDS_VERSION: Final = 1
 """The first version in which members create their ids themselves (KIP-1082)."""
 
 
-def heartbeat(
+def handle_heartbeat(
     shard: GroupTable,
     request: ConsumerGroupHeartbeatRequest,
     version: int,
@@ -60,14 +60,16 @@ def heartbeat(
     sees: Sees = None,
 ) -> None:
     """Handle a heartbeat. `respond` is called when its content is committed. Raises ApiError."""
-    check(request, version, shard.settings.consumer_assignors)
+    validate_request(request, version, shard.settings.consumer_assignors)
     if request.member_epoch in (LEAVES, LEAVES_FOR_A_WHILE):
-        _leave(shard, request, turn, respond)
+        _handle_leave(shard, request, turn, respond)
     else:
-        _stay(shard, request, client_id, client_host, turn, respond, sees)
+        _join_or_stay(shard, request, client_id, client_host, turn, respond, sees)
 
 
-def check(request: ConsumerGroupHeartbeatRequest, version: int, assignors: Collection[str]) -> None:
+def validate_request(
+    request: ConsumerGroupHeartbeatRequest, version: int, assignors: Collection[str]
+) -> None:
     """Validate a ConsumerGroupHeartbeat request. Raises ApiError with INVALID_REQUEST or
     UNSUPPORTED_ASSIGNOR, and with Kafka's messages."""
     epoch = request.member_epoch
@@ -109,7 +111,7 @@ def check(request: ConsumerGroupHeartbeatRequest, version: int, assignors: Colle
 # --- staying ------------------------------------------------------------------------------
 
 
-def _stay(
+def _join_or_stay(
     shard: GroupTable,
     request: ConsumerGroupHeartbeatRequest,
     client_id: str,
@@ -119,24 +121,24 @@ def _stay(
     sees: Sees,
 ) -> None:
     is_joining = request.member_epoch == JOINS
-    owned = _owned(request)
-    with conversion.draft_of(shard, request.group_id, turn, creates=is_joining) as draft:
+    owned = _owned_partitions(request)
+    with conversion.begin_update(shard, request.group_id, turn, creates=is_joining) as draft:
         group = draft.group
-        transitions.check_room(shard, group, request.member_id)
-        member_id = request.member_id or shard.new_id()
+        transitions.check_group_size(shard, group, request.member_id)
+        member_id = request.member_id or shard.new_member_id()
         before = transitions.find_member(
             draft, member_id, request.instance_id, request.member_epoch, owned
         )
-        updated = _said(before, request, client_id, client_host)
+        updated = _updated_member(before, request, client_id, client_host)
         member = transitions.advance_group(draft, before, updated, owned, turn, sees)
 
-        def alive(later: Turn) -> None:
+        def renew_deadlines(later: Turn) -> None:
             if before.classic is not None:
-                for kind in (ClockKind.JOIN, ClockKind.SYNC):
+                for kind in (DeadlineKind.JOIN, DeadlineKind.SYNC):
                     clocks.stop(shard, group, member.id, kind)
             transitions.renew_session(shard, group, member, later)
 
-        draft.then.append(alive)
+        draft.then.append(renew_deadlines)
         is_full = is_joining or (
             request.rebalance_timeout_ms != -1
             and owned is not None
@@ -152,16 +154,19 @@ def _stay(
         )
         if is_full or member.assigned.keys() != before.assigned.keys():
             response.assignment = Assignment(
-                [TopicPartitions(topic, indexes) for topic, indexes in by_topic(member.assigned)]
+                [
+                    TopicPartitions(topic, indexes)
+                    for topic, indexes in partitions_by_topic(member.assigned)
+                ]
             )
 
-        def done(later: Turn, error: ErrorCode) -> None:
+        def send_response(later: Turn, error: ErrorCode) -> None:
             respond(later, ConsumerGroupHeartbeatResponse(error_code=error) if error else response)
 
-        draft.commit(turn, done)
+        draft.commit(turn, send_response)
 
 
-def _owned(request: ConsumerGroupHeartbeatRequest) -> set[Part] | None:
+def _owned_partitions(request: ConsumerGroupHeartbeatRequest) -> set[Part] | None:
     if request.topic_partitions is None:
         return None
     return {
@@ -169,7 +174,7 @@ def _owned(request: ConsumerGroupHeartbeatRequest) -> set[Part] | None:
     }
 
 
-def _said(
+def _updated_member(
     member: ConsumerMember, request: ConsumerGroupHeartbeatRequest, client_id: str, client_host: str
 ) -> ConsumerMember:
     """Return the member with the properties that a heartbeat changes."""
@@ -177,19 +182,19 @@ def _said(
     timeout_ms = request.rebalance_timeout_ms
     return msgspec.structs.replace(
         member,
-        instance_id=said_or(request.instance_id, member.instance_id),
-        rack_id=said_or(request.rack_id, member.rack_id),
+        instance_id=sent_or_known(request.instance_id, member.instance_id),
+        rack_id=sent_or_known(request.rack_id, member.rack_id),
         client_id=client_id,
         client_host=client_host,
         topics=member.topics if names is None else tuple(sorted(set(names))),
-        pattern=said_or(request.subscribed_topic_regex, member.pattern),
+        pattern=sent_or_known(request.subscribed_topic_regex, member.pattern),
         rebalance_timeout_ms=member.rebalance_timeout_ms if timeout_ms == -1 else timeout_ms,
-        assignor=said_or(request.server_assignor, member.assignor),
+        assignor=sent_or_known(request.server_assignor, member.assignor),
         classic=None,
     )
 
 
-def said_or(said: T | None, known: T) -> T:
+def sent_or_known(said: T | None, known: T) -> T:
     """Return the value that a heartbeat has sent, or the known one if the field is null, which
     means unchanged."""
     return said if said is not None else known
@@ -198,17 +203,17 @@ def said_or(said: T | None, known: T) -> T:
 # --- leaving ------------------------------------------------------------------------------
 
 
-def _leave(
+def _handle_leave(
     shard: GroupTable, request: ConsumerGroupHeartbeatRequest, turn: Turn, respond: Respond
 ) -> None:
     group = shard.find_consumer(request.group_id)
     if group is None:
         what = "is not a consumer group" if shard.exists(request.group_id) else "not found"
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {request.group_id} {what}.")
-    member = group.find(request.member_id, request.instance_id)
+    member = group.find_member(request.member_id, request.instance_id)
     left = ConsumerGroupHeartbeatResponse(member_id=member.id, member_epoch=request.member_epoch)
 
-    def done(later: Turn, error: ErrorCode) -> None:
+    def send_response(later: Turn, error: ErrorCode) -> None:
         respond(later, ConsumerGroupHeartbeatResponse(error_code=error) if error else left)
 
-    transitions.leave(shard, group, member, request.member_epoch, turn, done)
+    transitions.leave_group(shard, group, member, request.member_epoch, turn, send_response)

@@ -49,7 +49,7 @@ class MemberState(enum.IntEnum):
     """A state from a record that a later Kafka version wrote."""
 
 
-class ClassicTerms(msgspec.Struct, frozen=True):
+class ClassicMetadata(msgspec.Struct, frozen=True):
     """Properties that only a member of the classic protocol has."""
 
     session_timeout_ms: int
@@ -57,7 +57,7 @@ class ClassicTerms(msgspec.Struct, frozen=True):
     """(name, metadata) in the order of the member's preference."""
 
 
-class StreamsTerms(msgspec.Struct, frozen=True):
+class StreamsMetadata(msgspec.Struct, frozen=True):
     """Properties that only a member of a streams group has."""
 
     process_id: str = ""
@@ -83,9 +83,9 @@ class ConsumerMember(msgspec.Struct, frozen=True):
     rebalance_timeout_ms: int = -1
     assignor: str | None = None
     """The assignor that the member asks for, if any."""
-    classic: ClassicTerms | None = None
+    classic: ClassicMetadata | None = None
     """The properties of a member of the classic protocol; None for other members."""
-    streams: StreamsTerms = StreamsTerms()
+    streams: StreamsMetadata = StreamsMetadata()
 
     epoch: int = 0
     previous_epoch: int = 0

@@ -26,23 +26,25 @@ PATTERN_MEMORY_BYTES: Final = 1 << 20
 """How much memory a compiled pattern may use. RE2 refuses larger ones."""
 
 
-def check(pattern: str, known: Collection[str]) -> None:
+def check_pattern(pattern: str, known: Collection[str]) -> None:
     """Raise ApiError with INVALID_REGULAR_EXPRESSION when the pattern is invalid, or when the
     group has too many. `known` are its current patterns."""
-    _compile(pattern)
+    _compile_pattern(pattern)
     if pattern not in known and len(known) >= PATTERNS_MAX:
-        raise _refusal(pattern, f"the group already has {PATTERNS_MAX} other patterns")
+        raise _invalid_pattern_error(
+            pattern, f"the group already has {PATTERNS_MAX} other patterns"
+        )
 
 
-def resolve(pattern: str, topics: Iterable[str], sees: Sees = None) -> tuple[str, ...]:
+def matching_topics(pattern: str, topics: Iterable[str], sees: Sees = None) -> tuple[str, ...]:
     """Return the sorted names of the topics that match `pattern` and that the client may see.
     Raises ApiError if the pattern is invalid."""
-    compiled = _compile(pattern)
+    compiled = _compile_pattern(pattern)
     matches = sorted(topic for topic in topics if compiled.fullmatch(topic) is not None)
     return tuple(matches if sees is None else filter(sees, matches))
 
 
-def _compile(pattern: str) -> Any:
+def _compile_pattern(pattern: str) -> Any:
     import re2  # noqa: PLC0415 - see above
 
     problem = f"longer than {PATTERN_CHARS} characters"
@@ -53,17 +55,17 @@ def _compile(pattern: str) -> Any:
         try:
             return re2.compile(pattern, options)
         except (re2.error, UnicodeError) as error:
-            problem = _words(error)
-    raise _refusal(pattern, problem)
+            problem = _error_message(error)
+    raise _invalid_pattern_error(pattern, problem)
 
 
-def _refusal(pattern: str, problem: str) -> ApiError:
+def _invalid_pattern_error(pattern: str, problem: str) -> ApiError:
     return ApiError(
         ErrorCode.INVALID_REGULAR_EXPRESSION,
         f"SubscribedTopicRegex `{pattern[:100]}` is not a valid regular expression: {problem}.",
     )
 
 
-def _words(error: Exception) -> str:
+def _error_message(error: Exception) -> str:
     [text] = error.args[:1] or [error]
     return text.decode(errors="replace") if isinstance(text, bytes) else str(text)

@@ -49,13 +49,13 @@ def reconcile(
     kept = {part: since for part, since in member.assigned.items() if part in target}
     lost = {part: since for part, since in member.assigned.items() if part not in target}
     if lost and _owns_any(owned, lost):
-        return _moved(member, epoch, MemberState.UNREVOKED_PARTITIONS, kept, lost)
+        return _with_assignment(member, epoch, MemberState.UNREVOKED_PARTITIONS, kept, lost)
     missing = sorted(part for part in target if part not in kept)
     free = [part for part in missing if is_free(part)]
     kept.update((part, target_epoch) for part in free)
     waits = len(free) < len(missing)
     state = MemberState.UNRELEASED_PARTITIONS if waits else MemberState.STABLE
-    return _moved(member, target_epoch, state, kept, {})
+    return _with_assignment(member, target_epoch, state, kept, {})
 
 
 def _owns_any(owned: Collection[Part] | None, parts: Iterable[Part]) -> bool:
@@ -64,7 +64,7 @@ def _owns_any(owned: Collection[Part] | None, parts: Iterable[Part]) -> bool:
     return owned is None or any(part in owned for part in parts)
 
 
-def _moved(
+def _with_assignment(
     member: ConsumerMember,
     epoch: int,
     state: MemberState,

@@ -17,9 +17,13 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 import msgspec
 
 from kcluster.basics.model import TopicId
-from kcluster.core.coordinators.groups.consumer.group import NO_EPOCH, ConsumerGroup, Resolved
+from kcluster.core.coordinators.groups.consumer.group import (
+    NO_EPOCH,
+    ConsumerGroup,
+    ResolvedPattern,
+)
 from kcluster.core.coordinators.groups.consumer.member import (
-    ClassicTerms,
+    ClassicMetadata,
     ConsumerMember,
     Held,
     MemberState,
@@ -35,7 +39,7 @@ Entry = tuple["Key", "Value | None"]
 _STATES = {state.value: state for state in MemberState}
 
 
-class Records(Protocol):
+class GroupRecordCodec(Protocol):
     """The functions with which a module builds and replays the records of one group type."""
 
     def epoch_entry(self, shard: Any, group: Any, epoch: int, hashed: int) -> Entry: ...
@@ -49,8 +53,10 @@ class Records(Protocol):
 
 
 @functools.cache
-def records_of(group_type: str) -> Records:
-    return cast(Records, import_module(f"kcluster.core.coordinators.groups.{group_type}.records"))
+def records_of(group_type: str) -> GroupRecordCodec:
+    return cast(
+        GroupRecordCodec, import_module(f"kcluster.core.coordinators.groups.{group_type}.records")
+    )
 
 
 # --- entries ------------------------------------------------------------------------------
@@ -94,7 +100,7 @@ def target_entry(group_id: str, member_id: str, target: Iterable[Part]) -> Entry
     return (
         wire.ConsumerGroupTargetAssignmentMemberKey(group_id, member_id),
         wire.ConsumerGroupTargetAssignmentMemberValue(
-            [wire.TopicPartition(topic, indexes) for topic, indexes in by_topic(target)]
+            [wire.TopicPartition(topic, indexes) for topic, indexes in partitions_by_topic(target)]
         ),
     )
 
@@ -106,13 +112,13 @@ def current_entry(group_id: str, member: ConsumerMember) -> Entry:
             member.epoch,
             member.previous_epoch,
             member.state.value,
-            _told(member.assigned),
-            _told(member.revoking),
+            _encode_assignment(member.assigned),
+            _encode_assignment(member.revoking),
         ),
     )
 
 
-def pattern_entry(group_id: str, pattern: str, resolved: Resolved | None) -> Entry:
+def pattern_entry(group_id: str, pattern: str, resolved: ResolvedPattern | None) -> Entry:
     value = None
     if resolved is not None:
         value = wire.ConsumerGroupRegularExpressionValue(
@@ -143,7 +149,7 @@ def group_tombstones(group: ConsumerGroup) -> list[Entry]:
     ]
 
 
-def by_topic(parts: Iterable[Part]) -> Iterator[tuple[TopicId, list[int]]]:
+def partitions_by_topic(parts: Iterable[Part]) -> Iterator[tuple[TopicId, list[int]]]:
     """Yield (topic id, partition indexes) for each topic in `parts`, all sorted."""
     topics: dict[TopicId, list[int]] = {}
     for topic, partition in sorted(parts):
@@ -151,10 +157,10 @@ def by_topic(parts: Iterable[Part]) -> Iterator[tuple[TopicId, list[int]]]:
     yield from topics.items()
 
 
-def _told(held: Held) -> list[wire.TopicPartitions]:
+def _encode_assignment(held: Held) -> list[wire.TopicPartitions]:
     return [
         wire.TopicPartitions(topic, indexes, [held[topic, index] for index in indexes])
-        for topic, indexes in by_topic(held)
+        for topic, indexes in partitions_by_topic(held)
     ]
 
 
@@ -176,7 +182,7 @@ def replay(group: ConsumerGroup, key: Key, value: Value | None) -> None:
                 group.drop_member(member_id)
             else:
                 said = cast(wire.ConsumerGroupMemberMetadataValue, value)
-                group.put_member(_introduced(known_member(group, member_id), said))
+                group.put_member(_with_metadata(existing_or_new_member(group, member_id), said))
         case wire.ConsumerGroupTargetAssignmentMetadataKey():
             facts.assignment_epoch = NO_EPOCH
             if value is not None:
@@ -198,22 +204,24 @@ def replay(group: ConsumerGroup, key: Key, value: Value | None) -> None:
                 group.drop_assignment(member_id)
             else:
                 current = cast(wire.ConsumerGroupCurrentMemberAssignmentValue, value)
-                group.put_member(_standing(known_member(group, member_id), current))
+                group.put_member(
+                    _with_assignment(existing_or_new_member(group, member_id), current)
+                )
         case wire.ConsumerGroupRegularExpressionKey(_, pattern):
             if value is None:
                 facts.patterns.pop(pattern, None)
             else:
                 resolved = cast(wire.ConsumerGroupRegularExpressionValue, value)
-                facts.patterns[pattern] = Resolved(
+                facts.patterns[pattern] = ResolvedPattern(
                     tuple(resolved.topics), resolved.version, resolved.timestamp
                 )
 
 
-def known_member(group: ConsumerGroup, member_id: str) -> ConsumerMember:
+def existing_or_new_member(group: ConsumerGroup, member_id: str) -> ConsumerMember:
     return group.facts.members.get(member_id) or ConsumerMember(member_id)
 
 
-def _introduced(
+def _with_metadata(
     member: ConsumerMember, value: wire.ConsumerGroupMemberMetadataValue
 ) -> ConsumerMember:
     classic = value.classic_member_metadata
@@ -229,7 +237,7 @@ def _introduced(
         assignor=value.server_assignor,
         classic=None
         if classic is None
-        else ClassicTerms(
+        else ClassicMetadata(
             classic.session_timeout_ms,
             tuple(
                 (protocol.name, bytes(protocol.metadata))
@@ -239,7 +247,7 @@ def _introduced(
     )
 
 
-def _standing(
+def _with_assignment(
     member: ConsumerMember, value: wire.ConsumerGroupCurrentMemberAssignmentValue
 ) -> ConsumerMember:
     return msgspec.structs.replace(
@@ -247,12 +255,12 @@ def _standing(
         epoch=value.member_epoch,
         previous_epoch=value.previous_member_epoch,
         state=_STATES.get(value.state, MemberState.UNKNOWN),
-        assigned=_held(value.assigned_partitions, value.member_epoch),
-        revoking=_held(value.partitions_pending_revocation, value.member_epoch),
+        assigned=_decode_assignment(value.assigned_partitions, value.member_epoch),
+        revoking=_decode_assignment(value.partitions_pending_revocation, value.member_epoch),
     )
 
 
-def _held(topics: list[wire.TopicPartitions], epoch: int) -> dict[Part, int]:
+def _decode_assignment(topics: list[wire.TopicPartitions], epoch: int) -> dict[Part, int]:
     """Return {partition: the epoch in which it was assigned} from a record. Records of Kafka before
     4.3 have no epochs for partitions, so the member's `epoch` is used instead."""
     held: dict[Part, int] = {}

@@ -10,12 +10,12 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from kcluster.core.coordinators.groups.consumer.group import (
-    ClockKind,
     ConsumerGroup,
     ConsumerGroupState,
+    DeadlineKind,
 )
 from kcluster.core.coordinators.groups.consumer.member import JOINS, ConsumerMember, Part
-from kcluster.core.coordinators.groups.handovers import handovers_of, leaving
+from kcluster.core.coordinators.groups.handovers import classify_leave, rebalance_tracker
 from kcluster.core.traces import MemberChange
 
 if TYPE_CHECKING:
@@ -23,24 +23,26 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 MISSED: Final = {
-    ClockKind.SESSION.value: MemberChange.SESSION_EXPIRED,
-    ClockKind.REBALANCE.value: MemberChange.GAVE_UP_TOO_LATE,
-    ClockKind.JOIN.value: MemberChange.JOINED_TOO_LATE,
-    ClockKind.SYNC.value: MemberChange.SYNCED_TOO_LATE,
+    DeadlineKind.SESSION.value: MemberChange.SESSION_EXPIRED,
+    DeadlineKind.REBALANCE.value: MemberChange.GAVE_UP_TOO_LATE,
+    DeadlineKind.JOIN.value: MemberChange.JOINED_TOO_LATE,
+    DeadlineKind.SYNC.value: MemberChange.SYNCED_TOO_LATE,
 }
 """The change to trace for each cause for which a member is removed. With any other cause the member
 has left, and its own reason then follows a colon."""
 
 
-def subscribed(group: ConsumerGroup, member: ConsumerMember, turn: Turn, *, is_new: bool) -> None:
+def trace_subscription(
+    group: ConsumerGroup, member: ConsumerMember, turn: Turn, *, is_new: bool
+) -> None:
     if is_new:
-        handovers_of(group).change(turn, member, MemberChange.JOINED)
+        rebalance_tracker(group).trace_change(turn, member, MemberChange.JOINED)
     else:
         topics = ", ".join(filter(None, (*member.topics, member.pattern)))
-        handovers_of(group).change(turn, member, MemberChange.SUBSCRIBED, topics)
+        rebalance_tracker(group).trace_change(turn, member, MemberChange.SUBSCRIBED, topics)
 
 
-def moved(
+def trace_reconciliation(
     shard: GroupTable,
     group: ConsumerGroup,
     before: ConsumerMember,
@@ -49,33 +51,37 @@ def moved(
 ) -> None:
     """Trace the partitions that a member has lost and gained in one step towards its target."""
     had = set() if before.epoch == JOINS else set(before.assigned)
-    _stop(shard, group, member, had.difference(member.assigned), turn.now_ms)
+    _record_stop(shard, group, member, had.difference(member.assigned), turn.now_ms)
     gained = group.partitions_of(member.assigned.keys() - had, shard.image())
-    handovers_of(group).resume(turn, member, gained)
-    settle_if_over(shard, group, turn)
+    rebalance_tracker(group).record_resume(turn, member, gained)
+    trace_end_if_stable(shard, group, turn)
 
 
-def went_away(shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, turn: Turn) -> None:
-    handovers_of(group).change(turn, member, MemberChange.WENT_AWAY)
-    _stop(shard, group, member, member.assigned, turn.now_ms)
+def trace_static_leave(
+    shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, turn: Turn
+) -> None:
+    rebalance_tracker(group).trace_change(turn, member, MemberChange.WENT_AWAY)
+    _record_stop(shard, group, member, member.assigned, turn.now_ms)
 
 
-def came_back(shard: GroupTable, group: ConsumerGroup, old: ConsumerMember, turn: Turn) -> None:
+def trace_static_rejoin(
+    shard: GroupTable, group: ConsumerGroup, old: ConsumerMember, turn: Turn
+) -> None:
     """Trace that a static member has rejoined and replaced `old`."""
     heard_ms = group.heard_ms.pop(old.id, turn.now_ms)
     waited_ms = -1 if old.is_away else turn.now_ms - heard_ms
-    handovers_of(group).change(turn, old, MemberChange.CAME_BACK, "", waited_ms)
-    _stop(shard, group, old, old.assigned, heard_ms)
+    rebalance_tracker(group).trace_change(turn, old, MemberChange.CAME_BACK, "", waited_ms)
+    _record_stop(shard, group, old, old.assigned, heard_ms)
 
 
-def removed(
+def trace_removal(
     shard: GroupTable,
     group: ConsumerGroup,
     members: Iterable[ConsumerMember],
     cause: str,
     turn: Turn,
 ) -> None:
-    left, reason = leaving(cause.partition(": ")[2])
+    left, reason = classify_leave(cause.partition(": ")[2])
     kind = MISSED.get(cause, left)
     for member in members:
         heard_ms = group.heard_ms.pop(member.id, turn.now_ms)
@@ -83,23 +89,25 @@ def removed(
         waited_ms = -1 if is_asked_for else member.rebalance_timeout_ms
         if kind == MemberChange.SESSION_EXPIRED:
             waited_ms = turn.now_ms - heard_ms
-        handovers_of(group).change(turn, member, kind, reason, waited_ms)
-        _stop(shard, group, member, member.assigned, turn.now_ms - max(waited_ms, 0))
+        rebalance_tracker(group).trace_change(turn, member, kind, reason, waited_ms)
+        _record_stop(shard, group, member, member.assigned, turn.now_ms - max(waited_ms, 0))
 
 
-def settle_if_over(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
+def trace_end_if_stable(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
     if group.state in (ConsumerGroupState.STABLE, ConsumerGroupState.EMPTY):
         members = len(group.members)
         partitions = len(group.partitions_of(group.facts.holders, shard.image()))
-        handovers_of(group).settle(turn, group.epoch, members, partitions, shard.log.tp.partition)
+        rebalance_tracker(group).trace_end(
+            turn, group.epoch, members, partitions, shard.log.tp.partition
+        )
         group.handovers = None
 
 
-def _stop(
+def _record_stop(
     shard: GroupTable,
     group: ConsumerGroup,
     member: ConsumerMember,
     parts: Iterable[Part],
     at_ms: int,
 ) -> None:
-    handovers_of(group).stop(member, group.partitions_of(parts, shard.image()), at_ms)
+    rebalance_tracker(group).record_stop(member, group.partitions_of(parts, shard.image()), at_ms)

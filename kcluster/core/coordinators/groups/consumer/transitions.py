@@ -21,14 +21,14 @@ from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import TopicId
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer import clocks, conversion, patterns, tracing
-from kcluster.core.coordinators.groups.consumer.assignors import Spec, assign
-from kcluster.core.coordinators.groups.consumer.draft import Draft
+from kcluster.core.coordinators.groups.consumer.assignors import MemberSpec, assign_partitions
+from kcluster.core.coordinators.groups.consumer.draft import GroupDraft
 from kcluster.core.coordinators.groups.consumer.group import (
     ANY_EPOCH,
-    Clock,
-    ClockKind,
     ConsumerGroup,
-    Resolved,
+    DeadlineKind,
+    MemberDeadline,
+    ResolvedPattern,
     metadata_hash,
 )
 from kcluster.core.coordinators.groups.consumer.member import (
@@ -53,7 +53,7 @@ FENCE_AGAIN_MS: Final = 500
 # --- joining ------------------------------------------------------------------------------
 
 
-def check_room(shard: GroupTable, group: ConsumerGroup, member_id: str) -> None:
+def check_group_size(shard: GroupTable, group: ConsumerGroup, member_id: str) -> None:
     """Raise ApiError with GROUP_MAX_SIZE_REACHED if the group is too full for this member."""
     limit = min(group.max_size(shard.settings), LIMITS.group_members)
     if len(group.members) >= limit and member_id not in group.members:
@@ -64,7 +64,7 @@ def check_room(shard: GroupTable, group: ConsumerGroup, member_id: str) -> None:
 
 
 def find_member(
-    draft: Draft,
+    draft: GroupDraft,
     member_id: str,
     instance_id: str | None,
     epoch: int,
@@ -77,9 +77,9 @@ def find_member(
     group = draft.group
     if epoch == JOINS:
         if instance_id is not None:
-            return static_member(draft, member_id, instance_id, is_classic=False)
+            return join_static_member(draft, member_id, instance_id, is_classic=False)
         return group.members.get(member_id) or ConsumerMember(member_id)
-    member = group.find(member_id, instance_id)
+    member = group.find_member(member_id, instance_id)
     if epoch == member.epoch or (
         member.epoch > epoch == member.previous_epoch
         and owned is not None
@@ -94,8 +94,8 @@ def find_member(
     )
 
 
-def static_member(
-    draft: Draft, member_id: str, instance_id: str, *, is_classic: bool
+def join_static_member(
+    draft: GroupDraft, member_id: str, instance_id: str, *, is_classic: bool
 ) -> ConsumerMember:
     """Return the static member that joins. If its instance id is known, it replaces the former
     member. Raises ApiError with UNRELEASED_INSTANCE_ID when that is still in the group."""
@@ -118,9 +118,9 @@ def static_member(
         draft.records.target_entry(group.id, member_id, target),
         draft.records.current_entry(group.id, member),
     )
-    draft.then.append(lambda later: tracing.came_back(draft.shard, group, old, later))
+    draft.then.append(lambda later: tracing.trace_static_rejoin(draft.shard, group, old, later))
     if old_id != member_id:
-        draft.then.append(lambda later: clocks.stop_all_of(draft.shard, group, old_id))
+        draft.then.append(lambda later: clocks.stop_for_member(draft.shard, group, old_id))
     return member
 
 
@@ -128,7 +128,7 @@ def static_member(
 
 
 def advance_group(
-    draft: Draft,
+    draft: GroupDraft,
     before: ConsumerMember,
     said: ConsumerMember,
     owned: Collection[Part] | None,
@@ -146,36 +146,42 @@ def advance_group(
     cause = ""
     if is_new or said != before:
         if said.pattern and said.pattern != before.pattern:
-            patterns.check(said.pattern, group.facts.patterns)
+            patterns.check_pattern(said.pattern, group.facts.patterns)
         draft.add(member_entry(id, said))
         if is_new or said.topics != before.topics or said.pattern != before.pattern:
             has_changed = True
             cause = f"{said.id} joined" if is_new else f"{said.id} subscribes to other topics"
-            draft.then.append(lambda later: tracing.subscribed(group, said, later, is_new=is_new))
+            draft.then.append(
+                lambda later: tracing.trace_subscription(group, said, later, is_new=is_new)
+            )
     if has_changed or group.is_stale:
         _resolve_patterns(draft, turn, sees)
         bump_epoch(draft, turn, cause, always=has_changed)
-        draft.then.append(lambda later: group.topics_counted())
+        draft.then.append(lambda later: group.mark_topics_current())
     if group.epoch > group.assignment_epoch:
-        _assign(draft, turn)
-    return move(draft, before, owned, is_new=is_new)
+        _compute_target(draft, turn)
+    return step_towards_target(draft, before, owned, is_new=is_new)
 
 
-def move(
-    draft: Draft, before: ConsumerMember, owned: Collection[Part] | None, *, is_new: bool
+def step_towards_target(
+    draft: GroupDraft, before: ConsumerMember, owned: Collection[Part] | None, *, is_new: bool
 ) -> ConsumerMember:
     """Move a member one step towards its target. `before` is the member before its request."""
     group = draft.group
     member = group.members[before.id]
-    moved = group.step(member, group.facts.target.get(member.id, frozenset()), owned)
+    moved = group.reconcile_member(member, group.facts.target.get(member.id, frozenset()), owned)
     if moved != member or is_new:
         draft.add(draft.records.current_entry(group.id, moved))
-        draft.then.append(lambda later: _watch(draft.shard, group, moved, later))
-        draft.then.append(lambda later: tracing.moved(draft.shard, group, before, moved, later))
+        draft.then.append(
+            lambda later: _update_revocation_deadline(draft.shard, group, moved, later)
+        )
+        draft.then.append(
+            lambda later: tracing.trace_reconciliation(draft.shard, group, before, moved, later)
+        )
     return moved
 
 
-def _resolve_patterns(draft: Draft, turn: Turn, sees: patterns.Sees) -> None:
+def _resolve_patterns(draft: GroupDraft, turn: Turn, sees: patterns.Sees) -> None:
     """Find the topics that match each pattern. Patterns without a subscriber are deleted."""
     group = draft.group
     wanted = {member.pattern for member in group.members.values() if member.pattern}
@@ -185,13 +191,13 @@ def _resolve_patterns(draft: Draft, turn: Turn, sees: patterns.Sees) -> None:
         if pattern not in wanted:
             draft.add(pattern_entry(group.id, pattern, None))
             continue
-        topics = patterns.resolve(pattern, image.topics, sees)
+        topics = patterns.matching_topics(pattern, image.topics, sees)
         if known is None or known.topics != topics:
-            resolved = Resolved(topics, image.next_offset, turn.wall_ms)
+            resolved = ResolvedPattern(topics, image.next_offset, turn.wall_ms)
             draft.add(pattern_entry(group.id, pattern, resolved))
 
 
-def bump_epoch(draft: Draft, turn: Turn, cause: str, *, always: bool) -> None:
+def bump_epoch(draft: GroupDraft, turn: Turn, cause: str, *, always: bool) -> None:
     """Begin the group's next epoch if `always`, or if the topics that it subscribes to changed."""
     group = draft.group
     hashed = metadata_hash(group.watched_topics(), draft.shard.image())
@@ -200,30 +206,32 @@ def bump_epoch(draft: Draft, turn: Turn, cause: str, *, always: bool) -> None:
     if always:
         epoch = group.epoch + 1 & 0x7FFFFFFF
         draft.add(draft.records.epoch_entry(draft.shard, group, epoch, hashed))
-        trace = traces.GroupEpoch(group.id, epoch, traces.clipped(cause))
+        trace = traces.GroupEpoch(group.id, epoch, traces.shorten_text(cause))
         draft.then.append(lambda later: later.trace(trace))
 
 
-def _assign(draft: Draft, turn: Turn) -> None:
+def _compute_target(draft: GroupDraft, turn: Turn) -> None:
     """Compute the target assignment for the group's epoch."""
     group = draft.group
     image = draft.shard.image()
-    members: dict[str, Spec] = {}
+    members: dict[str, MemberSpec] = {}
     counts: dict[TopicId, int] = {}
     for member in group.members.values():
         topics = [image.topics[name] for name in group.topics_of(member) if name in image.topics]
         counts.update((TopicId(topic.id), len(topic.partitions)) for topic in topics)
-        members[member.id] = Spec(
+        members[member.id] = MemberSpec(
             frozenset(TopicId(topic.id) for topic in topics),
             member.instance_id,
             group.facts.target.get(member.id, frozenset()),
         )
     assignor = group.preferred_assignor(draft.shard.settings.consumer_assignors)
-    set_target(draft, assign(assignor, members, dict(sorted(counts.items()))), assignor, turn)
+    set_target(
+        draft, assign_partitions(assignor, members, dict(sorted(counts.items()))), assignor, turn
+    )
 
 
 def set_target(
-    draft: Draft, target: Mapping[str, frozenset[Part]], assignor: str, turn: Turn
+    draft: GroupDraft, target: Mapping[str, frozenset[Part]], assignor: str, turn: Turn
 ) -> None:
     """Store the target assignment of each member for the group's epoch."""
     group = draft.group
@@ -249,10 +257,12 @@ def renew_session(
     session_ms = group.session_timeout_ms(shard.settings)
     if member.classic is not None:
         session_ms = member.classic.session_timeout_ms
-    clocks.start(shard, group, member.id, ClockKind.SESSION, session_ms, turn)
+    clocks.start(shard, group, member.id, DeadlineKind.SESSION, session_ms, turn)
 
 
-def _watch(shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, turn: Turn) -> None:
+def _update_revocation_deadline(
+    shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, turn: Turn
+) -> None:
     """Start or stop the member's deadline for revoking partitions. Classic members have other
     deadlines."""
     if member.classic is not None:
@@ -262,23 +272,23 @@ def _watch(shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, turn
             shard,
             group,
             member.id,
-            ClockKind.REBALANCE,
+            DeadlineKind.REBALANCE,
             member.rebalance_timeout_ms,
             turn,
             epoch=member.epoch,
         )
     else:
-        clocks.stop(shard, group, member.id, ClockKind.REBALANCE)
+        clocks.stop(shard, group, member.id, DeadlineKind.REBALANCE)
 
 
-def loaded(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
+def restart_deadlines(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
     """Start the deadlines of all members anew after the group was loaded."""
     for member in group.members.values():
         renew_session(shard, group, member, turn)
-        _watch(shard, group, member, turn)
+        _update_revocation_deadline(shard, group, member, turn)
 
 
-def deadline_missed(shard: GroupTable, clock: Clock, turn: Turn) -> None:
+def deadline_missed(shard: GroupTable, clock: MemberDeadline, turn: Turn) -> None:
     group = clock.group
     member = group.members.get(clock.member_id)
     if member is None or shard.groups.get(group.id) is not group:
@@ -286,7 +296,7 @@ def deadline_missed(shard: GroupTable, clock: Clock, turn: Turn) -> None:
     if clock.epoch not in (ANY_EPOCH, member.epoch):
         return
     try:
-        fence(shard, group, [member], turn, clock.kind.value)
+        fence_members(shard, group, [member], turn, clock.kind.value)
     except ApiError:
         clocks.start(shard, group, member.id, clock.kind, FENCE_AGAIN_MS, turn, epoch=clock.epoch)
 
@@ -294,7 +304,7 @@ def deadline_missed(shard: GroupTable, clock: Clock, turn: Turn) -> None:
 # --- leaving ------------------------------------------------------------------------------
 
 
-def leave(
+def leave_group(
     shard: GroupTable,
     group: ConsumerGroup,
     member: ConsumerMember,
@@ -306,16 +316,16 @@ def leave(
     """Remove a member that leaves with the epoch LEAVES. With LEAVES_FOR_A_WHILE, keep its
     partitions until it returns. Raises ApiError."""
     if epoch == LEAVES:
-        fence(shard, group, [member], turn, cause, done)
+        fence_members(shard, group, [member], turn, cause, done)
         return
-    with Draft(shard, group) as draft:
+    with GroupDraft(shard, group) as draft:
         away = msgspec.structs.replace(member, epoch=LEAVES_FOR_A_WHILE, revoking={})
         draft.add(draft.records.current_entry(group.id, away))
-        draft.then.append(lambda later: tracing.went_away(shard, group, member, later))
+        draft.then.append(lambda later: tracing.trace_static_leave(shard, group, member, later))
         draft.commit(turn, done)
 
 
-def fence(
+def fence_members(
     shard: GroupTable,
     group: ConsumerGroup,
     members: Iterable[ConsumerMember],
@@ -329,24 +339,24 @@ def fence(
     callback = done if done is not None else lambda later, error: None
     if conversion.may_downgrade(shard, group, {member.id for member in gone}):
         conversion.downgrade(shard, group, {member.id for member in gone}, turn, cause, callback)
-        tracing.removed(shard, group, gone, cause, turn)
+        tracing.trace_removal(shard, group, gone, cause, turn)
         return
-    with Draft(shard, group) as draft:
+    with GroupDraft(shard, group) as draft:
         for member in gone:
             draft.add(*draft.records.member_tombstones(group.id, member.id))
         wanted = {remaining.pattern for remaining in group.members.values()}
         for pattern in sorted(set(group.facts.patterns) - wanted):
             draft.add(pattern_entry(group.id, pattern, None))
-        draft.then.append(lambda later: tracing.removed(shard, group, gone, cause, later))
+        draft.then.append(lambda later: tracing.trace_removal(shard, group, gone, cause, later))
         names = ", ".join(member.id for member in gone)
         bump_epoch(draft, turn, f"{names}: {cause}", always=True)
         if not group.members and group.IS_ASSIGNED_WHEN_EMPTY:
             draft.add(draft.records.target_epoch_entry(group.id, group.epoch, 0))
 
-        def let_go(later: Turn) -> None:
+        def stop_deadlines(later: Turn) -> None:
             for member in gone:
-                clocks.stop_all_of(shard, group, member.id)
-            tracing.settle_if_over(shard, group, later)
+                clocks.stop_for_member(shard, group, member.id)
+            tracing.trace_end_if_stable(shard, group, later)
 
-        draft.then.append(let_go)
+        draft.then.append(stop_deadlines)
         draft.commit(turn, callback)

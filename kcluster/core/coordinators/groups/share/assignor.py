@@ -16,7 +16,7 @@ from kcluster.core.coordinators.groups.consumer.member import Part
 SIMPLE: Final = "simple"
 
 
-def assign(
+def assign_partitions(
     subscriptions: Mapping[str, Collection[TopicId]], partitions: Collection[Part]
 ) -> dict[str, frozenset[Part]]:
     """Compute the partitions of each member of a share group. `subscriptions` has the topics of
@@ -33,7 +33,7 @@ def assign(
     targets: dict[str, set[Part]] = {id: set() for id in subscriptions}
     for ids, parts in pools.items():
         # The members that have least so far come first, because they may get one partition more.
-        members = sorted(ids, key=lambda id: len(targets[id]))
+        members = sorted(ids, key=lambda member: len(targets[member]))
         sharing = -(-len(members) // len(parts))
         for place in range(len(parts) * sharing):
             targets[members[place % len(members)]].add(parts[place // sharing])

@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroupState
 from kcluster.core.coordinators.groups.consumer.member import Part
-from kcluster.core.coordinators.groups.consumer.records import by_topic
+from kcluster.core.coordinators.groups.consumer.records import partitions_by_topic
 from kcluster.wire.records import share_group_records as wire
 from kcluster.wire.records.consumer_group_records import TopicPartition
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.shard import CommitTimeout
-    from kcluster.core.purgatory import Later
+    from kcluster.core.purgatory import DelayedCall
 
 Entry = tuple[wire.Key, wire.Value | None]
 """A key with its value, or with None, which deletes it."""
@@ -28,7 +28,7 @@ Entry = tuple[wire.Key, wire.Value | None]
 Subscription = wire.ShareGroupMemberMetadataValue
 
 
-class States(NamedTuple):
+class StatePartitions(NamedTuple):
     """Which partitions of a group have a state in `__share_group_state`."""
 
     initialized: frozenset[Part] = frozenset()
@@ -46,12 +46,12 @@ class States(NamedTuple):
         return {topic for topic, _ in self.initialized}
 
 
-class Heard(NamedTuple):
+class LastHeartbeat(NamedTuple):
     """The last heartbeat of a member."""
 
     sent_epoch: int
     told_epoch: int
-    session: Later
+    session: DelayedCall
     """Removes the member when its session has expired."""
 
 
@@ -65,10 +65,10 @@ class ShareGroup:
         self.members: dict[str, Subscription] = {}
         self.target: dict[str, frozenset[Part]] = {}
         """The partitions of each member, by its id."""
-        self.states = States()
+        self.states = StatePartitions()
 
         # The following fields are not stored.
-        self.heard: dict[str, Heard] = {}
+        self.heard: dict[str, LastHeartbeat] = {}
         self.is_stale = True
         """Topics or `states` may have changed since the last assignment."""
         self.written_end = 0
@@ -97,23 +97,23 @@ class ShareGroup:
         key = wire.ShareGroupTargetAssignmentMemberKey(self.id, member_id)
         if parts is None:
             return key, None
-        topics = [TopicPartition(topic, indexes) for topic, indexes in by_topic(parts)]
+        topics = [TopicPartition(topic, indexes) for topic, indexes in partitions_by_topic(parts)]
         return key, wire.ShareGroupTargetAssignmentMemberValue(topics)
 
-    def states_entry(self, states: States, names: Mapping[bytes, str]) -> Entry:
+    def states_entry(self, states: StatePartitions, names: Mapping[bytes, str]) -> Entry:
         """Return the entry that stores which partitions have a state. `names` has the name of each
         topic by its id. Deleted topics are left out."""
 
-        def listed(parts: Iterable[Part]) -> list[wire.TopicPartitionsInfo]:
+        def topic_infos(parts: Iterable[Part]) -> list[wire.TopicPartitionsInfo]:
             return [
                 wire.TopicPartitionsInfo(topic, names[topic], indexes)
-                for topic, indexes in by_topic(parts)
+                for topic, indexes in partitions_by_topic(parts)
                 if topic in names
             ]
 
         value = wire.ShareGroupStatePartitionMetadataValue(
-            listed(states.initializing),
-            listed(states.initialized),
+            topic_infos(states.initializing),
+            topic_infos(states.initialized),
             [wire.TopicInfo(id, names[id]) for id in sorted(states.deleting) if id in names],
         )
         return wire.ShareGroupStatePartitionMetadataKey(self.id), value
@@ -139,16 +139,18 @@ class ShareGroup:
                 del self.target[member_id]
             case wire.ShareGroupTargetAssignmentMemberKey(_, member_id):
                 target = cast(wire.ShareGroupTargetAssignmentMemberValue, value)
-                self.target[member_id] = _parts(target.topic_partitions)
+                self.target[member_id] = _flatten_partitions(target.topic_partitions)
             case wire.ShareGroupStatePartitionMetadataKey() if value is not None:
                 states = cast(wire.ShareGroupStatePartitionMetadataValue, value)
-                self.states = States(
-                    _parts(states.initialized_topics),
-                    _parts(states.initializing_topics),
+                self.states = StatePartitions(
+                    _flatten_partitions(states.initialized_topics),
+                    _flatten_partitions(states.initializing_topics),
                     frozenset(topic.topic_id for topic in states.deleting_topics),
                 )
                 self.is_stale = True
 
 
-def _parts(topics: Iterable[TopicPartition | wire.TopicPartitionsInfo]) -> frozenset[Part]:
+def _flatten_partitions(
+    topics: Iterable[TopicPartition | wire.TopicPartitionsInfo],
+) -> frozenset[Part]:
     return frozenset((topic.topic_id, index) for topic in topics for index in topic.partitions)

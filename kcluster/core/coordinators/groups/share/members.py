@@ -18,11 +18,16 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import TopicId, member_name
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer.member import JOINS, LEAVES, Part
-from kcluster.core.coordinators.groups.consumer.records import by_topic
+from kcluster.core.coordinators.groups.consumer.records import partitions_by_topic
 from kcluster.core.coordinators.groups.share import offsets
-from kcluster.core.coordinators.groups.share.assignor import assign
-from kcluster.core.coordinators.groups.share.group import Entry, Heard, ShareGroup, Subscription
-from kcluster.core.purgatory import Later
+from kcluster.core.coordinators.groups.share.assignor import assign_partitions
+from kcluster.core.coordinators.groups.share.group import (
+    Entry,
+    LastHeartbeat,
+    ShareGroup,
+    Subscription,
+)
+from kcluster.core.purgatory import DelayedCall
 from kcluster.core.traces import MemberChange
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.consumer_group_heartbeat import Assignment, TopicPartitions
@@ -40,7 +45,7 @@ INITIALIZING_MS: Final = 50
 """The heartbeat interval while partitions wait for their state, and cannot be assigned yet."""
 
 
-def check(request: ShareGroupHeartbeatRequest) -> None:
+def validate_request(request: ShareGroupHeartbeatRequest) -> None:
     """Validate a ShareGroupHeartbeat request. Raises ApiError with INVALID_REQUEST, and with
     Kafka's messages."""
     names = {"MemberId": request.member_id, "GroupId": request.group_id, "RackId": request.rack_id}
@@ -57,7 +62,7 @@ def check(request: ShareGroupHeartbeatRequest) -> None:
         raise ApiError(ErrorCode.INVALID_REQUEST, problems[0])
 
 
-def heartbeat(
+def handle_heartbeat(
     table: ShareTable,
     request: ShareGroupHeartbeatRequest,
     client_id: str,
@@ -67,16 +72,16 @@ def heartbeat(
 ) -> None:
     """Handle a heartbeat that has passed `validate_request`. Raises ApiError."""
     member_id, epoch = request.member_id, request.member_epoch
-    group = table.find(request.group_id, creates=epoch == JOINS)
+    group = table.find_group(request.group_id, creates=epoch == JOINS)
     _check_member(table, group, member_id, epoch)
     response = ShareGroupHeartbeatResponse(member_id=member_id, member_epoch=LEAVES)
     if epoch == LEAVES:
         # `Admin.remove_members` sends its reason in place of a rack.
         is_evicted = (request.rack_id or "").startswith(BY_AN_ADMIN)
         change = MemberChange.EVICTED if is_evicted else MemberChange.LEFT
-        _remove(table, group, member_id, change, turn)
+        _remove_member(table, group, member_id, change, turn)
     else:
-        _stay(table, group, request, client_id, client_host, turn)
+        _update_subscription(table, group, request, client_id, client_host, turn)
         settings = table.broker.settings_of(group.id)
         _renew_session(table, group, member_id, epoch, settings.session_timeout_ms, turn)
         response.member_epoch = group.epoch
@@ -84,22 +89,22 @@ def heartbeat(
             INITIALIZING_MS if group.states.is_changing else settings.heartbeat_interval_ms
         )
         if epoch != group.epoch or request.subscribed_topic_names is not None:
-            parts = by_topic(group.target.get(member_id, ()))
+            parts = partitions_by_topic(group.target.get(member_id, ()))
             response.assignment = Assignment([TopicPartitions(*topic) for topic in parts])
 
-    def committed(later: Turn, error: ErrorCode) -> None:
+    def send_response(later: Turn, error: ErrorCode) -> None:
         respond(later, ShareGroupHeartbeatResponse(error_code=error) if error else response)
 
-    table.shard.when_committed(turn, group.written_end, committed)
+    table.shard.when_committed(turn, group.written_end, send_response)
 
 
-def loaded(table: ShareTable, turn: Turn) -> None:
+def resume_after_load(table: ShareTable, turn: Turn) -> None:
     """Begin new sessions, and finish what the previous coordinator has begun."""
     for group in list(table.groups.values()):
         session_ms = table.broker.settings_of(group.id).session_timeout_ms
         for member_id in group.members:
             _renew_session(table, group, member_id, JOINS, session_ms, turn)
-        offsets.carry_out(table, group, turn)
+        offsets.apply_state_change(table, group, turn)
 
 
 def _check_member(table: ShareTable, group: ShareGroup, member_id: str, epoch: int) -> None:
@@ -123,7 +128,7 @@ def _check_member(table: ShareTable, group: ShareGroup, member_id: str, epoch: i
         )
 
 
-def _stay(
+def _update_subscription(
     table: ShareTable,
     group: ShareGroup,
     request: ShareGroupHeartbeatRequest,
@@ -138,17 +143,19 @@ def _stay(
     subscription = Subscription(request.rack_id or before.rack_id, client_id, client_host, topics)
     if subscription != known or group.is_stale:
         change = MemberChange.SUBSCRIBED if topics != before.subscribed_topic_names else ""
-        _advance(
+        _reassign_partitions(
             table, group, member_id, subscription, change if known else MemberChange.JOINED, turn
         )
 
 
-def _remove(table: ShareTable, group: ShareGroup, member_id: str, change: str, turn: Turn) -> None:
-    _advance(table, group, member_id, None, change, turn)
+def _remove_member(
+    table: ShareTable, group: ShareGroup, member_id: str, change: str, turn: Turn
+) -> None:
+    _reassign_partitions(table, group, member_id, None, change, turn)
     table.shard.deadlines.remove(group.heard.pop(member_id).session)
 
 
-def _advance(
+def _reassign_partitions(
     table: ShareTable,
     group: ShareGroup,
     member_id: str,
@@ -174,7 +181,7 @@ def _advance(
         for id, member in members.items()
     }
     entries = [group.member_entry(member_id, subscription)] if subscription != known else []
-    moves = _moves(group, assign(subscriptions, group.states.initialized))
+    moves = _target_entries(group, assign_partitions(subscriptions, group.states.initialized))
     if moves or change:
         entries += [*moves, group.epoch_entry()]
     missing = offsets.partitions_of(image, set().union(*subscriptions.values()))
@@ -188,14 +195,14 @@ def _advance(
     group.is_stale = False
     if moves or change:
         client_id = (subscription or known or Subscription()).client_id
-        name = traces.clipped(member_name(member_id, client_id, None)) if change else ""
-        id = traces.clipped(group.id)
+        name = traces.shorten_text(member_name(member_id, client_id, None)) if change else ""
+        id = traces.shorten_text(group.id)
         turn.trace(traces.ShareGroupChanged(id, group.epoch, len(members), name, change))
     if initializes:
-        offsets.carry_out(table, group, turn)
+        offsets.apply_state_change(table, group, turn)
 
 
-def _moves(group: ShareGroup, target: Mapping[str, frozenset[Part]]) -> list[Entry]:
+def _target_entries(group: ShareGroup, target: Mapping[str, frozenset[Part]]) -> list[Entry]:
     """Return the entries that change the group's assignment to `target`."""
     return [
         group.target_entry(id, target.get(id))
@@ -210,15 +217,15 @@ def _renew_session(
     """Remove the member unless it sends a heartbeat within `session_ms`. It has sent `epoch`."""
     deadlines = table.shard.deadlines
 
-    def expired(later: Turn) -> None:
+    def on_session_expired(later: Turn) -> None:
         try:
-            _remove(table, group, member_id, MemberChange.SESSION_EXPIRED, later)
+            _remove_member(table, group, member_id, MemberChange.SESSION_EXPIRED, later)
         except ApiError:
             # Too few replicas are in sync.
             deadlines.add(later, offsets.AGAIN_MS, session)
 
     if member_id in group.heard:
         deadlines.remove(group.heard[member_id].session)
-    session = Later(expired)
-    group.heard[member_id] = Heard(epoch, group.epoch, session)
+    session = DelayedCall(on_session_expired)
+    group.heard[member_id] = LastHeartbeat(epoch, group.epoch, session)
     deadlines.add(turn, session_ms, session)

@@ -17,11 +17,17 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import TopicId
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer.member import Part
-from kcluster.core.coordinators.groups.share.group import ShareGroup, States
+from kcluster.core.coordinators.groups.share.group import ShareGroup, StatePartitions
 from kcluster.core.coordinators.shard import CommitTimeout, Done
-from kcluster.core.purgatory import Later
+from kcluster.core.purgatory import DelayedCall
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.bus.share_commands import Command, Delete, Initialize, Result, ShareKey
+from kcluster.wire.bus.share_commands import (
+    Command,
+    Delete,
+    Initialize,
+    ShareCommandResult,
+    ShareKey,
+)
 from kcluster.wire.records.share_state_records import NO_START
 
 if TYPE_CHECKING:
@@ -42,10 +48,10 @@ def partitions_of(image: ClusterImage, topics: Iterable[TopicId]) -> frozenset[P
 # --- requests of administrators -----------------------------------------------------------
 
 
-def find_idle(table: ShareTable, group_id: str, *, creates: bool = False) -> ShareGroup:
+def find_idle_group(table: ShareTable, group_id: str, *, creates: bool = False) -> ShareGroup:
     """Return the share group with this id. Raises ApiError when it has members, or is making
     another change."""
-    group = table.find(group_id, creates=creates)
+    group = table.find_group(group_id, creates=creates)
     if group.members:
         raise ApiError(ErrorCode.NON_EMPTY_GROUP, "The group is not empty.")
     if group.states.is_changing:
@@ -53,7 +59,7 @@ def find_idle(table: ShareTable, group_id: str, *, creates: bool = False) -> Sha
     return group
 
 
-def reset(
+def reset_offsets(
     table: ShareTable, group: ShareGroup, starts: Mapping[Part, int], turn: Turn, done: Done
 ) -> None:
     """Let partitions begin at these offsets, with no record in flight. Raises ApiError."""
@@ -61,11 +67,13 @@ def reset(
     # partitions that were added to it.
     new_topics = {topic for topic, _ in starts} - group.states.topics
     parts = partitions_of(table.broker.image, new_topics).union(starts)
-    _begin(table, group, States(group.states.initialized - parts, parts), turn, done)
-    carry_out(table, group, turn, starts)
+    _begin_change(
+        table, group, StatePartitions(group.states.initialized - parts, parts), turn, done
+    )
+    apply_state_change(table, group, turn, starts)
 
 
-def delete(
+def delete_offsets(
     table: ShareTable,
     group: ShareGroup,
     topics: Collection[TopicId],
@@ -76,14 +84,16 @@ def delete(
 ) -> None:
     """Delete the states of these topics, and then the group if `ends_group`. Raises ApiError."""
     kept = frozenset(part for part in group.states.initialized if part[0] not in topics)
-    _begin(table, group, States(kept, deleting=frozenset(topics)), turn, done)
+    _begin_change(table, group, StatePartitions(kept, deleting=frozenset(topics)), turn, done)
     if group.states.is_changing:
-        carry_out(table, group, turn, ends_group=ends_group)
+        apply_state_change(table, group, turn, ends_group=ends_group)
     else:
-        _finish(table, group, turn, ends_group=ends_group)
+        _finish_change(table, group, turn, ends_group=ends_group)
 
 
-def _begin(table: ShareTable, group: ShareGroup, states: States, turn: Turn, done: Done) -> None:
+def _begin_change(
+    table: ShareTable, group: ShareGroup, states: StatePartitions, turn: Turn, done: Done
+) -> None:
     entries = [group.epoch_entry(), group.states_entry(states, table.broker.image.topic_names)]
     table.write(turn, group, entries)
     group.request = CommitTimeout(done)
@@ -93,7 +103,7 @@ def _begin(table: ShareTable, group: ShareGroup, states: States, turn: Turn, don
 # --- steps 2 and 3 ------------------------------------------------------------------------
 
 
-def carry_out(
+def apply_state_change(
     table: ShareTable,
     group: ShareGroup,
     turn: Turn,
@@ -106,9 +116,9 @@ def carry_out(
     if not group.states.is_changing:
         return
 
-    def send(later: Turn, commands: list[Command]) -> None:
-        def responded(when: Turn, results: list[Result]) -> None:
-            send(
+    def send_commands(later: Turn, commands: list[Command]) -> None:
+        def retry_failed(when: Turn, results: list[ShareCommandResult]) -> None:
+            send_commands(
                 when,
                 [
                     command
@@ -122,19 +132,21 @@ def carry_out(
             for command in commands
             if command.key.topic_id in table.broker.image.topic_names
         ]
-        if commands and table.has(group):
-            table.broker.ask_all(later, commands, responded)
+        if commands and table.is_coordinated(group):
+            table.broker.send_commands(later, commands, retry_failed)
         else:
-            _finish(table, group, later, ends_group=ends_group)
+            _finish_change(table, group, later, ends_group=ends_group)
 
-    def committed(later: Turn, error: ErrorCode) -> None:
+    def on_committed(later: Turn, error: ErrorCode) -> None:
         if not error:
-            send(later, _commands(table, group, starts or {}))
+            send_commands(later, _build_commands(table, group, starts or {}))
 
-    table.shard.log.when_committed(turn, group.written_end, committed)
+    table.shard.log.when_committed(turn, group.written_end, on_committed)
 
 
-def _commands(table: ShareTable, group: ShareGroup, starts: Mapping[Part, int]) -> list[Command]:
+def _build_commands(
+    table: ShareTable, group: ShareGroup, starts: Mapping[Part, int]
+) -> list[Command]:
     states = group.states
     decision = (table.shard.log.leader_epoch, group.written_end)
     known = states.topics
@@ -142,7 +154,7 @@ def _commands(table: ShareTable, group: ShareGroup, starts: Mapping[Part, int]) 
         Initialize(
             ShareKey(group.id, *part),
             decision,
-            starts.get(part, first_start(is_added=part[0] in known)),
+            starts.get(part, initial_start_offset(is_added=part[0] in known)),
             is_reset=part in starts,
         )
         for part in sorted(states.initializing)
@@ -151,21 +163,23 @@ def _commands(table: ShareTable, group: ShareGroup, starts: Mapping[Part, int]) 
     return commands + [Delete(ShareKey(group.id, *part), decision) for part in sorted(deleted)]
 
 
-def first_start(*, is_added: bool) -> int:
+def initial_start_offset(*, is_added: bool) -> int:
     """Return the start offset for a partition that has no state yet. One that was added to a topic
     of the group begins with its first record, which Kafka 4.3 may skip (SHR-3, KAFKA-20742)."""
     return 0 if is_added else NO_START
 
 
-def _finish(table: ShareTable, group: ShareGroup, turn: Turn, *, ends_group: bool) -> None:
-    if not table.has(group):
+def _finish_change(table: ShareTable, group: ShareGroup, turn: Turn, *, ends_group: bool) -> None:
+    if not table.is_coordinated(group):
         return
-    states = States(group.states.initialized | group.states.initializing)
+    states = StatePartitions(group.states.initialized | group.states.initializing)
     entry = group.states_entry(states, table.broker.image.topic_names)
     try:
         table.write(turn, group, group.tombstones() if ends_group else [entry])
     except ApiError:
-        again = Later(lambda later: _finish(table, group, later, ends_group=ends_group))
+        again = DelayedCall(
+            lambda later: _finish_change(table, group, later, ends_group=ends_group)
+        )
         table.shard.deadlines.add(turn, AGAIN_MS, again)
         return
     if ends_group:
@@ -174,4 +188,4 @@ def _finish(table: ShareTable, group: ShareGroup, turn: Turn, *, ends_group: boo
         turn.trace(traces.GroupDeleted(group.id))
     request, group.request = group.request, None
     if request is not None:
-        table.shard.when_committed(turn, group.written_end, request.end)
+        table.shard.when_committed(turn, group.written_end, request.complete)

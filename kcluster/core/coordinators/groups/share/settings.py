@@ -36,29 +36,29 @@ class ShareSettings(msgspec.Struct, frozen=True):
 def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
     """Return the effective settings of a share group whose own configs are `own`."""
 
-    def number(name: str) -> int:
+    def int_setting(name: str) -> int:
         return broker.group_int(name, own)
 
-    def text(name: str) -> str:
+    def string_setting(name: str) -> str:
         return own.get(name) or str(GROUP_SETTINGS[name].default)
 
-    reset = text("share.auto.offset.reset")
+    reset = string_setting("share.auto.offset.reset")
     try:
         ago_ms = reset_duration_ms(reset)
     except ValueError:
         ago_ms = None  # Earlier releases have stored any text that begins with "by_duration:P".
-    session_ms, heartbeat_ms = broker.group_session("share", own)
+    session_ms, heartbeat_ms = broker.group_timeouts_ms("share", own)
     return ShareSettings(
         session_timeout_ms=session_ms,
         heartbeat_interval_ms=heartbeat_ms,
         max_size=broker.int("group.share.max.size"),
-        lock_duration_ms=number("share.record.lock.duration.ms"),
-        delivery_limit=number("share.delivery.count.limit"),
-        lock_limit=number("share.partition.max.record.locks"),
+        lock_duration_ms=int_setting("share.record.lock.duration.ms"),
+        delivery_limit=int_setting("share.delivery.count.limit"),
+        lock_limit=int_setting("share.partition.max.record.locks"),
         begins_at_start=reset == "earliest",
         begins_ago_ms=ago_ms,
-        is_read_committed=text("share.isolation.level") == "read_committed",
-        may_renew=text("share.renew.acknowledge.enable") == "true",
+        is_read_committed=string_setting("share.isolation.level") == "read_committed",
+        may_renew=string_setting("share.renew.acknowledge.enable") == "true",
         dead_letter_topic=own.get(DEAD_LETTER_TOPIC, ""),
-        copies_dead_letters=text(DEAD_LETTER_COPY) == "true",
+        copies_dead_letters=string_setting(DEAD_LETTER_COPY) == "true",
     )

@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.shard import Shard
     from kcluster.core.metadata.image import ClusterImage
     from kcluster.core.turn import Turn
-    from kcluster.wire.bus.share_commands import Command, Result
+    from kcluster.wire.bus.share_commands import Command, ShareCommandResult
 
 
-class Broker(Protocol):
+class ShareGroupHost(Protocol):
     """The part of a broker that its share groups use: metadata, settings and the share
     coordinators."""
 
@@ -30,21 +30,24 @@ class Broker(Protocol):
 
     def settings_of(self, group_id: str) -> ShareSettings: ...
 
-    def ask_all(
-        self, turn: Turn, commands: Sequence[Command], done: Callable[[Turn, list[Result]], None]
+    def send_commands(
+        self,
+        turn: Turn,
+        commands: Sequence[Command],
+        done: Callable[[Turn, list[ShareCommandResult]], None],
     ) -> None:
         """Send commands to the share coordinators. `done` gets the results in the same order."""
 
 
 class ShareTable:
-    def __init__(self, shard: Shard, broker: Broker, exists: Callable[[str], bool]) -> None:
+    def __init__(self, shard: Shard, broker: ShareGroupHost, exists: Callable[[str], bool]) -> None:
         """Create an empty table. `exists` says whether a group of any type has a given id."""
         self.shard = shard
         self.broker = broker
         self._exists = exists
         self.groups: dict[str, ShareGroup] = {}
 
-    def find(self, id: str, *, creates: bool = False) -> ShareGroup:
+    def find_group(self, id: str, *, creates: bool = False) -> ShareGroup:
         """Return the share group with this id. If `creates`, a missing group is new, and exists
         from its first record on. Raises ApiError with GROUP_ID_NOT_FOUND, or when there are too
         many groups."""
@@ -59,13 +62,13 @@ class ShareTable:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "too many groups")
         return ShareGroup(id)
 
-    def has(self, group: ShareGroup) -> bool:
+    def is_coordinated(self, group: ShareGroup) -> bool:
         """Whether this broker still coordinates the group."""
         return self.groups.get(group.id) is group
 
     def write(self, turn: Turn, group: ShareGroup, entries: Sequence[Entry]) -> None:
         """Append entries as one batch, and apply them. Raises ApiError when nothing was changed."""
-        batch = group_records.encoded(entries, turn.wall_ms)
+        batch = group_records.encode_records(entries, turn.wall_ms)
         group.written_end = self.shard.append(turn, batch, None) + len(batch)
         self.groups[group.id] = group
         for key, value in entries:
@@ -89,5 +92,5 @@ class ShareTable:
             for heard in group.heard.values():
                 self.shard.deadlines.remove(heard.session)
             if group.request is not None:
-                group.request.end(turn, ErrorCode.NOT_COORDINATOR)
+                group.request.complete(turn, ErrorCode.NOT_COORDINATOR)
         self.groups.clear()

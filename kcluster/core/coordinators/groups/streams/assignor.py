@@ -21,21 +21,21 @@ Holders = dict[Task, list[str]]
 """The members that have the state of each task. Those with the newest state come first."""
 
 
-class Tasks(msgspec.Struct, frozen=True):
+class MemberTasks(msgspec.Struct, frozen=True):
     """The active and the standby tasks of one member."""
 
     active: frozenset[Task] = frozenset()
     standby: frozenset[Task] = frozenset()
 
 
-def assign(
+def assign_tasks(
     processes: Mapping[str, str],
-    previous: Mapping[str, Tasks],
+    previous: Mapping[str, MemberTasks],
     tasks: Mapping[str, int],
     stateful: Collection[str],
     standby_replicas: int,
     offsets: Mapping[str, Mapping[Task, int]],
-) -> dict[str, Tasks]:
+) -> dict[str, MemberTasks]:
     """Compute the new target assignment of each member.
 
     `processes` has the process id of each member, `previous` its last target, and `offsets` the
@@ -46,7 +46,7 @@ def assign(
     owners: Holders = {}
     ranked = []
     for member in sorted(processes):
-        had, on_disk = previous.get(member, Tasks()), offsets.get(member, {})
+        had, on_disk = previous.get(member, MemberTasks()), offsets.get(member, {})
         for task in had.active:
             owners[task] = [member]
         for task in had.standby.union(on_disk):
@@ -55,15 +55,15 @@ def assign(
     for *_, member, task in sorted(ranked):
         others.setdefault(task, []).append(member)
     every = [(id, partition) for id in sorted(tasks) for partition in range(tasks[id])]
-    placement = Placement(processes)
-    active = placement.place(every, 1, (owners, others))
+    placement = TaskPlacement(processes)
+    active = placement.place_tasks(every, 1, (owners, others))
     replicas = min(standby_replicas, len(set(processes.values())) - 1)
     with_state = [(id, partition) for id, partition in every if id in stateful]
-    standby = placement.place(with_state, replicas, (owners, others))
-    return {id: Tasks(frozenset(active[id]), frozenset(standby[id])) for id in processes}
+    standby = placement.place_tasks(with_state, replicas, (owners, others))
+    return {id: MemberTasks(frozenset(active[id]), frozenset(standby[id])) for id in processes}
 
 
-class Placement:
+class TaskPlacement:
     """Places tasks on members, and counts those that each member has got so far."""
 
     def __init__(self, processes: Mapping[str, str]) -> None:
@@ -78,7 +78,7 @@ class Placement:
         self._spare = 0
         """How many more members may get one task more than `_share`."""
 
-    def place(
+    def place_tasks(
         self, tasks: Sequence[Task], copies: int, preferred: Sequence[Holders]
     ) -> dict[str, list[Task]]:
         """Give each task to `copies` further processes, and return the new tasks of each member.
@@ -91,11 +91,11 @@ class Placement:
         # to the same keys.
         left = sorted(list(tasks) * copies, key=lambda task: task[::-1])
         for holders in preferred:
-            left = [task for task in left if not self.keep(task, holders.get(task, ()))]
-        self._spread(sorted(left))
+            left = [task for task in left if not self.keep_with_holder(task, holders.get(task, ()))]
+        self._spread_tasks(sorted(left))
         return self._placed
 
-    def keep(self, task: Task, holders: Sequence[str]) -> bool:
+    def keep_with_holder(self, task: Task, holders: Sequence[str]) -> bool:
         """Give a task to any of `holders` that has room (STR-5). Returns whether one has."""
         most = self._share + (self._spare > 0)
         able = [
@@ -106,10 +106,10 @@ class Placement:
         if able:
             member = min(able, key=self._loads.__getitem__)
             self._spare -= self._loads[member] == self._share
-            self._give(task, member)
+            self._assign_task(task, member)
         return bool(able)
 
-    def _spread(self, tasks: Sequence[Task]) -> None:
+    def _spread_tasks(self, tasks: Sequence[Task]) -> None:
         """Give each task to the member with the fewest tasks whose process lacks it. Among equals,
         the process with the fewest tasks per member wins."""
         members: dict[str, list[tuple[int, str]]] = {}
@@ -118,22 +118,22 @@ class Placement:
             heappush(members.setdefault(self._processes[member], []), (load, member))
             totals[self._processes[member]] += load
 
-        def rank(process: str) -> tuple[int, float, str]:
+        def rank_process(process: str) -> tuple[int, float, str]:
             return members[process][0][0], totals[process] / len(members[process]), process
 
-        queue = sorted(map(rank, members))
+        queue = sorted(map(rank_process, members))
         for task in tasks:
             seen = [heappop(queue)[-1]]
             while (seen[-1], task) in self._taken:
                 seen.append(heappop(queue)[-1])
             load, member = members[seen[-1]][0]
-            self._give(task, member)
+            self._assign_task(task, member)
             heapreplace(members[seen[-1]], (load + 1, member))
             totals[seen[-1]] += 1
             for process in seen:
-                heappush(queue, rank(process))
+                heappush(queue, rank_process(process))
 
-    def _give(self, task: Task, member: str) -> None:
+    def _assign_task(self, task: Task, member: str) -> None:
         self._loads[member] += 1
         self._taken.add((self._processes[member], task))
         self._placed[member].append(task)

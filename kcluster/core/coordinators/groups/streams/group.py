@@ -25,15 +25,15 @@ from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.core.coordinators.groups.consumer.group import (
     ConsumerGroup,
     ConsumerGroupState,
-    Facts,
+    StoredGroupState,
 )
 from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, Part
-from kcluster.core.coordinators.groups.consumer.records import by_topic
+from kcluster.core.coordinators.groups.consumer.records import partitions_by_topic
 from kcluster.core.coordinators.groups.streams import topology
 from kcluster.wire.messages import streams_group_heartbeat as wire
 
 if TYPE_CHECKING:
-    from kcluster.core.coordinators.groups.offsets import Offsets
+    from kcluster.core.coordinators.groups.offsets import GroupOffsetStore
     from kcluster.core.coordinators.groups.settings import GroupSettings
     from kcluster.core.coordinators.groups.streams.assignor import Task
     from kcluster.core.metadata.image import ClusterImage
@@ -44,38 +44,38 @@ WARMUP: Final = b"W"
 ROLES: Final = (ACTIVE, STANDBY, WARMUP)
 
 
-def part_of(role: bytes, task: Task) -> Part:
+def task_in_role(role: bytes, task: Task) -> Part:
     return TopicId(role + task[0].encode()), task[1]
 
 
-def tasks_of(parts: Iterable[Part], role: bytes) -> list[Task]:
+def tasks_with_role(parts: Iterable[Part], role: bytes) -> list[Task]:
     return [(name[1:].decode(), index) for name, index in parts if name[:1] == role]
 
 
-def parts_of(*lists: Iterable[wire.TaskIds]) -> frozenset[Part]:
+def decode_tasks(*lists: Iterable[wire.TaskIds]) -> frozenset[Part]:
     """Merge the lists of active, standby and warm-up tasks of a message or a record into one set,
     in which each task is tagged with its role."""
     return frozenset(
-        part_of(role, (ids.subtopology_id, index))
+        task_in_role(role, (ids.subtopology_id, index))
         for role, listed in zip(ROLES, lists, strict=True)
         for ids in listed
         for index in ids.partitions
     )
 
 
-def task_lists(parts: Iterable[Part]) -> list[list[wire.TaskIds]]:
+def encode_tasks(parts: Iterable[Part]) -> list[list[wire.TaskIds]]:
     """Split a set of tasks into the active, standby and warm-up lists of a message or a record."""
     lists: dict[bytes, list[wire.TaskIds]] = {role: [] for role in ROLES}
-    for name, indexes in by_topic(parts):
+    for name, indexes in partitions_by_topic(parts):
         lists[name[:1]].append(wire.TaskIds(name[1:].decode(), indexes))
     return list(lists.values())
 
 
-def _in_role(role: bytes, part: Part) -> Part:
+def _with_role(role: bytes, part: Part) -> Part:
     return TopicId(role + part[0][1:]), part[1]
 
 
-class Basis(msgspec.Struct, frozen=True):
+class AssignmentBasis(msgspec.Struct, frozen=True):
     """What the target assignment depends on, besides members and topics."""
 
     validated_epoch: int = -1
@@ -83,8 +83,8 @@ class Basis(msgspec.Struct, frozen=True):
     configs: list[wire.KeyValue] | None = None
 
 
-class StreamsFacts(Facts):
-    basis: Basis = Basis()
+class StoredStreamsState(StoredGroupState):
+    basis: AssignmentBasis = AssignmentBasis()
     topology: wire.Topology = msgspec.field(default_factory=wire.Topology)
     inputs: dict[str, list[str]] = msgspec.field(default_factory=dict)
     """{subtopology id: its source and repartition source topics}"""
@@ -94,13 +94,13 @@ class StreamsGroup(ConsumerGroup):
     protocol_type: ClassVar[str] = "streams"
     TYPE: ClassVar[str] = "streams"
     IS_ASSIGNED_WHEN_EMPTY: ClassVar[bool] = True  # STR-4
-    facts: StreamsFacts
+    facts: StoredStreamsState
 
-    def __init__(self, id: str, offsets: Offsets | None = None) -> None:
+    def __init__(self, id: str, offsets: GroupOffsetStore | None = None) -> None:
         """Create an empty group. As in Kafka, records store only `facts`, and none of the other
         attributes."""
         super().__init__(id, offsets)
-        self.facts = StreamsFacts()
+        self.facts = StoredStreamsState()
         self.shutdown_by: str | None = None
         """The member that has asked all members to shut down."""
         self.delayed_until_ms = 0
@@ -112,7 +112,7 @@ class StreamsGroup(ConsumerGroup):
         """When the controller may next be asked for the missing internal topics."""
         self.creation_failure = ""
         self._configured = topology.ConfiguredTopology()
-        self._endpoints: tuple[Facts, int, list[wire.EndpointToPartitions]] | None = None
+        self._endpoints: tuple[StoredGroupState, int, list[wire.EndpointToPartitions]] | None = None
 
     @property
     def state(self) -> ConsumerGroupState:
@@ -137,21 +137,25 @@ class StreamsGroup(ConsumerGroup):
     def watched_topics(self) -> Collection[str]:
         return topology.required_topics(self.facts.topology.subtopologies)
 
-    def configured(self, image: ClusterImage) -> topology.ConfiguredTopology:
+    def configured_topology(self, image: ClusterImage) -> topology.ConfiguredTopology:
         if self.is_stale:
             names = (name for name in self.watched_topics() if name in image.topics)
             counts = {name: len(image.topics[name].partitions) for name in names}
-            self._configured = topology.configure(self.facts.topology.subtopologies, counts)
+            self._configured = topology.configure_topology(
+                self.facts.topology.subtopologies, counts
+            )
         return self._configured
 
-    def basis(self, settings: GroupSettings, image: ClusterImage) -> Basis:
+    def current_basis(self, settings: GroupSettings, image: ClusterImage) -> AssignmentBasis:
         """Return the validated topology epoch and the settings with which a new group epoch would
         be assigned."""
         own = settings.streams_of(self.id)
         configs = [wire.KeyValue("num.standby.replicas", str(own.standby_replicas))]
         if own.rack_tags:
             configs.append(wire.KeyValue("rack.aware.assignment.tags", ",".join(own.rack_tags)))
-        return Basis(-1 if self.configured(image).status else self.facts.topology.epoch, configs)
+        return AssignmentBasis(
+            -1 if self.configured_topology(image).status else self.facts.topology.epoch, configs
+        )
 
     def partitions_of(
         self, parts: Iterable[Part], image: ClusterImage, role: bytes = ACTIVE
@@ -159,7 +163,7 @@ class StreamsGroup(ConsumerGroup):
         """Return the input partitions of the tasks in one role."""
         return [
             TopicPartition(name, index)
-            for subtopology, index in sorted(tasks_of(parts, role))
+            for subtopology, index in sorted(tasks_with_role(parts, role))
             for name in self.facts.inputs.get(subtopology, ())
             if name in image.topics and index < len(image.topics[name].partitions)
         ]
@@ -170,7 +174,7 @@ class StreamsGroup(ConsumerGroup):
         The epoch is a checksum. Kafka's is a counter that a new coordinator begins anew, so that a
         member can take other information for the one that it has."""
 
-        def listed(member: ConsumerMember, role: bytes) -> list[wire.TopicPartition]:
+        def partitions_in_role(member: ConsumerMember, role: bytes) -> list[wire.TopicPartition]:
             topics: dict[str, list[int]] = {}
             for name, index in self.partitions_of(member.assigned, image, role):
                 topics.setdefault(name, []).append(index)
@@ -181,8 +185,8 @@ class StreamsGroup(ConsumerGroup):
             endpoints = [
                 wire.EndpointToPartitions(
                     wire.Endpoint(*member.streams.endpoint),
-                    listed(member, ACTIVE),
-                    listed(member, STANDBY),
+                    partitions_in_role(member, ACTIVE),
+                    partitions_in_role(member, STANDBY),
                 )
                 for _, member in sorted(self.members.items())
                 if member.streams.endpoint is not None
@@ -197,7 +201,7 @@ class StreamsGroup(ConsumerGroup):
         """Whether no other member has this active task, and no other member of the same process has
         the task in any role."""
         process_id = self.members[member_id].streams.process_id
-        roles = [_in_role(role, part) for role in ROLES]
+        roles = [_with_role(role, part) for role in ROLES]
         return super().is_free(part, member_id) and not any(
             variant in other.assigned or variant in other.revoking
             for other in self.members.values()
@@ -205,30 +209,30 @@ class StreamsGroup(ConsumerGroup):
             for variant in roles
         )
 
-    def step(
+    def reconcile_member(
         self, member: ConsumerMember, target: frozenset[Part], owned: Collection[Part] | None
     ) -> ConsumerMember:
         """Return the member after its next step towards `target`. ¶ A task that stays with its
         member changes its role in one step, so that the member keeps its state open. A standby task
         goes on until it becomes active, and an active task becomes a standby task in the response
         that revokes it."""
-        promoted = {task for task in member.assigned if _in_role(ACTIVE, task) in target} - target
-        moved = super().step(member, target | promoted, owned)
+        promoted = {task for task in member.assigned if _with_role(ACTIVE, task) in target} - target
+        moved = super().reconcile_member(member, target | promoted, owned)
         if moved is member:
             return member
         assigned = {
             part: since
             for part, since in moved.assigned.items()
-            if part not in promoted or _in_role(ACTIVE, part) not in moved.assigned
+            if part not in promoted or _with_role(ACTIVE, part) not in moved.assigned
         }
         for part in moved.revoking:
-            standby = _in_role(STANDBY, part)
+            standby = _with_role(STANDBY, part)
             if standby in target and self.is_free(standby, member.id):
                 assigned[standby] = moved.epoch
         return msgspec.structs.replace(moved, assigned=assigned)
 
-    def _held_alone(self, member: ConsumerMember) -> Iterable[Part]:
-        return [part for part in super()._held_alone(member) if part[0][:1] == ACTIVE]
+    def _exclusive_parts(self, member: ConsumerMember) -> Iterable[Part]:
+        return [part for part in super()._exclusive_parts(member) if part[0][:1] == ACTIVE]
 
     def drop_member(self, member_id: str) -> None:
         super().drop_member(member_id)

@@ -17,15 +17,15 @@ import msgspec
 
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer import conversion, tracing, transitions
-from kcluster.core.coordinators.groups.consumer.draft import Draft
+from kcluster.core.coordinators.groups.consumer.draft import GroupDraft
 from kcluster.core.coordinators.groups.consumer.group import NO_EPOCH
-from kcluster.core.coordinators.groups.consumer.heartbeat import said_or
+from kcluster.core.coordinators.groups.consumer.heartbeat import sent_or_known
 from kcluster.core.coordinators.groups.consumer.member import (
     JOINS,
     LEAVES_FOR_A_WHILE,
     ConsumerMember,
     Part,
-    StreamsTerms,
+    StreamsMetadata,
 )
 from kcluster.core.coordinators.groups.handovers import leaving_cause
 from kcluster.core.coordinators.groups.streams import assignor, records, topology
@@ -34,10 +34,10 @@ from kcluster.core.coordinators.groups.streams.group import (
     ROLES,
     STANDBY,
     StreamsGroup,
-    part_of,
-    parts_of,
-    task_lists,
-    tasks_of,
+    decode_tasks,
+    encode_tasks,
+    task_in_role,
+    tasks_with_role,
 )
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.leave_group import BY_AN_ADMIN
@@ -59,7 +59,7 @@ MISSING_TAGS_VERSION: Final = 1
 """The first version whose clients know the status MISSING_CLIENT_TAGS."""
 
 
-def check(request: StreamsGroupHeartbeatRequest) -> None:
+def validate_request(request: StreamsGroupHeartbeatRequest) -> None:
     """Validate a StreamsGroupHeartbeat request. Raises ApiError with INVALID_REQUEST or
     STREAMS_INVALID_TOPOLOGY."""
     epoch, joins = request.member_epoch, request.member_epoch == JOINS
@@ -86,7 +86,7 @@ def check(request: StreamsGroupHeartbeatRequest) -> None:
     for is_broken, problem in rules:
         if is_broken:
             raise ApiError(ErrorCode.INVALID_REQUEST, problem)
-    topology.check(subtopologies)
+    topology.validate_topology(subtopologies)
 
 
 def check_before_4_4(request: StreamsGroupHeartbeatRequest) -> None:
@@ -103,7 +103,7 @@ def check_before_4_4(request: StreamsGroupHeartbeatRequest) -> None:
             raise ApiError(ErrorCode.INVALID_REQUEST, problem)
 
 
-def heartbeat(
+def handle_heartbeat(
     shard: GroupTable,
     request: StreamsGroupHeartbeatRequest,
     version: int,
@@ -117,22 +117,22 @@ def heartbeat(
     member_id, epoch = request.member_id, request.member_epoch
     response = StreamsGroupHeartbeatResponse(member_id=member_id, member_epoch=epoch)
 
-    def done(later: Turn, error: ErrorCode) -> None:
+    def send_response(later: Turn, error: ErrorCode) -> None:
         respond(later, StreamsGroupHeartbeatResponse(error_code=error) if error else response)
 
-    with conversion.draft_of(
+    with conversion.begin_update(
         shard, request.group_id, turn, creates=epoch == JOINS, kind=StreamsGroup
     ) as draft:
         group = draft.group
         assert isinstance(group, StreamsGroup)
         if epoch < JOINS:
-            member = group.find(member_id, request.instance_id)
+            member = group.find_member(member_id, request.instance_id)
             if request.shutdown_application:
                 group.shutdown_by = member_id
             # The request has no field for a reason, so our admin client uses that of the rack.
             reason = request.rack_id or ""
             cause = leaving_cause(reason if reason.startswith(BY_AN_ADMIN) else "")
-            transitions.leave(shard, group, member, epoch, turn, done, cause)
+            transitions.leave_group(shard, group, member, epoch, turn, send_response, cause)
             return
         settings = shard.settings.streams_of(group.id)
         if group.is_empty:
@@ -140,15 +140,15 @@ def heartbeat(
             group.delayed_until_ms = turn.now_ms + settings.initial_rebalance_delay_ms
         owned = None
         if request.active_tasks is not None:
-            owned = parts_of(
+            owned = decode_tasks(
                 request.active_tasks, request.standby_tasks or (), request.warmup_tasks or ()
             )
-        transitions.check_room(
+        transitions.check_group_size(
             shard, group, group.facts.static.get(request.instance_id or "", member_id)
         )
         before = transitions.find_member(draft, member_id, request.instance_id, epoch, owned)
-        updated = _said(before, request, client_id, client_host)
-        member = _advance(draft, group, request, before, updated, owned, turn)
+        updated = _updated_member(before, request, client_id, client_host)
+        member = _advance_group(draft, group, request, before, updated, owned, turn)
         if request.shutdown_application:
             group.shutdown_by = member_id
         draft.then.append(lambda later: transitions.renew_session(shard, group, member, later))
@@ -156,32 +156,34 @@ def heartbeat(
         response.heartbeat_interval_ms = settings.heartbeat_interval_ms
         response.task_offset_interval_ms = settings.task_offset_interval_ms
         response.acceptable_recovery_lag = settings.acceptable_recovery_lag
-        response.status = list(_statuses(shard, group, member, version, turn))
+        response.status = list(_response_statuses(shard, group, member, version, turn))
         # Kafka sends tasks only when they change, so a member can miss them with a response.
         tasks = member.assigned.keys()
         if epoch == JOINS or tasks != before.assigned.keys() or owned not in (None, tasks):
-            response.active_tasks, response.standby_tasks, response.warmup_tasks = task_lists(tasks)
+            response.active_tasks, response.standby_tasks, response.warmup_tasks = encode_tasks(
+                tasks
+            )
         response.endpoint_information_epoch, endpoints = group.endpoints(shard.image())
         if response.endpoint_information_epoch != request.endpoint_information_epoch:
             response.partitions_by_user_endpoint = endpoints
-        draft.commit(turn, done)
+        draft.commit(turn, send_response)
 
 
-def _said(
+def _updated_member(
     member: ConsumerMember, request: StreamsGroupHeartbeatRequest, client_id: str, client_host: str
 ) -> ConsumerMember:
     """Return the member with the properties that a heartbeat changes."""
     terms, tags, timeout_ms = member.streams, request.client_tags, request.rebalance_timeout_ms
-    endpoint = records.address(request.user_endpoint)
+    endpoint = records.host_and_port(request.user_endpoint)
     return msgspec.structs.replace(
         member,
-        instance_id=said_or(request.instance_id, member.instance_id),
-        rack_id=said_or(request.rack_id, member.rack_id),
+        instance_id=sent_or_known(request.instance_id, member.instance_id),
+        rack_id=sent_or_known(request.rack_id, member.rack_id),
         client_id=client_id,
         client_host=client_host,
         rebalance_timeout_ms=member.rebalance_timeout_ms if timeout_ms == -1 else timeout_ms,
-        streams=StreamsTerms(
-            said_or(request.process_id, terms.process_id),
+        streams=StreamsMetadata(
+            sent_or_known(request.process_id, terms.process_id),
             request.topology.epoch if request.topology else terms.topology_epoch,
             terms.tags if tags is None else tuple(sorted((tag.key, tag.value) for tag in tags)),
             endpoint if request.member_epoch == JOINS else endpoint or terms.endpoint,
@@ -189,8 +191,8 @@ def _said(
     )
 
 
-def _advance(
-    draft: Draft,
+def _advance_group(
+    draft: GroupDraft,
     group: StreamsGroup,
     request: StreamsGroupHeartbeatRequest,
     before: ConsumerMember,
@@ -201,34 +203,38 @@ def _advance(
     """Apply a member's request, and advance the group as `transitions.advance_group` does."""
     shard, is_new, cause = draft.shard, updated.id not in group.members, ""
     if request.topology is not None:
-        _take_topology(draft, group, request.topology)
+        _accept_topology(draft, group, request.topology)
     if is_new or updated != before:
         draft.add(records.member_entry(group.id, updated))
     if is_new:
         cause = f"{updated.id} joined"
-        draft.then.append(lambda later: tracing.subscribed(group, updated, later, is_new=True))
-    elif _for_assignor(updated) != _for_assignor(before):
+        draft.then.append(
+            lambda later: tracing.trace_subscription(group, updated, later, is_new=True)
+        )
+    elif _assignor_inputs(updated) != _assignor_inputs(before):
         cause = f"{updated.id} has another process, rack or tags"
-    configured = group.configured(shard.image())
-    _take_tasks(group, configured, request, [p for p in owned or () if p not in before.assigned])
-    basis = group.basis(shard.settings, shard.image())
+    configured = group.configured_topology(shard.image())
+    _record_task_offsets(
+        group, configured, request, [p for p in owned or () if p not in before.assigned]
+    )
+    basis = group.current_basis(shard.settings, shard.image())
     if basis != group.facts.basis and not cause:
         is_setting = basis.configs != group.facts.basis.configs
         cause = "its settings have changed" if is_setting else traces.TOPICS_CHANGED
     if cause or group.is_stale:
         transitions.bump_epoch(draft, turn, cause, always=bool(cause))
-        draft.then.append(lambda later: group.topics_counted())
+        draft.then.append(lambda later: group.mark_topics_current())
     if group.epoch > group.assignment_epoch and turn.now_ms >= group.delayed_until_ms:
-        _assign(draft, group, configured, turn)
-    return transitions.move(draft, before, owned, is_new=is_new)
+        _compute_target(draft, group, configured, turn)
+    return transitions.step_towards_target(draft, before, owned, is_new=is_new)
 
 
-def _for_assignor(member: ConsumerMember) -> tuple[object, ...]:
+def _assignor_inputs(member: ConsumerMember) -> tuple[object, ...]:
     """Return the properties of a member whose change begins a new group epoch."""
     return member.rack_id, msgspec.structs.replace(member.streams, endpoint=None)
 
 
-def _take_topology(draft: Draft, group: StreamsGroup, sent: Topology) -> None:
+def _accept_topology(draft: GroupDraft, group: StreamsGroup, sent: Topology) -> None:
     """Store the first topology. Raises ApiError for another one, unless it has an older epoch."""
     sent = Topology(sent.epoch, sorted(sent.subtopologies, key=lambda sub: sub.subtopology_id))
     if group.assignment_epoch == NO_EPOCH:
@@ -243,7 +249,7 @@ def _take_topology(draft: Draft, group: StreamsGroup, sent: Topology) -> None:
         raise ApiError(ErrorCode.INVALID_REQUEST, "Topology updates are not supported yet.")
 
 
-def _take_tasks(
+def _record_task_offsets(
     group: StreamsGroup,
     configured: topology.ConfiguredTopology,
     request: StreamsGroupHeartbeatRequest,
@@ -254,7 +260,7 @@ def _take_tasks(
     counts = configured.tasks
     revoking = group.members[request.member_id].revoking
     strange = sorted(part for part in unassigned if part not in revoking and not configured.status)
-    for name, index in (task for role in ROLES for task in tasks_of(strange, role)):
+    for name, index in (task for role in ROLES for task in tasks_with_role(strange, role)):
         if not 0 <= index < counts.get(name, 0):
             text = f"Subtopology {name} does not exist in the topology."
             if name in counts:
@@ -275,14 +281,16 @@ def _take_tasks(
             }
 
 
-def _assign(
-    draft: Draft, group: StreamsGroup, configured: topology.ConfiguredTopology, turn: Turn
+def _compute_target(
+    draft: GroupDraft, group: StreamsGroup, configured: topology.ConfiguredTopology, turn: Turn
 ) -> None:
     """Compute the target assignment. It is empty while the topics are not ready."""
-    assigned = assignor.assign(
+    assigned = assignor.assign_tasks(
         {member.id: member.streams.process_id for member in group.members.values()},
         {
-            id: assignor.Tasks(*(frozenset(tasks_of(parts, role)) for role in (ACTIVE, STANDBY)))
+            id: assignor.MemberTasks(
+                *(frozenset(tasks_with_role(parts, role)) for role in (ACTIVE, STANDBY))
+            )
             for id, parts in group.facts.target.items()
         },
         {} if configured.status else configured.tasks,
@@ -291,14 +299,14 @@ def _assign(
         group.task_offsets,
     )
     target = {
-        id: frozenset(part_of(ACTIVE, task) for task in tasks.active)
-        | {part_of(STANDBY, task) for task in tasks.standby}
+        id: frozenset(task_in_role(ACTIVE, task) for task in tasks.active)
+        | {task_in_role(STANDBY, task) for task in tasks.standby}
         for id, tasks in assigned.items()
     }
     transitions.set_target(draft, target, assignor.STICKY, turn)
 
 
-def _statuses(
+def _response_statuses(
     shard: GroupTable, group: StreamsGroup, member: ConsumerMember, version: int, turn: Turn
 ) -> Iterator[Status]:
     own, epoch = member.streams.topology_epoch, group.facts.topology.epoch
@@ -308,7 +316,7 @@ def _statuses(
     if turn.now_ms < group.delayed_until_ms:
         text = "Assignment delayed due to the configured initial rebalance delay."
         yield Status(StatusCode.ASSIGNMENT_DELAYED, text)
-    if status := group.configured(shard.image()).status:
+    if status := group.configured_topology(shard.image()).status:
         yield Status(status.status_code, status.status_detail)
     if group.shutdown_by is not None:
         yield Status(

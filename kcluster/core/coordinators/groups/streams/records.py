@@ -15,18 +15,18 @@ from kcluster.core.coordinators.groups.consumer.member import (
     Held,
     MemberState,
     Part,
-    StreamsTerms,
+    StreamsMetadata,
 )
-from kcluster.core.coordinators.groups.consumer.records import Entry, known_member
+from kcluster.core.coordinators.groups.consumer.records import Entry, existing_or_new_member
 from kcluster.core.coordinators.groups.streams.group import (
     ACTIVE,
-    Basis,
+    AssignmentBasis,
     StreamsGroup,
-    part_of,
-    parts_of,
-    task_lists,
+    decode_tasks,
+    encode_tasks,
+    task_in_role,
 )
-from kcluster.core.coordinators.groups.streams.topology import inputs_of
+from kcluster.core.coordinators.groups.streams.topology import input_topics
 from kcluster.wire.messages.streams_group_heartbeat import Endpoint, KeyValue, Topology
 from kcluster.wire.records import streams_group_records as wire
 
@@ -52,7 +52,7 @@ def topology_entry(group_id: str, topology: Topology) -> Entry:
 
 
 def epoch_entry(shard: GroupTable, group: StreamsGroup, epoch: int, hashed: int) -> Entry:
-    basis = group.basis(shard.settings, shard.image())
+    basis = group.current_basis(shard.settings, shard.image())
     value = wire.StreamsGroupMetadataValue(epoch, hashed, basis.validated_epoch, basis.configs)
     return wire.StreamsGroupMetadataKey(group.id), value
 
@@ -80,26 +80,30 @@ def target_epoch_entry(group_id: str, epoch: int, wall_ms: int) -> Entry:
 
 
 def target_entry(group_id: str, member_id: str, target: Iterable[Part]) -> Entry:
-    value = wire.StreamsGroupTargetAssignmentMemberValue(*task_lists(target))
+    value = wire.StreamsGroupTargetAssignmentMemberValue(*encode_tasks(target))
     return wire.StreamsGroupTargetAssignmentMemberKey(group_id, member_id), value
 
 
 def current_entry(group_id: str, member: ConsumerMember) -> Entry:
     state = _NUMBERS.get(member.state, MemberState.UNKNOWN.value)
     value = wire.StreamsGroupCurrentMemberAssignmentValue(
-        member.epoch, member.previous_epoch, state, *_told(member.assigned), *_told(member.revoking)
+        member.epoch,
+        member.previous_epoch,
+        state,
+        *_encode_assignment(member.assigned),
+        *_encode_assignment(member.revoking),
     )
     return wire.StreamsGroupCurrentMemberAssignmentKey(group_id, member.id), value
 
 
-def _told(held: Held) -> list[list[wire.HeldTaskIds]]:
+def _encode_assignment(held: Held) -> list[list[wire.HeldTaskIds]]:
     lists = [
         [wire.HeldTaskIds(ids.subtopology_id, ids.partitions) for ids in listed]
-        for listed in task_lists(held)
+        for listed in encode_tasks(held)
     ]
     for active in lists[0]:
         tasks = ((active.subtopology_id, index) for index in active.partitions)
-        active.assignment_epochs = [held[part_of(ACTIVE, task)] for task in tasks]
+        active.assignment_epochs = [held[task_in_role(ACTIVE, task)] for task in tasks]
     return lists
 
 
@@ -131,20 +135,20 @@ def replay(group: StreamsGroup, key: Key, value: Value | None) -> None:
         case wire.StreamsGroupTopologyValue(epoch, subtopologies):
             facts.topology = Topology(epoch, subtopologies)
             facts.inputs = {
-                sub.subtopology_id: sorted(set(inputs_of(sub))) for sub in subtopologies
+                sub.subtopology_id: sorted(set(input_topics(sub))) for sub in subtopologies
             }
             group.is_stale = True
         case wire.StreamsGroupMetadataValue(epoch, hashed, validated_epoch, configs):
             facts.epoch, facts.metadata_hash = epoch, hashed
-            facts.basis = Basis(validated_epoch, configs)
+            facts.basis = AssignmentBasis(validated_epoch, configs)
         case wire.StreamsGroupTargetAssignmentMetadataValue(epoch):
             facts.assignment_epoch = epoch
         case wire.StreamsGroupTargetAssignmentMemberValue(active, standby, warmup):
-            facts.target[member_id] = parts_of(active, standby, warmup)
+            facts.target[member_id] = decode_tasks(active, standby, warmup)
         case wire.StreamsGroupMemberMetadataValue():
-            group.put_member(_introduced(known_member(group, member_id), value))
+            group.put_member(_with_metadata(existing_or_new_member(group, member_id), value))
         case wire.StreamsGroupCurrentMemberAssignmentValue():
-            group.put_member(_standing(known_member(group, member_id), value))
+            group.put_member(_with_assignment(existing_or_new_member(group, member_id), value))
         case None if isinstance(key, wire.StreamsGroupMemberMetadataKey):
             # The three records of a member are always deleted together.
             group.drop_member(member_id)
@@ -153,11 +157,11 @@ def replay(group: StreamsGroup, key: Key, value: Value | None) -> None:
             pass
 
 
-def address(endpoint: Endpoint | None) -> tuple[str, int] | None:
+def host_and_port(endpoint: Endpoint | None) -> tuple[str, int] | None:
     return None if endpoint is None else (endpoint.host, endpoint.port)
 
 
-def _introduced(
+def _with_metadata(
     member: ConsumerMember, value: wire.StreamsGroupMemberMetadataValue
 ) -> ConsumerMember:
     return msgspec.structs.replace(
@@ -167,24 +171,24 @@ def _introduced(
         client_id=value.client_id,
         client_host=value.client_host,
         rebalance_timeout_ms=value.rebalance_timeout_ms,
-        streams=StreamsTerms(
+        streams=StreamsMetadata(
             value.process_id,
             value.topology_epoch,
             tuple((tag.key, tag.value) for tag in value.client_tags),
-            address(value.user_endpoint),
+            host_and_port(value.user_endpoint),
         ),
     )
 
 
-def _standing(
+def _with_assignment(
     member: ConsumerMember, value: wire.StreamsGroupCurrentMemberAssignmentValue
 ) -> ConsumerMember:
-    def held(*lists: list[wire.HeldTaskIds]) -> Held:
+    def task_epochs(*lists: list[wire.HeldTaskIds]) -> Held:
         # Only active tasks have an epoch of their own.
-        epochs = dict.fromkeys(sorted(parts_of(*lists)), value.member_epoch)
+        epochs = dict.fromkeys(sorted(decode_tasks(*lists)), value.member_epoch)
         for ids in lists[0]:
             for index, since in zip(ids.partitions, ids.assignment_epochs or (), strict=False):
-                epochs[part_of(ACTIVE, (ids.subtopology_id, index))] = since
+                epochs[task_in_role(ACTIVE, (ids.subtopology_id, index))] = since
         return epochs
 
     return msgspec.structs.replace(
@@ -192,8 +196,8 @@ def _standing(
         epoch=value.member_epoch,
         previous_epoch=value.previous_member_epoch,
         state=_STATES.get(value.state, MemberState.UNKNOWN),
-        assigned=held(value.active_tasks, value.standby_tasks, value.warmup_tasks),
-        revoking=held(
+        assigned=task_epochs(value.active_tasks, value.standby_tasks, value.warmup_tasks),
+        revoking=task_epochs(
             value.active_tasks_pending_revocation,
             value.standby_tasks_pending_revocation,
             value.warmup_tasks_pending_revocation,

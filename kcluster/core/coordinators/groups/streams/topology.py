@@ -53,42 +53,44 @@ class _MispartitionedError(Exception):
 def required_topics(subtopologies: Sequence[Subtopology]) -> frozenset[str]:
     """Return the names of a topology's source topics and internal topics."""
     sources = frozenset(name for sub in subtopologies for name in sub.source_topics)
-    return sources.union(_internal(subtopologies))
+    return sources.union(_internal_topics(subtopologies))
 
 
-def check(subtopologies: Sequence[Subtopology]) -> None:
+def validate_topology(subtopologies: Sequence[Subtopology]) -> None:
     """Raise ApiError with STREAMS_INVALID_TOPOLOGY if no topics can make the topology work."""
     if len({sub.subtopology_id for sub in subtopologies}) < len(subtopologies):
-        raise _invalid("Two subtopologies have the same id.")
+        raise _invalid_topology("Two subtopologies have the same id.")
     for sub in subtopologies:
-        if not inputs_of(sub):
-            raise _invalid(f"No source topics found for subtopology {sub.subtopology_id}")
+        if not input_topics(sub):
+            raise _invalid_topology(f"No source topics found for subtopology {sub.subtopology_id}")
         for topic in sub.state_changelog_topics:
             if topic.partitions:
-                raise _invalid(
+                raise _invalid_topology(
                     f"Changelog topic {topic.name} must have an undefined partition count, "
                     f"but it is set to {topic.partitions}."
                 )
         for topic in (*sub.repartition_source_topics, *sub.state_changelog_topics):
             if problem := topic_name_problem(topic.name):
-                raise _invalid(problem)
+                raise _invalid_topology(problem)
             if topic.partitions < 0:
-                raise _invalid(f"Topic {topic.name} cannot have {topic.partitions} partitions.")
-        _copartitioned(sub)
+                raise _invalid_topology(
+                    f"Topic {topic.name} cannot have {topic.partitions} partitions."
+                )
+        _copartition_groups(sub)
     _repartition_counts(subtopologies, dict.fromkeys(required_topics(subtopologies), 1))
 
 
-def configure(
+def configure_topology(
     subtopologies: Sequence[Subtopology], counts: Mapping[str, int]
 ) -> ConfiguredTopology:
     """Derive the tasks and the internal topics of a topology that has passed `validate_topology`.
     `counts` has the number of partitions of each required topic that exists."""
     absent = {name for sub in subtopologies for name in sub.source_topics if name not in counts}
     if absent:
-        text = f"Source topics {_summary(absent)} are missing."
+        text = f"Source topics {_summarize_names(absent)} are missing."
         return ConfiguredTopology(status=Status(StatusCode.MISSING_SOURCE_TOPICS, text))
     try:
-        tasks, partitions = _decide(subtopologies, counts)
+        tasks, partitions = _count_tasks_and_partitions(subtopologies, counts)
     except _MispartitionedError as error:
         text = str(error)
         return ConfiguredTopology(status=Status(StatusCode.INCORRECTLY_PARTITIONED_TOPICS, text))
@@ -101,24 +103,24 @@ def configure(
                 CreatableTopicConfig(config.key, config.value) for config in topic.topic_configs
             ],
         )
-        for name, topic in sorted(_internal(subtopologies).items())
+        for name, topic in sorted(_internal_topics(subtopologies).items())
         if name not in counts
     ]
-    text = f"Internal topics are missing: {_summary(topic.name for topic in missing)}"
+    text = f"Internal topics are missing: {_summarize_names(topic.name for topic in missing)}"
     stateful = frozenset(s.subtopology_id for s in subtopologies if s.state_changelog_topics)
     status = Status(StatusCode.MISSING_INTERNAL_TOPICS, text) if missing else None
     return ConfiguredTopology(tasks, stateful, partitions, missing, status)
 
 
-def _decide(
+def _count_tasks_and_partitions(
     subtopologies: Sequence[Subtopology], counts: Mapping[str, int]
 ) -> tuple[dict[str, int], dict[str, int]]:
     """Return the number of tasks of each subtopology, and of partitions of each internal topic."""
     decided = _repartition_counts(subtopologies, counts)
-    fixed = _fixed(subtopologies)
+    fixed = _fixed_partition_counts(subtopologies)
     fixed_counts = {counts.get(name, count) for name, count in fixed.items()}
-    for sub in _in_order(subtopologies):
-        for names in _copartitioned(sub):
+    for sub in _sorted_by_id(subtopologies):
+        for names in _copartition_groups(sub):
             group = {name: counts.get(name) or decided[name] for name in names}
             external = {name: count for name, count in group.items() if name not in decided}
             # Without an external topic, Kafka follows the fixed topics of the whole topology, even
@@ -139,11 +141,13 @@ def _decide(
                 if name in decided:
                     decided[name] = count
     tasks = {}
-    for sub in _in_order(subtopologies):
-        count = max(counts.get(name) or decided[name] for name in inputs_of(sub))
+    for sub in _sorted_by_id(subtopologies):
+        count = max(counts.get(name) or decided[name] for name in input_topics(sub))
         tasks[sub.subtopology_id] = count
         decided.update((topic.name, count) for topic in sub.state_changelog_topics)
-    partitions = {name: fixed.get(name) or decided[name] for name in _internal(subtopologies)}
+    partitions = {
+        name: fixed.get(name) or decided[name] for name in _internal_topics(subtopologies)
+    }
     for name, count in sorted(partitions.items()):
         if counts.get(name, count) != count:
             raise _MispartitionedError(
@@ -162,13 +166,13 @@ def _repartition_counts(
 
     Kafka goes through the subtopologies in rounds, and decides as soon as any input of one is
     known. A queue gives the same order without visiting a subtopology twice."""
-    ordered, decided = _in_order(subtopologies), _fixed(subtopologies)
+    ordered, decided = _sorted_by_id(subtopologies), _fixed_partition_counts(subtopologies)
     readers: dict[str, list[int]] = {}
     queue = []
     for place, sub in enumerate(ordered):
         for topic in sub.repartition_source_topics:
             readers.setdefault(topic.name, []).append(place)
-        if sub.source_topics or any(name in decided for name in inputs_of(sub)):
+        if sub.source_topics or any(name in decided for name in input_topics(sub)):
             queue.append((0, place))
     waiting = dict(enumerate(ordered))
     while queue:
@@ -185,17 +189,17 @@ def _repartition_counts(
                 for reader in readers.get(name, ()):
                     heappush(queue, (round + (reader < place), reader))
     if any(name not in decided for sub in ordered for name in sub.repartition_sink_topics):
-        raise _invalid(
+        raise _invalid_topology(
             f"{UNKNOWN_COUNTS}. There may be loops in the topology that cannot be resolved."
         )
     if readers.keys() - decided.keys():
-        raise _invalid(
+        raise _invalid_topology(
             f"{UNKNOWN_COUNTS}, because a repartition source topic is never used as a sink topic."
         )
     return {name: decided[name] for name in readers}
 
 
-def _copartitioned(subtopology: Subtopology) -> list[list[str]]:
+def _copartition_groups(subtopology: Subtopology) -> list[list[str]]:
     """Return the sorted names of the topics in each co-partition group that has any."""
     repartitioned = [topic.name for topic in subtopology.repartition_source_topics]
     groups = []
@@ -203,7 +207,7 @@ def _copartitioned(subtopology: Subtopology) -> list[list[str]]:
         named = [(subtopology.source_topics, index) for index in group.source_topics]
         named += [(repartitioned, index) for index in group.repartition_source_topics]
         if not all(0 <= index < len(names) for names, index in named):
-            raise _invalid(
+            raise _invalid_topology(
                 f"A copartition group of subtopology {subtopology.subtopology_id} refers to a "
                 "topic that the subtopology does not have."
             )
@@ -212,17 +216,17 @@ def _copartitioned(subtopology: Subtopology) -> list[list[str]]:
     return groups
 
 
-def _in_order(subtopologies: Sequence[Subtopology]) -> list[Subtopology]:
+def _sorted_by_id(subtopologies: Sequence[Subtopology]) -> list[Subtopology]:
     """Sort subtopologies by their numeric ids, because Kafka Streams sends them in any order."""
     return sorted(subtopologies, key=lambda sub: (len(sub.subtopology_id), sub.subtopology_id))
 
 
-def inputs_of(subtopology: Subtopology) -> list[str]:
+def input_topics(subtopology: Subtopology) -> list[str]:
     """Return the source topics and the repartition topics that a subtopology reads."""
     return subtopology.source_topics + [info.name for info in subtopology.repartition_source_topics]
 
 
-def _internal(subtopologies: Sequence[Subtopology]) -> dict[str, TopicInfo]:
+def _internal_topics(subtopologies: Sequence[Subtopology]) -> dict[str, TopicInfo]:
     return {
         topic.name: topic
         for sub in subtopologies
@@ -230,17 +234,17 @@ def _internal(subtopologies: Sequence[Subtopology]) -> dict[str, TopicInfo]:
     }
 
 
-def _fixed(subtopologies: Sequence[Subtopology]) -> dict[str, int]:
+def _fixed_partition_counts(subtopologies: Sequence[Subtopology]) -> dict[str, int]:
     """Return the partition count of each repartition topic for which the topology sets one."""
     topics = (topic for sub in subtopologies for topic in sub.repartition_source_topics)
     return {topic.name: topic.partitions for topic in topics if topic.partitions}
 
 
-def _summary(names: Iterable[str]) -> str:
+def _summarize_names(names: Iterable[str]) -> str:
     ordered = sorted(names)
     rest = f" and {len(ordered) - 3} additional topics" if len(ordered) > 3 else ""
     return ", ".join(ordered[:3]) + rest
 
 
-def _invalid(text: str) -> ApiError:
+def _invalid_topology(text: str) -> ApiError:
     return ApiError(ErrorCode.STREAMS_INVALID_TOPOLOGY, text)

@@ -10,17 +10,19 @@ from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups.consumer.assignors import (
     RANGE,
     UNIFORM,
-    Spec,
+    MemberSpec,
     Target,
-    assign,
+    assign_partitions,
 )
 from kcluster.core.coordinators.groups.consumer.member import Part
 
 T, U = TopicId(b"t" * 16), TopicId(b"u" * 16)
 
 
-def spec(*topics: TopicId, had: Target | None = None, id: str = "", instance: str = "") -> Spec:
-    return Spec(frozenset(topics), instance or None, (had or {}).get(id, frozenset()))
+def spec(
+    *topics: TopicId, had: Target | None = None, id: str = "", instance: str = ""
+) -> MemberSpec:
+    return MemberSpec(frozenset(topics), instance or None, (had or {}).get(id, frozenset()))
 
 
 def sizes(target: Target) -> dict[str, int]:
@@ -35,38 +37,38 @@ def moved(before: Target, after: Target) -> int:
 
 def test_uniform_moves_no_more_than_it_must() -> None:
     topics = {T: 12}
-    target = assign(UNIFORM, {id: spec(T) for id in "abc"}, topics)
+    target = assign_partitions(UNIFORM, {id: spec(T) for id in "abc"}, topics)
     assert sizes(target) == {"a": 4, "b": 4, "c": 4}
     four = {id: spec(T, had=target, id=id) for id in "abcd"}
-    after = assign(UNIFORM, four, topics)
+    after = assign_partitions(UNIFORM, four, topics)
     assert sizes(after) == {"a": 3, "b": 3, "c": 3, "d": 3}
     assert moved(target, after) == 3
     two = {id: spec(T, had=after, id=id) for id in "bd"}
-    assert moved(after, assign(UNIFORM, two, topics)) == 6
+    assert moved(after, assign_partitions(UNIFORM, two, topics)) == 6
 
 
 def test_uniform_lets_a_member_keep_one_partition_more() -> None:
     topics = {T: 5}
     had: Target = {"b": frozenset((T, i) for i in range(3)), "a": frozenset({(T, 3), (T, 4)})}
     again = {id: spec(T, had=had, id=id) for id in "ab"}
-    assert assign(UNIFORM, again, topics) == had
+    assert assign_partitions(UNIFORM, again, topics) == had
 
 
 def test_range_brings_equal_partitions_together() -> None:
-    target = assign(RANGE, {id: spec(T, U) for id in "ab"}, {T: 3, U: 3})
+    target = assign_partitions(RANGE, {id: spec(T, U) for id in "ab"}, {T: 3, U: 3})
     assert target["a"] == {(T, 0), (T, 1), (U, 0), (U, 1)}
     assert target["b"] == {(T, 2), (U, 2)}
 
 
 def test_range_keeps_the_order_of_static_members() -> None:
-    target = assign(RANGE, {"z": spec(T, instance="1"), "a": spec(T)}, {T: 2})
+    target = assign_partitions(RANGE, {"z": spec(T, instance="1"), "a": spec(T)}, {T: 2})
     assert target == {"z": {(T, 0)}, "a": {(T, 1)}}
 
 
 def test_members_without_subscriptions_get_no_partitions() -> None:
     for assignor in (UNIFORM, RANGE):
-        assert assign(assignor, {"a": spec()}, {}) == {"a": frozenset()}
-        assert assign(assignor, {}, {}) == {}
+        assert assign_partitions(assignor, {"a": spec()}, {}) == {"a": frozenset()}
+        assert assign_partitions(assignor, {}, {}) == {}
 
 
 TOPICS = [TopicId(bytes([each]) * 16) for each in range(4)]
@@ -84,12 +86,12 @@ def assigned(
     had: Target,
 ) -> Target:
     known = {
-        id: Spec(frozenset(topics & partitions.keys()), None, had.get(id, frozenset()))
+        id: MemberSpec(frozenset(topics & partitions.keys()), None, had.get(id, frozenset()))
         for id, topics in wanted.items()
     }
     subscribed = {topic for spec in known.values() for topic in spec.topics}
     counted = {topic: count for topic, count in partitions.items() if topic in subscribed}
-    target = assign(assignor, known, counted)
+    target = assign_partitions(assignor, known, counted)
     assert target.keys() == wanted.keys()
     everything: list[Part] = [part for parts in target.values() for part in parts]
     assert sorted(everything) == sorted(

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.coordinators.shard import Phase
+from kcluster.core.coordinators.shard import ShardPhase
 from kcluster.wire.consumer_protocol import Subscription, decode_assignment, encode_subscription
 from kcluster.wire.records.batches import Record
 from tests.support.core.coordinators.fake_log import FakeShardLog
@@ -177,7 +177,7 @@ class ConsumerGroupModel(RuleBasedStateMachine):
     def fail_over(self) -> None:
         self.story.log.failures.clear()
         self.say(FailOver())
-        assert self.story.shard.phase is Phase.ACTIVE
+        assert self.story.shard.phase is ShardPhase.ACTIVE
 
     def lose_who_is_out(self) -> None:
         """Treat the member as if it had noticed. A member that stands still continues to read,

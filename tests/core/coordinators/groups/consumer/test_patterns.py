@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.core.coordinators.groups.consumer.patterns import PATTERNS_MAX, check, resolve
+from kcluster.core.coordinators.groups.consumer.patterns import (
+    PATTERNS_MAX,
+    check_pattern,
+    matching_topics,
+)
 from kcluster.errors import ApiError, ErrorCode
 from tests.support.core.coordinators.groups.consumer.playbook import (
     Beaten,
@@ -16,27 +20,27 @@ from tests.support.core.coordinators.groups.playbook import FailOver, Refused
 
 
 def test_the_whole_name_matches() -> None:
-    assert resolve("order.*", ["orders", "reorders", "order"]) == ("order", "orders")
+    assert matching_topics("order.*", ["orders", "reorders", "order"]) == ("order", "orders")
 
 
 @pytest.mark.parametrize("pattern", ["(", r"(a)\1", "(?=a)", "[", "a{1001}", "\ud800"])
 def test_a_pattern_that_re2_does_not_support_is_refused(pattern: str) -> None:
     with pytest.raises(ApiError) as caught:
-        resolve(pattern, ["a"])
+        matching_topics(pattern, ["a"])
     assert caught.value.code is ErrorCode.INVALID_REGULAR_EXPRESSION
     assert "is not a valid regular expression" in (caught.value.message or "")
 
 
 def test_the_number_of_patterns_of_a_group_is_limited() -> None:
     known = [f"{number}.*" for number in range(PATTERNS_MAX)]
-    check(known[0], known)
-    check("others", known[1:])
+    check_pattern(known[0], known)
+    check_pattern("others", known[1:])
     with pytest.raises(ApiError):
-        check("others", known)
+        check_pattern("others", known)
 
 
 def test_a_pattern_takes_time_that_is_linear() -> None:
-    assert resolve("(a*)*b", ["a" * 249]) == ()
+    assert matching_topics("(a*)*b", ["a" * 249]) == ()
 
 
 def test_a_member_gets_what_its_pattern_matches_now_and_later() -> None:

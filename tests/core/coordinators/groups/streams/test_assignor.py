@@ -7,12 +7,12 @@ from random import Random
 
 import pytest
 
-from kcluster.core.coordinators.groups.streams.assignor import Tasks, assign
+from kcluster.core.coordinators.groups.streams.assignor import MemberTasks, assign_tasks
 
 
 def of(active=(), standby=()):
     """Tasks of the subtopology "0", by their partitions."""
-    return Tasks(frozenset(("0", n) for n in active), frozenset(("0", n) for n in standby))
+    return MemberTasks(frozenset(("0", n) for n in active), frozenset(("0", n) for n in standby))
 
 
 def alone(members):
@@ -21,53 +21,55 @@ def alone(members):
 
 
 def test_a_group_without_members_has_no_target():
-    assert assign({}, {"a": of([0])}, {"0": 1}, {"0"}, 1, {}) == {}
+    assert assign_tasks({}, {"a": of([0])}, {"0": 1}, {"0"}, 1, {}) == {}
 
 
 def test_new_members_get_the_same_partitions_of_each_subtopology():
-    target = assign(alone("ab"), {}, {"0": 2, "1": 2}, (), 0, {})
+    target = assign_tasks(alone("ab"), {}, {"0": 2, "1": 2}, (), 0, {})
     assert target["a"].active == {("0", 0), ("1", 0)}
     assert target["b"].active == {("0", 1), ("1", 1)}
 
 
 def test_few_tasks_go_to_different_processes():
-    target = assign({"a": "A", "b": "A", "c": "C", "d": "C"}, {}, {"0": 2}, (), 0, {})
+    target = assign_tasks({"a": "A", "b": "A", "c": "C", "d": "C"}, {}, {"0": 2}, (), 0, {})
     assert target == {"a": of([0]), "b": of(), "c": of([1]), "d": of()}
 
 
 def test_a_standby_takes_over_from_a_member_that_has_left():
     previous = {"a": of([0], [1]), "b": of([1], [2]), "c": of([2], [0])}
-    target = assign(alone("bc"), previous, {"0": 3}, {"0"}, 1, {})
+    target = assign_tasks(alone("bc"), previous, {"0": 3}, {"0"}, 1, {})
     assert target == {"b": of([1], [0, 2]), "c": of([0, 2], [1])}
 
 
 def test_an_owner_that_gives_up_a_task_becomes_its_standby():
-    target = assign(alone("abc"), {"c": of([0, 1, 2])}, {"0": 3}, {"0"}, 1, {})
+    target = assign_tasks(alone("abc"), {"c": of([0, 1, 2])}, {"0": 3}, {"0"}, 1, {})
     assert target["c"] == of([0], [1])
 
 
 def test_the_newest_state_on_disk_attracts_a_task_but_a_standby_comes_first():
     offsets = {"b": {("0", 0): 5}, "c": {("0", 0): 9}}
-    assert assign(alone("abc"), {}, {"0": 1}, {"0"}, 0, offsets)["c"] == of([0])
-    assert assign(alone("abc"), {"a": of([], [0])}, {"0": 1}, {"0"}, 0, offsets)["a"] == of([0])
+    assert assign_tasks(alone("abc"), {}, {"0": 1}, {"0"}, 0, offsets)["c"] == of([0])
+    assert assign_tasks(alone("abc"), {"a": of([], [0])}, {"0": 1}, {"0"}, 0, offsets)["a"] == of(
+        [0]
+    )
 
 
 def test_a_second_standby_stays_when_the_first_becomes_active():
     """STR-5, KAFKA-20899."""
     previous = {"c": of([], [0]), "d": of([], [0])}
-    target = assign(alone("abcd"), previous, {"0": 1}, {"0"}, 1, {})
+    target = assign_tasks(alone("abcd"), previous, {"0": 1}, {"0"}, 1, {})
     assert target == {"a": of(), "b": of(), "c": of([0]), "d": of([], [0])}
 
 
 def test_one_process_gets_no_standby_tasks():
-    target = assign({"a": "A", "b": "A"}, {}, {"0": 2}, {"0"}, 2, {})
+    target = assign_tasks({"a": "A", "b": "A"}, {}, {"0": 2}, {"0"}, 2, {})
     assert target == {"a": of([0]), "b": of([1])}
 
 
 @pytest.mark.extended
 def test_the_largest_group_is_assigned():
     processes = {f"m{n}": f"p{n // 4}" for n in range(2_000)}
-    target = assign(processes, {}, {"0": 10_000}, {"0"}, 2, {})
+    target = assign_tasks(processes, {}, {"0": 10_000}, {"0"}, 2, {})
     assert {len(each.active) for each in target.values()} == {5}
     # The last standby tasks may find that the emptiest process has them already.
     assert {len(each.standby) for each in target.values()} <= {9, 10, 11}
@@ -82,9 +84,9 @@ def test_targets_of_a_changing_group_are_complete_even_and_sticky(seed):
         processes = dict(random.sample(sorted(everyone.items()), random.randint(1, 9)))
         tasks = {"0": random.randint(3, 4), "1": 7, "2": random.choice([1, 12])}
         replicas = random.randint(0, 3)
-        target = assign(processes, previous, tasks, {"0", "1"}, replicas, {})
+        target = assign_tasks(processes, previous, tasks, {"0", "1"}, replicas, {})
         shuffled = dict(sorted(processes.items()))
-        assert assign(shuffled, previous, tasks, {"0", "1"}, replicas, {}) == target
+        assert assign_tasks(shuffled, previous, tasks, {"0", "1"}, replicas, {}) == target
 
         every = [(id, n) for id, count in tasks.items() for n in range(count)]
         assert sorted(task for each in target.values() for task in each.active) == every
@@ -97,16 +99,16 @@ def test_targets_of_a_changing_group_are_complete_even_and_sticky(seed):
         assert max(sizes) - min(sizes) <= 1
 
         for member, its in target.items():
-            had = previous.get(member, Tasks())
+            had = previous.get(member, MemberTasks())
             owned = had.active & set(every)
             assert len(owned & its.active) >= min(len(owned), *sizes)
             states = had.active | had.standby
             if len(its.active) + len(its.standby & states) < len(held) // len(target):
                 # STR-5: this member had room, so no standby of its states has gone to a stranger.
                 for other, theirs in target.items():
-                    was = previous.get(other, Tasks())
+                    was = previous.get(other, MemberTasks())
                     for task in (theirs.standby & states) - was.active - was.standby:
                         assert (processes[member], task) in held
-        again = assign(processes, target, tasks, {"0", "1"}, replicas, {})
+        again = assign_tasks(processes, target, tasks, {"0", "1"}, replicas, {})
         assert [each.active for each in again.values()] == [each.active for each in target.values()]
         previous = target

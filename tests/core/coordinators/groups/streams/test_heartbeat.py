@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from kcluster.core import traces
-from kcluster.core.coordinators.groups.streams.heartbeat import check
+from kcluster.core.coordinators.groups.streams.heartbeat import validate_request
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.leave_group import BY_AN_ADMIN
 from kcluster.wire.messages.streams_group_heartbeat import (
@@ -220,7 +220,7 @@ def test_endpoints_are_sent_when_they_differ_from_those_that_the_member_has() ->
 )
 def test_an_invalid_heartbeat_is_refused(fields: dict[str, Any], text: str) -> None:
     with pytest.raises(ApiError, match=text):
-        check(beat(**fields))
+        validate_request(beat(**fields))
 
 
 # --- leaving ------------------------------------------------------------------------------

@@ -6,7 +6,11 @@ from random import Random
 
 import pytest
 
-from kcluster.core.coordinators.groups.streams.topology import check, configure, required_topics
+from kcluster.core.coordinators.groups.streams.topology import (
+    configure_topology,
+    required_topics,
+    validate_topology,
+)
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages import streams_group_heartbeat as h
 from kcluster.wire.messages.create_topics import CreatableTopic, CreatableTopicConfig
@@ -28,8 +32,8 @@ def sub(id, sources="", reads="", writes="", logs="", fixed=None, joins=()):
 
 
 def configured(*subtopologies, **counts):
-    check(subtopologies)
-    return configure(subtopologies, counts)
+    validate_topology(subtopologies)
+    return configure_topology(subtopologies, counts)
 
 
 def test_internal_topics_follow_the_largest_input_and_are_created_with_their_settings():
@@ -127,7 +131,7 @@ def test_partition_counts_that_do_not_fit_give_a_status(subtopology, text):
 )
 def test_a_topology_that_cannot_work_is_refused(topology, text):
     with pytest.raises(ApiError, match=text) as raised:
-        check(topology)
+        validate_topology(topology)
     assert raised.value.code == ErrorCode.STREAMS_INVALID_TOPOLOGY
 
 
@@ -152,11 +156,11 @@ def test_any_topology_is_refused_or_configured_whatever_the_order_of_its_parts()
             found = configured(*topology, **counts)
         except ApiError:
             continue
-        assert configure(topology[::-1], counts) == found
+        assert configure_topology(topology[::-1], counts) == found
         counts |= {topic.name: topic.num_partitions for topic in found.missing}
-        if found.tasks and configure(topology, counts).status is None:
+        if found.tasks and configure_topology(topology, counts).status is None:
             ready += 1
-            tasks = configure(topology, counts).tasks
+            tasks = configure_topology(topology, counts).tasks
             for each in topology:
                 inputs = each.source_topics + [t.name for t in each.repartition_source_topics]
                 assert tasks[each.subtopology_id] == max(counts[name] for name in inputs)

@@ -122,7 +122,7 @@ def ask(
     if answer is None and brokers_reply:
         for number in list(broker.other_brokers._silent):
             for id in {1, 2, 3} - broker.dead:
-                broker.other_brokers.replied(id, number)
+                broker.other_brokers.on_probe_response(id, number)
         for held in [held for held in broker.held if held.condition()]:
             broker.held.remove(held)
             held.then(Turn())

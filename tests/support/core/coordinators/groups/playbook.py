@@ -17,13 +17,13 @@ from typing import Any
 
 from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.groups import commits, joining, rebalance
-from kcluster.core.coordinators.groups.group import Group
-from kcluster.core.coordinators.groups.offsets import Committed, TopicAndPartition
-from kcluster.core.coordinators.groups.sessions import Sessions
+from kcluster.core.coordinators.groups.group import ClassicGroup
+from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
+from kcluster.core.coordinators.groups.sessions import SessionDeadlines
 from kcluster.core.coordinators.groups.settings import GroupSettings
 from kcluster.core.coordinators.groups.shard import GroupShard
-from kcluster.core.coordinators.shard import Done, Phase
-from kcluster.core.coordinators.transactions.transaction import Producer
+from kcluster.core.coordinators.shard import Done, ShardPhase
+from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.consumer_protocol import Subscription, encode_assignment, encode_subscription
@@ -203,7 +203,7 @@ class Story:
         self._serial = 0
         self._names: dict[int, str] = {}
         self._random = Random(1)
-        self.deadlines = Sessions()
+        self.deadlines = SessionDeadlines()
         self.shard = self._open()
 
     # --- the shard ------------------------------------------------------------------------
@@ -221,8 +221,8 @@ class Story:
         self._take()
 
     @property
-    def group(self) -> Group:
-        group = self.shard.find(self.id)
+    def group(self) -> ClassicGroup:
+        group = self.shard.find_classic(self.id)
         assert group is not None
         return group
 
@@ -235,7 +235,7 @@ class Story:
     def __rshift__(self, event: Any) -> Story:
         self.end()
         getattr(self, "_" + type(event).__name__.lower())(event)
-        if self.replicates and self.shard.phase is Phase.ACTIVE:
+        if self.replicates and self.shard.phase is ShardPhase.ACTIVE:
             while self.log.high_watermark < self.log.log_end_offset:
                 self.log.reach(self.turn, self.log.log_end_offset)
         self._take()
@@ -285,15 +285,15 @@ class Story:
 
     def offset(self, place: TopicAndPartition = PLACE, *, is_stable: bool = False) -> int | None:
         """The committed offset, as OffsetFetch returns it."""
-        entry = commits.fetch(self.shard, self.id, [place], is_stable=is_stable).get(place)
+        entry = commits.fetch_offsets(self.shard, self.id, [place], is_stable=is_stable).get(place)
         return entry.offset if entry is not None else None
 
     def is_unstable(self, place: TopicAndPartition = PLACE) -> bool:
-        found = commits.fetch(self.shard, self.id, [place], is_stable=True)
+        found = commits.fetch_offsets(self.shard, self.id, [place], is_stable=True)
         return found.get(place) is commits.UNSTABLE
 
     def offsets(self) -> dict[TopicAndPartition, int]:
-        return {p: e.offset for p, e in commits.fetch_all(self.shard, self.id).items()}
+        return {p: e.offset for p, e in commits.fetch_all_offsets(self.shard, self.id).items()}
 
     # --- events ---------------------------------------------------------------------------
 
@@ -330,7 +330,7 @@ class Story:
 
         self._try(
             name,
-            lambda: joining.join(
+            lambda: joining.handle_join(
                 self.shard, request, event.version, name, "/host", self.turn, answer
             ),
         )
@@ -363,7 +363,7 @@ class Story:
             error = ErrorCode(response.error_code)
             self.heard.append(Refused(name, error) if error else Synced(name, response.assignment))
 
-        self._try(name, lambda: rebalance.sync(self.shard, request, self.turn, answer))
+        self._try(name, lambda: rebalance.handle_sync(self.shard, request, self.turn, answer))
 
     def _generation(self, event: Any) -> int:
         given: int | None = event.generation
@@ -375,7 +375,7 @@ class Story:
 
     def _beat(self, event: Beat) -> None:
         def act() -> None:
-            rebalance.heartbeat(
+            rebalance.handle_heartbeat(
                 self.shard,
                 self.id,
                 self._id(event),
@@ -390,13 +390,15 @@ class Story:
     def _leave(self, event: Leave) -> None:
         def act() -> None:
             instance = event.instance or self.instances.get(event.name)
-            rebalance.leave(self.shard, self.id, self._id(event), instance, event.reason, self.turn)
+            rebalance.handle_leave(
+                self.shard, self.id, self._id(event), instance, event.reason, self.turn
+            )
             self.heard.append(Ok(event.name))
 
         self._try(event.name, act)
 
     def _commit(self, event: Commit) -> None:
-        entries = {event.place: Committed(event.offset, 3, "note", self.turn.wall_ms)}
+        entries = {event.place: OffsetAndMetadata(event.offset, 3, "note", self.turn.wall_ms)}
         member = (
             self._id(event),
             event.instance or self.instances.get(event.name),
@@ -406,9 +408,9 @@ class Story:
 
         def act() -> None:
             if event.producer is None:
-                commits.commit(self.shard, self.id, *member, entries, self.turn, done)
+                commits.commit_offsets(self.shard, self.id, *member, entries, self.turn, done)
             else:
-                producer = Producer(event.producer, 0)
+                producer = ProducerIdAndEpoch(event.producer, 0)
                 commits.commit_in_transaction(
                     self.shard, self.id, *member, producer, entries, self.turn, done
                 )
@@ -417,7 +419,7 @@ class Story:
 
     def _end(self, event: End) -> None:
         """Like WriteTxnMarkers. Nothing is answered."""
-        if self.shard.phase is not Phase.ACTIVE:
+        if self.shard.phase is not ShardPhase.ACTIVE:
             return
         marker = build_marker(Marker(event.commits, 0), event.producer, 0, self.turn.wall_ms)
         with suppress(ApiError):
@@ -438,9 +440,9 @@ class Story:
                 refused = commits.refused_deletions(self.shard, self.id, list(event.places))
                 if refused:
                     raise ApiError(next(iter(refused.values())))
-                commits.delete(self.shard, self.id, list(event.places), self.turn, done)
+                commits.delete_offsets(self.shard, self.id, list(event.places), self.turn, done)
                 return
-            group = self.shard.find(self.id)
+            group = self.shard.find_classic(self.id)
             if group is None:
                 raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND)
             self.shard.delete_group(self.turn, group, done)
@@ -455,7 +457,7 @@ class Story:
             due_ms, _, timer = heapq.heappop(self.timers)
             turn.wall_ms += max(due_ms - turn.now_ms, 0)
             turn.now_ms = max(due_ms, turn.now_ms)
-            self.deadlines.expired(timer, turn)
+            self.deadlines.expire_due(timer, turn)
             self._take()
         turn.wall_ms += end_ms - turn.now_ms
         turn.now_ms = end_ms

@@ -102,7 +102,7 @@ class StreamsStory(ConsumerStory):
                 )
 
         def act() -> None:
-            heartbeat.check(request)
-            heartbeat.heartbeat(self.shard, request, 1, name, "/host", self.turn, answer)
+            heartbeat.validate_request(request)
+            heartbeat.handle_heartbeat(self.shard, request, 1, name, "/host", self.turn, answer)
 
         self._try(name, act)

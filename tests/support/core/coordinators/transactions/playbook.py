@@ -9,7 +9,11 @@ from kcluster.basics.model import TopicPartition
 from kcluster.core.coordinators.transactions import records
 from kcluster.core.coordinators.transactions.markers import OnResponse
 from kcluster.core.coordinators.transactions.shard import TransactionSettings, TransactionShard
-from kcluster.core.coordinators.transactions.transaction import Producer, State, Transaction
+from kcluster.core.coordinators.transactions.transaction import (
+    ProducerIdAndEpoch,
+    State,
+    TransactionMetadata,
+)
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.purgatory import Deadlines
@@ -27,7 +31,7 @@ from kcluster.wire.records.transaction_records import decode_key
 from tests.support.core.coordinators.fake_log import FakeShardLog
 
 ID = "pay"
-PRODUCER = Producer(7, 3)
+PRODUCER = ProducerIdAndEpoch(7, 3)
 TIMEOUT_MS = 60_000
 WALL_MS = 1_700_000_000_000
 A0, A1, B0 = TopicPartition("a", 0), TopicPartition("a", 1), TopicPartition("b", 0)
@@ -35,7 +39,7 @@ LEADERS = {A0: 1, A1: 2, B0: 1}
 TOPIC_IDS = {"a": bytes(15) + b"a", "b": bytes(15) + b"b"}
 
 
-def stored(state: State, **more: Any) -> Transaction:
+def stored(state: State, **more: Any) -> TransactionMetadata:
     """A transaction in this state, with two partitions if it is open."""
     is_open = state in (State.ONGOING, State.PREPARE_COMMIT, State.PREPARE_ABORT)
     fields: dict[str, Any] = {
@@ -47,7 +51,7 @@ def stored(state: State, **more: Any) -> Transaction:
         "started_ms": -1 if state is State.EMPTY else WALL_MS - 2_000,
         **more,
     }
-    return Transaction(**fields)
+    return TransactionMetadata(**fields)
 
 
 class Marker:
@@ -82,7 +86,7 @@ class Marker:
 class Coordinator:
     def __init__(
         self,
-        *transactions: Transaction,
+        *transactions: TransactionMetadata,
         log: FakeShardLog | None = None,
         settings: TransactionSettings | None = None,
         version: int = 2,
@@ -90,7 +94,7 @@ class Coordinator:
     ) -> None:
         """`transactions` are the records of `ID`, all committed. `version` is the level of the
         feature `transaction.version`. Producers with ids below `fenced` began before a restore."""
-        batch = [records.record(ID, each) for each in transactions]
+        batch = [records.state_record(ID, each) for each in transactions]
         self.log = log or FakeShardLog(batch, len(batch))
         self.turn = Turn()
         self.turn.now_ms, self.turn.wall_ms = 5_000, WALL_MS
@@ -142,7 +146,7 @@ class Coordinator:
     # --- requests. Each returns what was answered at once -------------------------------------
 
     def initialize(
-        self, expected: Producer | None = None, timeout_ms: int = TIMEOUT_MS, id: str = ID
+        self, expected: ProducerIdAndEpoch | None = None, timeout_ms: int = TIMEOUT_MS, id: str = ID
     ) -> list[Any]:
         return self._serve(
             lambda turn, shard: shard.initialize(
@@ -154,22 +158,26 @@ class Coordinator:
             )
         )
 
-    def add(self, *partitions: TopicPartition, producer: Producer = PRODUCER) -> list[Any]:
+    def add(
+        self, *partitions: TopicPartition, producer: ProducerIdAndEpoch = PRODUCER
+    ) -> list[Any]:
         return self._serve(
             lambda turn, shard: shard.add_partitions(
                 turn, ID, producer, frozenset(partitions), self._done
             )
         )
 
-    def end(self, *, commits: bool, producer: Producer = PRODUCER) -> list[Any]:
+    def end(self, *, commits: bool, producer: ProducerIdAndEpoch = PRODUCER) -> list[Any]:
         return self._serve(
-            lambda turn, shard: shard.end(turn, ID, producer, self._done, commits=commits)
+            lambda turn, shard: shard.end_transaction(
+                turn, ID, producer, self._done, commits=commits
+            )
         )
 
-    def end_2(self, *, commits: bool, producer: Producer = PRODUCER) -> list[Any]:
+    def end_2(self, *, commits: bool, producer: ProducerIdAndEpoch = PRODUCER) -> list[Any]:
         """EndTxn in version 2 of the protocol."""
         return self._serve(
-            lambda turn, shard: shard.end_2(
+            lambda turn, shard: shard.end_transaction_v2(
                 turn,
                 ID,
                 producer,
@@ -207,7 +215,7 @@ class Coordinator:
         while timers and (first := min(timers, key=lambda timer: timer[0]))[0] <= end_ms:
             timers.remove(first)
             self.pass_time(first[0] - self.turn.now_ms)
-            self.deadlines.expired(first[1], self.turn)  # type: ignore[arg-type]
+            self.deadlines.expire_due(first[1], self.turn)  # type: ignore[arg-type]
         self.pass_time(end_ms - self.turn.now_ms)
 
     def pass_time(self, ms: int) -> None:
@@ -215,22 +223,22 @@ class Coordinator:
         self.turn.wall_ms += ms
 
     @property
-    def written(self) -> list[Transaction | None]:
+    def written(self) -> list[TransactionMetadata | None]:
         """The states of `ID` in the log, without those of `_again`; None for a tombstone."""
         found = list(self.log.records)
         del found[self._again]
         return states(found)
 
     @property
-    def last(self) -> Transaction:
+    def last(self) -> TransactionMetadata:
         last = self.written[-1]
         assert last is not None
         return last
 
 
-def states(found: Sequence[Record]) -> list[Transaction | None]:
+def states(found: Sequence[Record]) -> list[TransactionMetadata | None]:
     return [
-        records.restore(record.value) if record.value is not None else None
+        records.decode_transaction(record.value) if record.value is not None else None
         for record in found
         if decode_key(record.key or b"") == ID
     ]

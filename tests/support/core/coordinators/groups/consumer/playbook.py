@@ -170,7 +170,7 @@ class ConsumerStory(playbook.Story):
 
         self._try(
             name,
-            lambda: heartbeat.heartbeat(
+            lambda: heartbeat.handle_heartbeat(
                 self.shard, request, event.version, name, "/host", self.turn, answer
             ),
         )
@@ -195,7 +195,7 @@ class ConsumerStory(playbook.Story):
             error = ErrorCode(response.error_code)
             self.heard.append(Refused(name, error) if error else Synced(name, response.assignment))
 
-        self._try(name, lambda: classic.sync(self.shard, group, request, self.turn, answer))
+        self._try(name, lambda: classic.handle_sync(self.shard, group, request, self.turn, answer))
 
     def _beat(self, event: Beat) -> None:
         group = self.shard.find_consumer(self.id)
@@ -206,7 +206,9 @@ class ConsumerStory(playbook.Story):
         def act() -> None:
             instance = event.instance or self.instances.get(event.name)
             generation = self._generation(event)
-            classic.heartbeat(self.shard, group, self._id(event), instance, generation, self.turn)
+            classic.handle_heartbeat(
+                self.shard, group, self._id(event), instance, generation, self.turn
+            )
             self.heard.append(Ok(event.name))
 
         self._try(event.name, act)
@@ -214,7 +216,7 @@ class ConsumerStory(playbook.Story):
     def _leave(self, event: Leave) -> None:
         group = self.shard.find_consumer(self.id)
         if group is None:
-            rebalance.leave(
+            rebalance.handle_leave(
                 self.shard, self.id, self._id(event), event.instance, event.reason, self.turn
             )
             self.heard.append(Ok(event.name))
@@ -228,7 +230,8 @@ class ConsumerStory(playbook.Story):
             self.heard.append(Refused(event.name, code) if code else Ok(event.name))
 
         self._try(
-            event.name, lambda: classic.leave(self.shard, group, [identity], self.turn, answer)
+            event.name,
+            lambda: classic.handle_leave(self.shard, group, [identity], self.turn, answer),
         )
 
     # --- what must hold --------------------------------------------------------------------
