@@ -20,7 +20,7 @@ from typing import Any
 
 from kcluster.config.brokers import BROKER_SETTINGS
 from kcluster.config.other_releases import RENAMED
-from kcluster.config.start import kafka_name, parse_settings
+from kcluster.config.startup_settings import kafka_name, parse_settings
 
 STARTED = Path("/tmp/kcluster-started")
 """This file exists once `up` has finished. It is empty unless it says why `up` has failed."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedRecord, require
+from kcluster.check.observations import InvariantViolated, ObservedBatch, ObservedRecord, require
 
 
 @dataclass(slots=True)

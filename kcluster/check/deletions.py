@@ -19,7 +19,7 @@ from collections.abc import Sequence, Set
 from dataclasses import dataclass, field
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.seen import ObservedBatch, ObservedReplica, require
+from kcluster.check.observations import ObservedBatch, ObservedReplica, require
 from kcluster.core.cluster_clock import REAL_TIME, ClusterClock
 
 NEVER = 1 << 62

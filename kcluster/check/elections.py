@@ -18,7 +18,7 @@ from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from kcluster.basics.model import NO_LEADER, TopicPartition
-from kcluster.check.seen import require
+from kcluster.check.observations import require
 from kcluster.core.metadata.records import PartitionChanged
 
 CREATE_WAIT_MS = 1000

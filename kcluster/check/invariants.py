@@ -32,9 +32,9 @@ from collections.abc import Callable, Iterable
 from kcluster.basics.model import NO_LEADER, TRANSACTIONS_TOPIC, ZERO_TOPIC_ID, TopicPartition
 from kcluster.check.compacted import CommittedRecords
 from kcluster.check.elections import ElectionChecker
+from kcluster.check.observations import InvariantViolated, ObservedBatch, ObservedReplica, require
 from kcluster.check.partition import TrackedPartition, TrackedReplica
 from kcluster.check.producers import check_loaded_producers
-from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedReplica, require
 from kcluster.check.transaction_rules import AbortedFilter, CoordinatedTransactions
 from kcluster.core.metadata.records import PartitionChanged
 from kcluster.errors import CorruptLogError

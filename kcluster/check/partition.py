@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.check.compacted import CommittedRecords
+from kcluster.check.observations import ObservedBatch, ObservedReplica
 from kcluster.check.producers import LastSequences, check_sequence
-from kcluster.check.seen import ObservedBatch, ObservedReplica
 from kcluster.check.transaction_rules import LogTransactions
 from kcluster.core.metadata.records import PartitionChanged
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import pairwise
 
-from kcluster.check.seen import ObservedBatch, ObservedProducer, ObservedReplica, require
+from kcluster.check.observations import ObservedBatch, ObservedProducer, ObservedReplica, require
 from kcluster.wire.records.batches import BatchHeader
 
 SEQUENCES = 1 << 31

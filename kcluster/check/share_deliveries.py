@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from kcluster.check.deletions import NEVER
-from kcluster.check.seen import require
+from kcluster.check.observations import require
 from kcluster.check.share_states import ShareState, StateLifetime
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.records.share_state_records import NO_START

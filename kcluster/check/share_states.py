@@ -17,8 +17,8 @@ from typing import Final
 import msgspec
 
 from kcluster.check.deletions import NEVER, DeletionChecker
+from kcluster.check.observations import require
 from kcluster.check.partition import TrackedPartition
-from kcluster.check.seen import require
 from kcluster.wire.bus.share_commands import Decision, ShareKey
 from kcluster.wire.records.share_state_records import NO_START, DeliveryState, ShareSnapshotValue
 

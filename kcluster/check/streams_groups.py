@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from kcluster.check.seen import ObservedRecord, require
+from kcluster.check.observations import ObservedRecord, require
 from kcluster.wire.messages.streams_group_describe import DescribedGroup
 from kcluster.wire.messages.streams_group_heartbeat import TaskIds
 from kcluster.wire.records import streams_group_records as r

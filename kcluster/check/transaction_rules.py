@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.seen import ObservedBatch, ObservedRecord, ObservedReplica, require
+from kcluster.check.observations import ObservedBatch, ObservedRecord, ObservedReplica, require
 from kcluster.core.coordinators.transactions import transaction
 from kcluster.core.coordinators.transactions.transaction import State
 from kcluster.wire.messages.fetch import PartitionData

@@ -24,7 +24,7 @@ docs/guides/python-client.md. The files:
     transactions                              the transactions of both kinds of producers
     arguments                                 validates and converts the arguments of public methods
     positions, trimming                       parses positions; deletes old records
-    resetting                                 moves the committed offsets of a group
+    offset_reset                              moves the committed offsets of a group
     read_only                                 refuses requests that would change a read-only cluster
     generated/                                the methods and coroutines that wait
     runners/                                  runs a state machine in threads or in asyncio
@@ -60,6 +60,11 @@ if TYPE_CHECKING:
     from kcluster.client_core.admin import Pause as Pause
     from kcluster.client_core.admin import Start as Start
     from kcluster.client_core.consumer_settings import ConsumerSettings as ConsumerSettings
+    from kcluster.client_core.consumer_types import Consumed as Consumed
+    from kcluster.client_core.consumer_types import ConsumerRecord as ConsumerRecord
+    from kcluster.client_core.consumer_types import From as From
+    from kcluster.client_core.consumer_types import Place as Place
+    from kcluster.client_core.consumer_types import Progress as Progress
     from kcluster.client_core.deliveries import Delivered as Delivered
     from kcluster.client_core.deliveries import Delivery as Delivery
     from kcluster.client_core.deliveries import Failed as Failed
@@ -68,11 +73,6 @@ if TYPE_CHECKING:
     from kcluster.client_core.group_consumer import Revoked as Revoked
     from kcluster.client_core.membership import MembershipSettings as MembershipSettings
     from kcluster.client_core.pending_requests import Timeouts as Timeouts
-    from kcluster.client_core.places import Consumed as Consumed
-    from kcluster.client_core.places import ConsumerRecord as ConsumerRecord
-    from kcluster.client_core.places import From as From
-    from kcluster.client_core.places import Place as Place
-    from kcluster.client_core.places import Progress as Progress
     from kcluster.client_core.producer_settings import ProducerSettings as ProducerSettings
     from kcluster.client_core.results import Broker as Broker
     from kcluster.client_core.results import ClientQuota as ClientQuota
@@ -145,7 +145,7 @@ _NAMES: Final = {
     "client_core.group_consumer": "Assigned Revoked",
     "client_core.membership": "MembershipSettings",
     "client_core.pending_requests": "Timeouts",
-    "client_core.places": "Consumed ConsumerRecord From Place Progress",
+    "client_core.consumer_types": "Consumed ConsumerRecord From Place Progress",
     "client_core.producer_settings": "ProducerSettings",
     "client_core.results": (
         "Broker ClientQuota ClusterDescription Config CreatedTopic Election Group GroupListing"

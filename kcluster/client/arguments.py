@@ -25,8 +25,8 @@ from typing import Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin,
 from msgspec.structs import asdict
 
 from kcluster.basics.model import TopicPartition
+from kcluster.client_core.consumer_types import From, Place
 from kcluster.client_core.old_names import with_new_names
-from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import NewTopic
 from kcluster.errors import ArgumentError
 from kcluster.wire import acl

@@ -33,7 +33,7 @@ from kcluster.client.runners.interrupts import HELD, leave_shield, public, shiel
 from kcluster.client.transactions import AsyncTransaction, init_transactions, send_offsets
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, Operation
-from kcluster.client_core.places import ConsumerRecord
+from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.producer import Delivery
 from kcluster.wire.codec.message import Message
 from kcluster.wire.records.batches import Header

@@ -21,7 +21,7 @@ from kcluster.client.consumer_calls import LOOP_RECORDS
 from kcluster.client.generated.consumer import ConsumerMethods
 from kcluster.client.runners.driver import Transport
 from kcluster.client.runners.interrupts import uninterrupted
-from kcluster.client_core.places import ConsumerRecord
+from kcluster.client_core.consumer_types import ConsumerRecord
 
 
 class Consumer(ConsumerMethods):

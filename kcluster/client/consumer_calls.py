@@ -28,10 +28,10 @@ from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import OPERATION_MS, Operation
 from kcluster.client_core.consumer import ConsumerSettings, From
 from kcluster.client_core.consumer_settings import with_isolation_level
+from kcluster.client_core.consumer_types import ConsumerRecord, Progress
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore, Revoked
 from kcluster.client_core.membership import CLASSIC, MembershipSettings
 from kcluster.client_core.pending_requests import Timeouts
-from kcluster.client_core.places import ConsumerRecord, Progress
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, TransactionAborted
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.search import RecordSearch

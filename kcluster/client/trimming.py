@@ -7,8 +7,8 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin
+from kcluster.client_core.consumer_types import From, Place
 from kcluster.client_core.operations import EARLIEST, LATEST, delete_records
-from kcluster.client_core.places import From, Place
 from kcluster.errors import ApiError, ErrorCode
 
 REASONS: Final = {

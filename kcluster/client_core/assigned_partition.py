@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from kcluster.basics.model import TopicPartition
+from kcluster.client_core.consumer_types import From, Place
 from kcluster.client_core.fetched_batch import FetchedBatch
 from kcluster.client_core.list_offsets import EARLIEST, LATEST
-from kcluster.client_core.places import From, Place
 
 EPOCHS_MAX: Final = 100
 """How many changes of the leader epoch are remembered for a partition."""

@@ -31,6 +31,7 @@ from typing import Final
 from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.assigned_partition import AssignedPartition, ReadEpochs
 from kcluster.client_core.consumer_settings import ConsumerSettings, isolation_level_code
+from kcluster.client_core.consumer_types import ConsumerRecord, From, Place, Progress
 from kcluster.client_core.exchange import ASK_AGAIN, NOT_THE_LEADER, Exchange, second_connection
 from kcluster.client_core.fetch_buffer import FetchBuffer
 from kcluster.client_core.fetch_requests import (
@@ -41,7 +42,6 @@ from kcluster.client_core.fetch_requests import (
 )
 from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT, FetchedBatch
 from kcluster.client_core.list_offsets import LIST_OFFSETS_VERSION, list_offsets_request
-from kcluster.client_core.places import ConsumerRecord, From, Place, Progress
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.fetch import FetchResponse, PartitionData

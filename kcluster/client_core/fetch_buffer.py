@@ -14,8 +14,8 @@ from collections import OrderedDict
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.assigned_partition import AssignedPartition
 from kcluster.client_core.consumer_settings import ConsumerSettings
+from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.fetched_batch import FetchedBatch
-from kcluster.client_core.places import ConsumerRecord
 from kcluster.wire.records.batches import Record
 from kcluster.wire.records.search import RecordSearch
 

@@ -33,6 +33,7 @@ from typing import Final
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
 from kcluster.client_core.consumer_membership import ConsumerMembership
+from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.coordination import CoordinatorConnection
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.membership import (
@@ -42,7 +43,6 @@ from kcluster.client_core.membership import (
     MemberState,
 )
 from kcluster.client_core.offsets import GroupOffsets
-from kcluster.client_core.places import ConsumerRecord
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
 from kcluster.wire.apis import api_of
-from kcluster.wire.codec.plan import Message, MessageField, Struct, fields_of
+from kcluster.wire.codec.fields import Message, MessageField, Struct, fields_of
 from kcluster.wire.codec.types import WireType
 
 

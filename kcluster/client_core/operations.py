@@ -16,7 +16,7 @@ from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Ask, Operation, Pause
 from kcluster.client_core.consumer_settings import isolation_level_code
 from kcluster.client_core.exchange import ASK_AGAIN, METADATA_VERSION, TRANSIENT
-from kcluster.client_core.repetition import RetryState
+from kcluster.client_core.retry_policy import RetryState
 from kcluster.errors import ApiError, ArgumentError, ErrorCode
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import create_partitions as cp

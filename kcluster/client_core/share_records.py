@@ -17,8 +17,8 @@ from typing import Final
 import msgspec
 
 from kcluster.basics.model import TopicPartition
+from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.fetched_batch import RECORD_OVERHEAD_BYTES
-from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.messages.share_fetch import PartitionData

@@ -16,9 +16,9 @@ from kcluster.basics.forks import watch_for_fork
 from kcluster.basics.model import pluralize
 from kcluster.client.arguments import checked
 from kcluster.cluster import security, starting, unclosed
-from kcluster.cluster.breaking import FaultInjectionMethods
 from kcluster.cluster.copying import CopyMethods
 from kcluster.cluster.description import ClusterSpec, parse_topic_option
+from kcluster.cluster.fault_methods import FaultInjectionMethods
 from kcluster.cluster.faults import seconds_to_ms
 from kcluster.cluster.maintenance import MaintenanceMethods
 from kcluster.cluster.operations.repair import repair
@@ -35,7 +35,7 @@ from kcluster.processes.datadir.snapshot_files import Snapshot, delete_snapshot,
 from kcluster.processes.launch import SupervisorProcess
 from kcluster.supervisor_client.cleanup import CleanedPartition, clean_up_logs
 from kcluster.supervisor_client.find import ClusterFile, locate, read_cluster, running_cluster
-from kcluster.supervisor_client.wording import option_spelling_for, start_command
+from kcluster.supervisor_client.option_names import option_spelling_for, start_command
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
 

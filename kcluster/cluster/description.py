@@ -21,7 +21,7 @@ from kcluster.errors import ArgumentError, InvalidInput, check_choice
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile, locate, read_cluster
 from kcluster.supervisor_client.like_kafka import checked_release
 from kcluster.supervisor_client.mechanisms import parse_mechanisms
-from kcluster.supervisor_client.wording import (
+from kcluster.supervisor_client.option_names import (
     Reader,
     check_start_configs,
     option_name,

@@ -198,7 +198,7 @@ class Faults:
         With `after`, they take effect first. `times` is the number of requests that fail, from the
         one with the number `first` on. An error for a `topic`, or for one `partition` of it, leaves
         the rest of a request alone."""
-        from kcluster.wire.names import api_key, error_code  # noqa: PLC0415 - rarely needed
+        from kcluster.wire.name_lookup import api_key, error_code  # noqa: PLC0415 - rarely needed
 
         fault = RequestFault(
             brokers=[*brokers],

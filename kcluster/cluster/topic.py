@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from kcluster.basics import clock
 from kcluster.basics.forks import ProcessBound
 from kcluster.basics.model import TopicPartition, pluralize
-from kcluster.client_core.places import ConsumerRecord, From, Place
+from kcluster.client_core.consumer_types import ConsumerRecord, From, Place
 from kcluster.cluster.connections import PATIENCE
 from kcluster.cluster.roles import find_partition
 from kcluster.wire.records.batches import Header

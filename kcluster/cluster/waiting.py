@@ -14,7 +14,7 @@ from kcluster.basics.model import (
     join_first_names,
     pluralize,
 )
-from kcluster.client_core.places import From, Place
+from kcluster.client_core.consumer_types import From, Place
 from kcluster.client_core.results import SHARE, Group
 from kcluster.cluster import roles
 from kcluster.cluster.clients import ClientMethods

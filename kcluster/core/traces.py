@@ -258,7 +258,7 @@ class ReadingBegun(Trace, frozen=True):
 
 class SignInFailed(Trace, frozen=True):
     """A client could not authenticate. A broker reports only some of them if there are many, see
-    `core/refusals.py`."""
+    `core/access_events.py`."""
 
     user: str
     """The user as whom the client tried to authenticate; empty if it has named none."""
@@ -270,7 +270,7 @@ class SignInFailed(Trace, frozen=True):
 
 class Denied(Trace, frozen=True):
     """A client was denied something by the ACLs. A broker reports only some of them if there are
-    many, see `core/refusals.py`."""
+    many, see `core/access_events.py`."""
 
     topic: str
     """The name, if the resource is a topic."""

@@ -11,8 +11,8 @@ import os
 import sys
 
 from kcluster.processes import (
-    inherited,
-    lean_start,  # noqa: F401 - before anything imports asyncio
+    fast_startup,  # noqa: F401 - before anything imports asyncio
+    parent_state,
 )
 from kcluster.processes.servers.zygote import ENTRIES
 from kcluster.processes.supervisor.spawner import Spawner
@@ -22,9 +22,9 @@ from kcluster.world import platform
 def main() -> int:
     platform.name_process("kc-supervisor")
     platform.new_session()  # for systems on which `Launch` cannot request it
-    inherited.reset_signals()
-    inherited.close_files()
-    inherited.raise_resource_limits()
+    parent_state.reset_signals()
+    parent_state.close_files()
+    parent_state.raise_resource_limits()
     is_portable = bool(os.environ.get("KCLUSTER_PORTABLE"))
     spawner = Spawner.fork(list(ENTRIES.values()), is_portable=is_portable)
     # Import the supervisor's own code now, while the zygote imports that of the servers.

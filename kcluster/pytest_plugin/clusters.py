@@ -23,8 +23,8 @@ import pytest
 
 from kcluster.basics.command_hints import PROJECT_FILE, rewrite_commands, unused_project_file_note
 from kcluster.cluster import Cluster
-from kcluster.cluster.of_run import VARIABLE, attach_from_environment
-from kcluster.config.start import validate_settings
+from kcluster.cluster.program_env import VARIABLE, attach_from_environment
+from kcluster.config.startup_settings import validate_settings
 from kcluster.config.values import stringify_configs
 from kcluster.errors import AuthenticationFailed, KclusterError, UsageError
 from kcluster.pytest_plugin.existing import ExistingKafka, lock_shared_cluster, skip_test
@@ -32,7 +32,7 @@ from kcluster.pytest_plugin.report import FailureReports
 from kcluster.pytest_plugin.shared import SharedCluster
 from kcluster.supervisor_client.find import recorded_cluster
 from kcluster.supervisor_client.like_kafka import check_release, checked_release
-from kcluster.supervisor_client.wording import option_spelling_for
+from kcluster.supervisor_client.option_names import option_spelling_for
 
 SHARED_MAX: Final = 2
 """How many shared clusters run at the same time. Tests with different marks need different ones."""

@@ -19,7 +19,7 @@ import msgspec
 
 import kcluster
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.sim.checks.rare import RARE_STATES
+from kcluster.sim.checks.rare_states import RARE_STATES
 from kcluster.sim.faults import KINDS
 from kcluster.sim.trial import SimFailure, SimTrial, TrialOutcome
 

@@ -30,9 +30,9 @@ from kcluster.check.anomalies import Anomalies, find_anomalies
 from kcluster.check.history import ClientHistory
 from kcluster.sim import options as drawing
 from kcluster.sim.changes import BRIEF, CHURN, REPLICAS, WIDE, AdminChanges
-from kcluster.sim.checks.rare import RareStates
+from kcluster.sim.checks.final_checks import FinalChecks
+from kcluster.sim.checks.rare_states import RareStates
 from kcluster.sim.checks.transactional_offsets import check_processed_once
-from kcluster.sim.checks.verdict import FinalChecks
 from kcluster.sim.checks.watch import ClusterObserver
 from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.consumer import SimConsumer

@@ -23,7 +23,7 @@ from typing import Self
 
 import msgspec
 
-from kcluster.check.seen import InvariantViolated
+from kcluster.check.observations import InvariantViolated
 from kcluster.errors import InvalidInput
 from kcluster.sim.cluster import NotReached, StepLimit
 from kcluster.sim.mutants.catalog import ALL_MUTANTS

@@ -22,7 +22,7 @@ import sys
 
 import msgspec
 
-from kcluster.sim.starter import exit_with_parent
+from kcluster.sim.parent_watch import exit_with_parent
 from kcluster.sim.trial import SimTrial, run
 
 READY = b"ready\n"

@@ -145,7 +145,7 @@ def is_valid_cluster_name(text: str) -> bool:
 
 def check_cluster_name(name: str) -> str:
     if not is_valid_cluster_name(name):
-        from kcluster.supervisor_client.wording import start_command  # noqa: PLC0415 - rarely needed
+        from kcluster.supervisor_client.option_names import start_command  # noqa: PLC0415 - rarely needed
 
         raise InvalidInput(
             f"invalid cluster name {name!r}",

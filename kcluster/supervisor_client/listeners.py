@@ -59,7 +59,7 @@ def local_host(host: str) -> str:
 
 def split_hosts(text: str) -> list[str]:
     """Parse `--host`: addresses or names, returned without brackets. Raises UsageError."""
-    from kcluster.supervisor_client.wording import option_name, start_command  # noqa: PLC0415 - see above
+    from kcluster.supervisor_client.option_names import option_name, start_command  # noqa: PLC0415 - see above
 
     hosts = [_without_brackets(item.strip()) for item in text.split(",")]
     for host in hosts:
@@ -74,7 +74,7 @@ def split_hosts(text: str) -> list[str]:
 
 def parse_advertise(text: str) -> str:
     """Parse `--advertise`: one name or address, or nothing. Raises UsageError."""
-    from kcluster.supervisor_client.wording import option_name, start_command  # noqa: PLC0415 - see above
+    from kcluster.supervisor_client.option_names import option_name, start_command  # noqa: PLC0415 - see above
 
     name = _without_brackets(text.strip())
     if not name:

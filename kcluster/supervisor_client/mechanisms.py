@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from kcluster.errors import InvalidInput
-from kcluster.supervisor_client.wording import option_name, start_command
+from kcluster.supervisor_client.option_names import option_name, start_command
 
 SCRAM: Final = ("SCRAM-SHA-256", "SCRAM-SHA-512")
 

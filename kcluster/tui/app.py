@@ -28,7 +28,7 @@ from kcluster.tui.pages.events import Events
 from kcluster.tui.pages.help import Help
 from kcluster.tui.pages.overview import Overview
 from kcluster.tui.terminal.driver import TerminalDriver
-from kcluster.tui.terminal.ending import TuiShutdownGuard
+from kcluster.tui.terminal.shutdown import TuiShutdownGuard
 from kcluster.tui.view import UserAction, View
 from kcluster.tui.watch_feed import WatchFeed
 from kcluster.tui.widgets.canvas import Canvas

@@ -18,7 +18,7 @@ import msgspec
 from kcluster.errors import KclusterError
 from kcluster.processes.worker import Worker
 from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
-from kcluster.tools.chaos.load.published import PublishedFigures, PublishedVerdict
+from kcluster.tools.chaos.load.status_files import PublishedFigures, PublishedVerdict
 from kcluster.tui.actions import LOAD, Action
 from kcluster.tui.page import Page
 from kcluster.tui.watch_feed import problem_text

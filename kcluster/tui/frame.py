@@ -9,9 +9,9 @@ from kcluster.tui import keys
 from kcluster.tui.overview import brokers, panels
 from kcluster.tui.page import Page
 from kcluster.tui.view import View
+from kcluster.tui.widgets.clickable import ClickableRow
 from kcluster.tui.widgets.dialog import Dialog, Prompt
 from kcluster.tui.widgets.lines import Line, Row, fit_line, plain_text, split_at_column, width_of
-from kcluster.tui.widgets.places import ClickableRow
 from kcluster.tui.widgets.symbols import ASCII, to_ascii
 
 WIDTH_MIN, HEIGHT_MIN = 60, 16

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from kcluster.registry.client import RegistryClient
     from kcluster.tui.app import Top
     from kcluster.tui.first_picture import FirstPicture
-    from kcluster.tui.terminal.ending import TuiShutdownGuard
+    from kcluster.tui.terminal.shutdown import TuiShutdownGuard
 
 FIRST_S = 0.5
 """How long the first picture waits for the state of the cluster."""

@@ -21,8 +21,8 @@ from kcluster.observe.snapshot import (
 )
 from kcluster.observe.watch import Update
 from kcluster.tui.keys import KeyBinding
-from kcluster.tui.overview.history import TrafficHistory
 from kcluster.tui.overview.load_figures import LoadState, OtherLoads
+from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.widgets.colours import EITHER, Palette
 from kcluster.tui.widgets.lines import Line, clean
 from kcluster.tui.widgets.symbols import UNICODE, Symbols

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kcluster.wire.codec.plan import Message
+from kcluster.wire.codec.fields import Message
 from kcluster.wire.codec.types import HIGHEST, VersionRange, version_range
 
 PRODUCE: Final = 0

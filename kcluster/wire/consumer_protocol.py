@@ -18,8 +18,8 @@ from typing import Annotated, ClassVar, Final, TypeVar
 
 from kcluster.basics import model
 from kcluster.errors import RemoteProtocolError
+from kcluster.wire.codec.fields import Message, Struct, valid_versions
 from kcluster.wire.codec.message import decode, encode
-from kcluster.wire.codec.plan import Message, Struct, valid_versions
 from kcluster.wire.codec.types import Bytes, Int32, String, versions
 
 PROTOCOL_TYPE: Final = "consumer"

@@ -18,8 +18,8 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, TypeVar
 
 from kcluster.wire.apis import ADD_PARTITIONS_TO_TXN, APIS, FETCH, METADATA
+from kcluster.wire.codec.fields import fields_of
 from kcluster.wire.codec.message import Message, Struct
-from kcluster.wire.codec.plan import fields_of
 from kcluster.wire.codec.types import HIGHEST
 
 IsSelected = Callable[[Struct], bool]

@@ -8,7 +8,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.check.anomalies import find_anomalies
 from kcluster.check.compacted import CommittedRecords
 from kcluster.check.history import OK, ClientHistory, SentRecord
-from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedRecord
+from kcluster.check.observations import InvariantViolated, ObservedBatch, ObservedRecord
 
 TP = TopicPartition("t", 0)
 

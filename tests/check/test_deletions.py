@@ -6,7 +6,7 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.deletions import DeletionChecker, segments_below_start
-from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedReplica
+from kcluster.check.observations import InvariantViolated, ObservedBatch, ObservedReplica
 
 TP = TopicPartition("orders", 0)
 BATCHES = [ObservedBatch(at, at, 0, 0, max_timestamp=1_000 + at) for at in range(10)]

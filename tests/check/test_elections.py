@@ -4,7 +4,7 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.elections import CREATE_WAIT_MS, ElectionChecker, ProposedIsr
-from kcluster.check.seen import InvariantViolated
+from kcluster.check.observations import InvariantViolated
 from kcluster.core.metadata.records import PartitionChanged
 
 TP = TopicPartition("orders", 0)

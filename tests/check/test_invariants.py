@@ -6,7 +6,12 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.invariants import InvariantChecker
-from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedPosition, ObservedReplica
+from kcluster.check.observations import (
+    InvariantViolated,
+    ObservedBatch,
+    ObservedPosition,
+    ObservedReplica,
+)
 from kcluster.core.metadata.records import PartitionChanged
 
 TP = TopicPartition("orders", 0)

@@ -3,8 +3,13 @@
 import pytest
 
 from kcluster.basics.model import TopicPartition
+from kcluster.check.observations import (
+    InvariantViolated,
+    ObservedBatch,
+    ObservedProducer,
+    ObservedReplica,
+)
 from kcluster.check.producers import check_loaded_producers, check_sequence, producer_states
-from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedProducer, ObservedReplica
 from kcluster.wire.records.batches import CONTROL, TRANSACTIONAL, Record, build_batch, read_header
 
 

@@ -6,8 +6,8 @@ import pytest
 
 from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.check.deletions import DeletionChecker
+from kcluster.check.observations import InvariantViolated, ObservedBatch
 from kcluster.check.partition import TrackedPartition
-from kcluster.check.seen import InvariantViolated, ObservedBatch
 from kcluster.check.share_deliveries import DeliveryChecker, MemberSessions
 from kcluster.check.share_states import ShareGroupSettings, ShareState
 from kcluster.wire.bus.share_commands import ShareKey

@@ -7,7 +7,12 @@ from dataclasses import replace
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.seen import InvariantViolated, ObservedBatch, ObservedRecord, ObservedReplica
+from kcluster.check.observations import (
+    InvariantViolated,
+    ObservedBatch,
+    ObservedRecord,
+    ObservedReplica,
+)
 from kcluster.check.transaction_rules import (
     AbortedFilter,
     CoordinatedTransactions,

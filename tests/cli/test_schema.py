@@ -12,7 +12,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.cli import main
 from kcluster.cli.commands import produce
 from kcluster.cli.framework import output
-from kcluster.client_core.places import Consumed
+from kcluster.client_core.consumer_types import Consumed
 from kcluster.errors import UsageError
 from kcluster.observe.files import jsonl
 from kcluster.registry.schema_records import RecordFormatter, encoding_parser

@@ -8,7 +8,7 @@ from datetime import datetime
 import pytest
 
 from kcluster.client.positions import parse_position
-from kcluster.client_core.places import From, Place
+from kcluster.client_core.consumer_types import From, Place
 from kcluster.errors import UsageError
 
 

@@ -5,8 +5,8 @@ import pytest
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core import group_operations, operations
 from kcluster.client_core.admin import AdminCore, Operation, Pause
+from kcluster.client_core.concurrent import Semaphore, run_concurrently
 from kcluster.client_core.exchange import Exchange
-from kcluster.client_core.side_by_side import Semaphore, run_concurrently
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages import metadata
 from kcluster.wire.records.batches import Record

@@ -8,8 +8,8 @@ import pytest
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.consumer import ConsumerCore, ConsumerSettings, From, Place
+from kcluster.client_core.consumer_types import Progress
 from kcluster.client_core.exchange import Exchange, Patience
-from kcluster.client_core.places import Progress
 from kcluster.errors import ErrorCode
 from kcluster.wire.records.batches import Record, build_batch, crc_of
 from kcluster.wire.records.compression import Compression

@@ -215,7 +215,7 @@ def test_up_applies_the_file_each_time_and_a_lasting_cluster_is_reset_only_by_na
 
 def test_run_applies_the_file() -> None:
     describe(ORDERS)
-    script = "from kcluster.cluster.of_run import cluster_of_run\nwith cluster_of_run() as c:"
+    script = "from kcluster.cluster.program_env import cluster_of_run\nwith cluster_of_run() as c:"
     script += " c.reset(); print(c.topic('orders').partitions, len(c.topic('orders').records()))"
     done = kcluster("run", "-n", "1", "--topic", "orders:4", "--", sys.executable, "-c", script)
     assert done.stdout == "4 3\n", done.stderr

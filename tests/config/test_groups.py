@@ -12,7 +12,7 @@ from kcluster.config.groups import (
     check_group_config,
     reset_duration_ms,
 )
-from kcluster.config.start import parse_settings
+from kcluster.config.startup_settings import parse_settings
 from kcluster.core.coordinators.groups.share.settings import settings_of
 from kcluster.errors import ApiError
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from kcluster.config import BROKER_SETTINGS, TOPIC_SETTINGS, Settings, check_topic_config
-from kcluster.config.start import parse_settings
+from kcluster.config.startup_settings import parse_settings
 
 ROWS = [
     line.split()

@@ -35,9 +35,9 @@ import psutil
 
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.errors import ErrorCode
+from kcluster.wire.codec.fields import Message
 from kcluster.wire.codec.frame import parse_response_header, request_frame
 from kcluster.wire.codec.message import decode
-from kcluster.wire.codec.plan import Message
 from kcluster.wire.messages.find_coordinator import (
     FindCoordinatorRequest,
     FindCoordinatorResponse,

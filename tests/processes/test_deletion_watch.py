@@ -19,7 +19,7 @@ from kcluster.basics.model import COORDINATOR
 from kcluster.errors import NotRunning, TimedOut
 from kcluster.observe.watch import watch
 from kcluster.processes.datadir.workdir import Workdir
-from kcluster.processes.force import kill_cluster
+from kcluster.processes.force_kill import kill_cluster
 from kcluster.processes.servers.server import ServerArguments
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.spawner import OnExit, Spawner

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kcluster.check.seen import InvariantViolated
+from kcluster.check.observations import InvariantViolated
 from kcluster.core.coordinators.groups.sessions import SessionDeadlines
 from kcluster.sim.simulation import Simulation
 from tests.support.seeds import quick_first

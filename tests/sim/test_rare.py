@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.sim.checks.rare import RARE_STATES
+from kcluster.sim.checks.rare_states import RARE_STATES
 from kcluster.sim.faults import KINDS
 from kcluster.sim.simulation import Simulation
 

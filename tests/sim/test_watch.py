@@ -11,7 +11,7 @@ import pytest
 from kcluster.basics.model import COORDINATOR, SUPERVISOR, TopicPartition
 from kcluster.check.elections import ElectionChecker
 from kcluster.check.history import OK, ClientHistory
-from kcluster.check.seen import InvariantViolated
+from kcluster.check.observations import InvariantViolated
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.turn import Event, Received, Timer
 from kcluster.sim.checks.turns import TurnChecks, first_registrations, known_dead_incarnations

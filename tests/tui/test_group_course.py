@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.model import TopicPartition, duration_text
-from kcluster.tui.groups.course import CELL_MS, LagHistory
+from kcluster.tui.groups.lag_history import CELL_MS, LagHistory
 
 TP = TopicPartition("orders", 0)
 

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.places import From, Place
+from kcluster.client_core.consumer_types import From, Place
 from kcluster.client_core.results import Tasks
 from kcluster.tui.app import Top
 from kcluster.tui.frame import BROKERS_LINE

@@ -10,7 +10,7 @@ import pytest
 from kcluster.client_core import group_operations
 from kcluster.client_core.results import GroupListing
 from kcluster.tui.groups import watch as group_watch
-from kcluster.tui.groups.course import LagHistory
+from kcluster.tui.groups.lag_history import LagHistory
 from kcluster.tui.groups.watch import FetchedGroups, GroupFeed
 from kcluster.tui.view import View
 from tests.support.tui import group_examples

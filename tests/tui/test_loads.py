@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from kcluster.tools.chaos.load.published import (
+from kcluster.tools.chaos.load.status_files import (
     PublishedFigures,
     PublishedFinding,
     PublishedLoad,

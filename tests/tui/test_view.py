@@ -9,15 +9,15 @@ from kcluster.basics.model import COORDINATOR
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, PartitionStatus
 from kcluster.observe.watch import Update
 from kcluster.supervisor_client.process_commands import VERBS
-from kcluster.tools.chaos.load import published
-from kcluster.tools.chaos.load.published import PublishedFigures
+from kcluster.tools.chaos.load import status_files
+from kcluster.tools.chaos.load.status_files import PublishedFigures
 from kcluster.tools.chaos.reports import report
 from kcluster.tui import actions
 from kcluster.tui.keys import KEYS, footer_text
 from kcluster.tui.overview.event_panel import collapse_events, command_event
-from kcluster.tui.overview.history import TrafficHistory
 from kcluster.tui.overview.load_figures import LoadState
 from kcluster.tui.overview.partition_rows import PartitionRows, worst_lag
+from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.view import View
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.events import ClusterEvent
@@ -284,8 +284,8 @@ def test_a_load_that_is_ending_does_not_count_as_running_again() -> None:
 def test_the_figures_have_the_fields_that_the_load_writes() -> None:
     for own, theirs in (
         (PublishedFigures, report.LoadFigures),
-        (published.PublishedVerdict, report.LoadReport),
-        (published.PublishedFinding, report.AnomalyFinding),
+        (status_files.PublishedVerdict, report.LoadReport),
+        (status_files.PublishedFinding, report.AnomalyFinding),
     ):
         written = {field.name: field.type for field in msgspec.structs.fields(theirs)}
         for field in msgspec.structs.fields(own):

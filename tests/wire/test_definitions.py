@@ -16,7 +16,7 @@ import pytest
 
 from kcluster.wire import consumer_protocol
 from kcluster.wire.apis import APIS
-from kcluster.wire.codec.plan import Message, Struct, fields_of, flexible_versions, valid_versions
+from kcluster.wire.codec.fields import Message, Struct, fields_of, flexible_versions, valid_versions
 from kcluster.wire.codec.types import NO_VERSIONS, ZERO_UUID, WireType, version_range
 from kcluster.wire.records import (
     consumer_group_records,

@@ -18,8 +18,8 @@ from typing import Any
 import pytest
 from kio.serial import entity_reader, entity_writer
 
+from kcluster.wire.codec.fields import Struct, fields_of
 from kcluster.wire.codec.message import Message, decode, encode
-from kcluster.wire.codec.plan import Struct, fields_of
 from tests.support.wire.samples import ALL_CLASSES, sample, versions_of
 
 MESSAGES_EACH = 5

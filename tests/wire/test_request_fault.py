@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.errors import ErrorCode, UsageError
 from kcluster.wire.bus.request_fault import RequestFault
-from kcluster.wire.names import api_key, error_code
+from kcluster.wire.name_lookup import api_key, error_code
 
 
 @pytest.mark.parametrize("text", ["Produce", "produce", " PRODUCE ", "0"])

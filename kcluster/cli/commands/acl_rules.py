@@ -26,7 +26,7 @@ from kcluster.wire.acl import (
     Permission,
     Resource,
 )
-from kcluster.wire.names import code_of
+from kcluster.wire.name_lookup import code_of
 
 ADD: Final = "kcluster acl add --allow-principal User:alice --operation read --topic orders"
 CONSUMER: Final = (

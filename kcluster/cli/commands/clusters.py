@@ -37,7 +37,7 @@ from kcluster.supervisor_client.find import (
     recorded_cluster,
     saved_cluster_file,
 )
-from kcluster.supervisor_client.saved import read_saved_cluster, saved_names
+from kcluster.supervisor_client.saved_clusters import read_saved_cluster, saved_names
 from kcluster.wire.bus import control as c
 from kcluster.world import process_table
 
@@ -95,7 +95,7 @@ def stop_cluster(name: str, timeout_ms: int = 30_000, *, is_forced: bool = False
     except UsageError as refused:
         if not is_forced:
             raise
-        from kcluster.processes.force import kill_cluster
+        from kcluster.processes.force_kill import kill_cluster
 
         if not kill_cluster(name, directory) and isinstance(refused, NotRunning):
             raise

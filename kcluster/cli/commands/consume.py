@@ -38,7 +38,7 @@ from kcluster.cli.reports.search_progress import GrepSearch
 from kcluster.client import positions
 from kcluster.client.consumer import Consumer
 from kcluster.client.runners.driver import Transport
-from kcluster.client_core.places import ConsumerRecord
+from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError
 from kcluster.observe.files.record_json import escape_for_terminal, format_json_line
 from kcluster.observe.files.record_template import Template, format_record, parse_template

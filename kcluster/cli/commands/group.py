@@ -34,8 +34,8 @@ from kcluster.cli.records import options as records
 from kcluster.cli.reports import streams_group
 from kcluster.cli.reports.settings import alter_configs, corrected_options, print_configs
 from kcluster.client.admin import Admin
+from kcluster.client.offset_reset import compute_reset_offsets, require_inactive_group
 from kcluster.client.positions import parse_position
-from kcluster.client.resetting import compute_reset_offsets, require_inactive_group
 from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.results import SHARE, STREAMS, Group
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError

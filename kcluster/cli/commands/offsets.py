@@ -21,8 +21,8 @@ from kcluster.cli.framework.options import (
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.client import positions, trimming
 from kcluster.client.admin import Admin
+from kcluster.client_core.consumer_types import From, Place
 from kcluster.client_core.operations import EARLIEST, LATEST, MAX_TIMESTAMP
-from kcluster.client_core.places import From, Place
 from kcluster.client_core.results import Offset
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, Unhealthy
 

@@ -73,7 +73,7 @@ def run(
     """
     from kcluster.cluster import Cluster
     from kcluster.cluster.description import ClusterSpec, parse_topic_option
-    from kcluster.cluster.of_run import program_environment
+    from kcluster.cluster.program_env import program_environment
     from kcluster.processes.programs import ProgramRunner, shell_exit_code
 
     check_program(program, "kcluster run -- COMMAND")

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from kcluster.registry.client import RegistryClient
     from kcluster.tui.app import Top
     from kcluster.tui.feeds import LoadFeed
-    from kcluster.tui.terminal.ending import TuiShutdownGuard
+    from kcluster.tui.terminal.shutdown import TuiShutdownGuard
 
 app = typer.Typer()
 
@@ -157,7 +157,7 @@ def run_tui(
         # Some shells export an outdated size of the terminal, which Rich and Textual would use.
         os.environ.pop(name, None)
     from kcluster.tui.terminal.background import BackgroundQuery
-    from kcluster.tui.terminal.ending import TuiShutdownGuard
+    from kcluster.tui.terminal.shutdown import TuiShutdownGuard
 
     with TuiShutdownGuard(is_tab=IS_TAB) as ending:
         with contextlib.nullcontext() if IS_TAB else BackgroundQuery() as background:

@@ -24,7 +24,7 @@ def serve_web_tui(name: str, host: str | None, port: int | None, *, is_read_only
     it."""
     extras.require_extra("web", "--web")
     from kcluster.basics.signals import ENDING_SIGNALS
-    from kcluster.tui.terminal.ending import ShutdownGuard
+    from kcluster.tui.terminal.shutdown import ShutdownGuard
     from kcluster.tui.web.server import TuiWebServer
 
     host = (host or LOOPBACK).removeprefix("[").removesuffix("]")

@@ -329,7 +329,7 @@ class _UpCommand(msgspec.Struct):
 
     def _print_dropped_configs(self) -> None:
         for name, value in self._dropped.items():
-            from kcluster.config.start import weakens_security
+            from kcluster.config.startup_settings import weakens_security
 
             dropped = f"dropped -X {name}={value} of the last start"
             if weakens_security(name, value):

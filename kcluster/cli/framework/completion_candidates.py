@@ -168,7 +168,7 @@ def _selected_cluster(before: Sequence[str]) -> str:
 
 def _cluster_candidates() -> Candidates:
     from kcluster.supervisor_client.find import has_cluster, list_recorded_clusters, lock_holder_pid
-    from kcluster.supervisor_client.saved import saved_names
+    from kcluster.supervisor_client.saved_clusters import saved_names
 
     yield from ((name, "saved") for name in saved_names())
     for name, directory in list_recorded_clusters():

@@ -50,7 +50,7 @@ def bootstrap_from_file(file: str) -> str:
 def resolve_bootstrap(context: typer.Context, bootstrap: str | None) -> str | None:
     """Return the value of --bootstrap or, without that option, the address that is saved under the
     name of -c, if there is one. This is the callback of --bootstrap."""
-    from kcluster.supervisor_client.saved import read_saved_cluster
+    from kcluster.supervisor_client.saved_clusters import read_saved_cluster
 
     saved = read_saved_cluster(context.params["cluster"]) if bootstrap is None else None
     if saved is None:
@@ -113,7 +113,7 @@ def _apply_read_only(to: Target, name: str) -> Target:
     """Return the target, marked as read-only if the cluster `name` was saved as read-only."""
     from dataclasses import replace
 
-    from kcluster.supervisor_client.saved import read_saved_cluster
+    from kcluster.supervisor_client.saved_clusters import read_saved_cluster
 
     saved = read_saved_cluster(name)
     return replace(to, is_read_only=saved is not None and saved.is_read_only)
@@ -196,7 +196,7 @@ def resolve_external(
 def saved_target(name: str) -> Target | None:
     """Return the cluster that is saved under this name, with its credentials, or None if there is
     none."""
-    from kcluster.supervisor_client.saved import read_saved_cluster
+    from kcluster.supervisor_client.saved_clusters import read_saved_cluster
 
     saved = read_saved_cluster(name)
     if saved is None:
@@ -214,7 +214,7 @@ def resolve_copy_side(
     from kcluster.client.security import properties
     from kcluster.client.transport.connect import Target
     from kcluster.registry.client import local_registry
-    from kcluster.supervisor_client.saved import read_saved_cluster, require_writable
+    from kcluster.supervisor_client.saved_clusters import read_saved_cluster, require_writable
 
     is_address = name is None or ":" in name
     saved = None if is_address else read_saved_cluster(str(name))
@@ -253,16 +253,18 @@ def _save_cluster(new: SaveRequest, cluster: str, to: Target, url: str | None) -
     """Save the address and the options under a name, if they let us connect."""
     from kcluster.cli.framework import output
     from kcluster.processes.datadir.small_files import replace_file
-    from kcluster.supervisor_client import find, saved
+    from kcluster.supervisor_client import find, saved_clusters
 
     name = new.name
     if find.has_cluster(find.locate(name)) or find.is_data_missing(name) or name == "dev":
         why = "it is that of a cluster of this machine, or the default one"
         raise InvalidInput(f"the name {name} is taken", why, "kcluster ls")
     if not new.is_read_only:
-        saved.require_writable(name, "--save", f"kcluster forget -c {name}")
+        saved_clusters.require_writable(name, "--save", f"kcluster forget -c {name}")
         if to.is_read_only:
-            saved.require_writable(cluster, "--save", "the option --save-read-only in its place")
+            saved_clusters.require_writable(
+                cluster, "--save", "the option --save-read-only in its place"
+            )
     to.connect().close()
     values = _security_values(cluster) | _registry_values(cluster, url)
     if "registry" in values:
@@ -282,7 +284,7 @@ def _save_cluster(new: SaveRequest, cluster: str, to: Target, url: str | None) -
     file = find.saved_cluster_file(name)
     file.parent.mkdir(parents=True, exist_ok=True)
     values |= {"is_read_only": new.is_read_only, "confirms_deletion": True}
-    replace_file(file, saved.SavedCluster(str(to.where), **values).to_json())
+    replace_file(file, saved_clusters.SavedCluster(str(to.where), **values).to_json())
     limit = "; nothing can be changed through this name" if new.is_read_only else ""
     output.success(f"-c {name} means the Kafka cluster at {to.where} from now on{limit}")
 
@@ -311,7 +313,7 @@ def _registry_values(cluster: str, url: str | None) -> dict[str, Any]:
 
 
 def _saved_values(name: str, *, of_registry: bool = False) -> dict[str, Any]:
-    from kcluster.supervisor_client.saved import read_saved_cluster
+    from kcluster.supervisor_client.saved_clusters import read_saved_cluster
 
     saved = read_saved_cluster(name)
     values = {} if saved is None else saved.options()

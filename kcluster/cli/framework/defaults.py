@@ -110,7 +110,7 @@ def _normalize_key(key: str, *config: str) -> str:
     """Return the same text for all spellings of a key of the table [brokers]."""
     if not config:
         return key.replace("_", "-")
-    from kcluster.config.start import canonical_name
+    from kcluster.config.startup_settings import canonical_name
 
     return canonical_name(".".join(config))
 

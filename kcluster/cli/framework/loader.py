@@ -13,7 +13,7 @@ from typing import Any, Final
 import typer
 
 from kcluster.basics.command_hints import COMMANDS, SECTIONS
-from kcluster.cli.framework import changes, connection_options, parameters, precedence
+from kcluster.cli.framework import connection_options, parameters, precedence, read_only_guard
 from kcluster.cli.framework.output import be_quiet_if
 from kcluster.cli.framework.parameters import flag
 
@@ -54,7 +54,7 @@ def load_commands(name: str = "") -> Any:
     for module in dict.fromkeys(MODULES.get(command, command) for command in wanted):
         app.add_typer(importlib.import_module(f"kcluster.cli.commands.{module}").app)
     additions: parameters.Additions = {
-        **dict.fromkeys(changes.QUESTIONS, changes.yes_option),
+        **dict.fromkeys(read_only_guard.QUESTIONS, read_only_guard.yes_option),
         **dict.fromkeys(("bootstrap", "second"), connection_options.security_options),
         "registry": connection_options.registry_options,
         "": _common_options,
@@ -76,7 +76,7 @@ def cached_commands(name: str = "") -> Any:
 
 def _before_command(command: str, context: Any) -> None:
     precedence.report_choice(context)
-    changes.check_change_allowed(command, context)
+    read_only_guard.check_change_allowed(command, context)
 
 
 def _common_options(

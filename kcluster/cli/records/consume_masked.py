@@ -12,7 +12,7 @@ from pathlib import Path
 
 from kcluster.cli.framework import output
 from kcluster.client.admin import connect_admin
-from kcluster.client_core.places import ConsumerRecord, From, Place
+from kcluster.client_core.consumer_types import ConsumerRecord, From, Place
 from kcluster.errors import UsageError
 from kcluster.tools.copy.masks.masking import MaskWarning, TopicMasker
 from kcluster.tools.copy.records import RecordCopier

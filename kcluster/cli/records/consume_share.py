@@ -18,7 +18,7 @@ from kcluster.cli.records.reading import (
 )
 from kcluster.client.runners.driver import Transport
 from kcluster.client.share_consumer import ShareConsumer
-from kcluster.client_core.places import Place
+from kcluster.client_core.consumer_types import Place
 from kcluster.client_core.share_consumer import ShareSettings
 from kcluster.client_core.share_records import Acknowledged
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, UsageError

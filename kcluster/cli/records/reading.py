@@ -19,8 +19,8 @@ from kcluster.cli.reports import waiting
 from kcluster.cli.reports.search_progress import GrepSearch
 from kcluster.client.consumer import Consumer
 from kcluster.client_core.consumer import From, Place
+from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.client_core.pending_requests import Timeouts
-from kcluster.client_core.places import ConsumerRecord
 from kcluster.errors import ApiError, ErrorCode, NotFound
 
 WAIT_FOR_TOPIC = Timeouts(topic_ms=1 << 50)

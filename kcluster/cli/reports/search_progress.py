@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.cli.framework import output
 from kcluster.client.consumer import Consumer
-from kcluster.client_core.places import Progress
+from kcluster.client_core.consumer_types import Progress
 from kcluster.errors import UsageError
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from kcluster.client.consumer_calls import (
 )
 from kcluster.client.runners.asyncio import AsyncRunner
 from kcluster.client.runners.interrupts import public
-from kcluster.client_core.places import ConsumerRecord
+from kcluster.client_core.consumer_types import ConsumerRecord
 
 
 class AsyncConsumerMethods(ConsumerBase, AsyncRunner):

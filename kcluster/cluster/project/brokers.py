@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from kcluster.cluster.project.file import POLICY, Project
 from kcluster.cluster.project.plan import LIMITS, deletes_more
 from kcluster.config.settings import Settings
-from kcluster.config.start import merge_settings, parse_settings
+from kcluster.config.startup_settings import merge_settings, parse_settings
 from kcluster.config.topics import TOPIC_SETTINGS
 
 Configs = Mapping[str, str]

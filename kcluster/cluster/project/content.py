@@ -20,7 +20,7 @@ from kcluster.cluster.project.file import Project
 from kcluster.cluster.project.origin import ClusterOrigin
 from kcluster.cluster.project.plan import Note, Plan
 from kcluster.cluster.project.seeds import fingerprint
-from kcluster.config.start import parse_settings
+from kcluster.config.startup_settings import parse_settings
 from kcluster.errors import Unhealthy, UsageError
 from kcluster.observe.files.encodings import read_toml
 from kcluster.supervisor_client.find import ClusterFile

@@ -23,8 +23,8 @@ from kcluster.observe.files.jsonl import InputRecord
 from kcluster.observe.files.record_file import file_format_warning, read_records
 from kcluster.observe.files.toml_keys import flatten_table, locate_key, value_text
 from kcluster.supervisor_client.like_kafka import checked_release
+from kcluster.supervisor_client.option_names import check_start_configs
 from kcluster.supervisor_client.passwords import ADMIN
-from kcluster.supervisor_client.wording import check_start_configs
 from kcluster.wire.acl import CLUSTER_NAME, EVERYTHING, Acl, Permission
 
 if TYPE_CHECKING:

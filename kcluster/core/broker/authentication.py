@@ -22,10 +22,10 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from kcluster.basics.limits import LIMITS
+from kcluster.core.access_events import AccessFailureReporter
 from kcluster.core.broker.connections import NO_BODY, Call
 from kcluster.core.metadata.credentials import ScramMechanism
 from kcluster.core.purgatory import Deadlines, DelayedCall
-from kcluster.core.refusals import AccessFailureReporter
 from kcluster.core.sasl.exchange import (
     Accepted,
     Challenge,

@@ -22,6 +22,7 @@ from typing import Any
 from kcluster.basics.model import COORDINATOR, SHARE_STATE_TOPIC, SUPERVISOR, TopicPartition
 from kcluster.config import RACK_AWARE_SELECTOR, Settings
 from kcluster.core import traces
+from kcluster.core.access_events import AccessFailureReporter
 from kcluster.core.broker.admission import LargeRequestDue, RequestAdmission
 from kcluster.core.broker.bus_requests import BusRequests
 from kcluster.core.broker.checkpoints import CLEAN_SHUTDOWN, Checkpoints
@@ -39,6 +40,7 @@ from kcluster.core.broker.metadata_updates import MetadataUpdates
 from kcluster.core.broker.other_brokers import OtherBrokers
 from kcluster.core.broker.peers import Peers
 from kcluster.core.broker.pending_work import PendingWork
+from kcluster.core.broker.periodic_tasks import PeriodicTasks
 from kcluster.core.broker.producer_ids import ProducerIds
 from kcluster.core.broker.quotas.quotas import ClientQuotas, Stopwatch
 from kcluster.core.broker.refused_first_batches import RefusedFirstBatches
@@ -50,15 +52,13 @@ from kcluster.core.broker.status import StatusReporter
 from kcluster.core.broker.traffic import TrafficCounts
 from kcluster.core.broker.transactional_requests import TransactionalRequests, TransactionalRetryDue
 from kcluster.core.broker.transactions import TransactionCoordinator
-from kcluster.core.broker.upkeep import PeriodicTasks
 from kcluster.core.coordinators.groups.sessions import SessionsExpired
 from kcluster.core.log.partition_log import Restart
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.purgatory import Deadlines, Expired
-from kcluster.core.refusals import AccessFailureReporter
 from kcluster.core.replication.follower import IncomingStreams, OpenRetryDue
+from kcluster.core.replication.push_sessions import OutgoingStreams, PushWatermarks, ThrottleDue
 from kcluster.core.replication.replica import Replica
-from kcluster.core.replication.streams import OutgoingStreams, PushWatermarks, ThrottleDue
 from kcluster.core.turn import (
     ConnectionFailed,
     Delete,
@@ -75,7 +75,7 @@ from kcluster.core.turn import (
 )
 from kcluster.core.watchers import WatchersDue
 from kcluster.errors import errno_name
-from kcluster.wire.bus import cleanup, clock_moves, monitoring, sealing
+from kcluster.wire.bus import cleanup, clock_moves, monitoring, snapshot_messages
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.bus.faults import ClientFault, SetFaults
 from kcluster.wire.bus.request_fault import RequestFault
@@ -249,7 +249,7 @@ class BrokerCore:
             monitoring.DescribeImage: self.status.describe_image,
             monitoring.Watch: self.status.watch,
             bus.CompactionEnded: self.upkeep.compactions.on_compactor_exit,
-            sealing.Seal: self.upkeep.roll_for_snapshot,
+            snapshot_messages.Seal: self.upkeep.roll_for_snapshot,
             clock_moves.MoveClock: self.upkeep.on_clock_moved,
             cleanup.CleanUp: self.upkeep.clean_up,
             bus.Announce: self._on_announce,

@@ -28,10 +28,10 @@ if TYPE_CHECKING:
     from kcluster.core.broker.shares.shares import SharePartitions
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.broker.traffic import TrafficCounts
+    from kcluster.core.broker.transaction_verification import TransactionVerifier
     from kcluster.core.broker.transactional_produce import TransactionalProduce
     from kcluster.core.broker.transactional_requests import TransactionalRequests
     from kcluster.core.broker.transactions import TransactionCoordinator
-    from kcluster.core.broker.verification import TransactionVerifier
     from kcluster.core.coordinators.groups.consumer.patterns import Sees
     from kcluster.core.purgatory import Deadlines
     from kcluster.core.turn import Turn
@@ -95,7 +95,7 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
 
     @functools.cached_property
     def verification(self) -> TransactionVerifier:
-        from kcluster.core.broker.verification import TransactionVerifier  # noqa: PLC0415 - see above
+        from kcluster.core.broker.transaction_verification import TransactionVerifier  # noqa: PLC0415 - see above
 
         return TransactionVerifier(self.state, self.transactions, self.bus_requests)
 

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.replicas import LocalReplicas
     from kcluster.core.broker.roles import ReplicaRoles
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.replication.streams import OutgoingStreams
+    from kcluster.core.replication.push_sessions import OutgoingStreams
     from kcluster.core.turn import Received, Turn
     from kcluster.wire.bus import servers as bus
 

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.metadata.image import ImageDelta
     from kcluster.core.replication.follower import IncomingStreams
-    from kcluster.core.replication.streams import OutgoingStreams
+    from kcluster.core.replication.push_sessions import OutgoingStreams
 
 PartitionKey = tuple[bytes, int]
 """(topic id, partition)."""

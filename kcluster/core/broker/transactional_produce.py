@@ -1,7 +1,7 @@
 """Produce requests of transactions, which wait until the coordinator knows their partitions.
 
     request --> is it the first one of the transaction in a partition?
-                  | no                    | yes: ask the coordinator (`verification.py`)
+                  | no                    | yes: ask the coordinator (`transaction_verification.py`)
                   v                       v
                 append <-- the response, or the error for this partition
 
@@ -22,7 +22,7 @@ import msgspec
 
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import TopicPartition
-from kcluster.core.broker.verification import UNCERTAIN
+from kcluster.core.broker.transaction_verification import UNCERTAIN
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.records.batches import HEADER_BYTES, read_header
@@ -30,7 +30,7 @@ from kcluster.wire.records.batches import HEADER_BYTES, read_header
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.broker.verification import TransactionVerifier
+    from kcluster.core.broker.transaction_verification import TransactionVerifier
     from kcluster.core.turn import Turn
     from kcluster.wire.messages.produce import ProduceRequest
 

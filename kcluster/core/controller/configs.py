@@ -11,9 +11,9 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from kcluster.config import Settings, check_topic_config
-from kcluster.config.altering import check_broker_change
 from kcluster.config.brokers import synonyms_of
 from kcluster.config.definition import Definition
+from kcluster.config.dynamic_updates import check_broker_change
 from kcluster.config.groups import check_group_bounds, check_group_config
 from kcluster.config.releases import STORES_MIN_ISR, is_since
 from kcluster.config.topics import MIN_ISR, check_topic_conflicts

@@ -17,9 +17,9 @@ import msgspec
 
 from kcluster.core.log import ages, reading, timestamps, truncation
 from kcluster.core.log import retention as retaining
+from kcluster.core.log.follower_validation import check_pushed_batches
 from kcluster.core.log.log_state import LogState, StagedAppend
 from kcluster.core.log.producers import SEQUENCE_MASK, ProducerStates
-from kcluster.core.log.pushed import check_pushed_batches
 from kcluster.core.log.reading import ReadResult
 from kcluster.core.log.recovery.recovery import LogRecovery
 from kcluster.core.log.restart import Restart

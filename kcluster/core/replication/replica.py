@@ -19,9 +19,9 @@ import msgspec
 
 from kcluster.basics.model import NO_EPOCH, NO_LEADER, TopicPartition
 from kcluster.core import traces
+from kcluster.core.log.follower_validation import check_pushed_batches
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.core.log.producers import ProducerStates
-from kcluster.core.log.pushed import check_pushed_batches
 from kcluster.core.log.retention import accept_log_start
 from kcluster.core.replication.follower_state import FollowerState
 from kcluster.core.replication.leader import LeaderState

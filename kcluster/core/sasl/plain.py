@@ -15,8 +15,8 @@ from typing import Final
 
 import msgspec
 
+from kcluster.core.access_events import NAME_CHARACTERS
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
-from kcluster.core.refusals import NAME_CHARACTERS
 from kcluster.core.sasl.exchange import Accepted, Rejected
 from kcluster.core.sasl.scram import HASHES, derive_credential, fake_credential
 

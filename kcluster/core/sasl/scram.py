@@ -22,8 +22,8 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+from kcluster.core.access_events import NAME_CHARACTERS
 from kcluster.core.metadata.credentials import ScramCredential, ScramMechanism
-from kcluster.core.refusals import NAME_CHARACTERS
 from kcluster.core.sasl.exchange import Accepted, Challenge, Rejected, StepResult
 
 ITERATIONS: Final = 4096

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kcluster.client_core.places import ConsumerRecord
+from kcluster.client_core.consumer_types import ConsumerRecord
 
 _CONTROLS: Final = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 """The control characters except tab and newline, and the marks that reorder a line."""

@@ -32,7 +32,7 @@ from kcluster.supervisor_client.find import (
     lock_holder_pid,
     read_cluster,
 )
-from kcluster.supervisor_client.wording import EPHEMERAL, start_command
+from kcluster.supervisor_client.option_names import EPHEMERAL, start_command
 
 COPIES_NAMED = 1000
 

@@ -59,8 +59,8 @@ from kcluster.supervisor_client.find import (
     require_local_name,
     security_dir,
 )
+from kcluster.supervisor_client.option_names import start_command
 from kcluster.supervisor_client.passwords import make_password, registry_token_file
-from kcluster.supervisor_client.wording import start_command
 from kcluster.wire.security import Security
 from kcluster.world import platform
 from kcluster.world.disk import delete_tree

@@ -21,7 +21,7 @@ from kcluster.processes.network.listeners import (
 )
 from kcluster.processes.network.ports import PortReservations, describe_port_owner, port_problem
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile, list_clusters, read_cluster
-from kcluster.supervisor_client.wording import ANY_PORT, start_command
+from kcluster.supervisor_client.option_names import ANY_PORT, start_command
 
 FIRST_PORT = 19092
 PORT_BLOCK = 10

@@ -26,7 +26,7 @@ from kcluster.supervisor_client.listeners import (
     parse_listen,
     split_hosts,
 )
-from kcluster.supervisor_client.wording import option_name, start_command
+from kcluster.supervisor_client.option_names import option_name, start_command
 from kcluster.wire.bus.control import Up
 from kcluster.world import platform
 from kcluster.world.tcp.acceptor import Bind

@@ -15,7 +15,7 @@ from kcluster.errors import UsageError
 from kcluster.processes.network.listeners import all_hosts
 from kcluster.processes.network.ports import PortReservations, describe_port_owner, port_problem
 from kcluster.supervisor_client.find import ClusterFile
-from kcluster.supervisor_client.wording import ANY_PORT
+from kcluster.supervisor_client.option_names import ANY_PORT
 from kcluster.world.tcp.acceptor import ABSENT, BACKLOG
 
 FIRST_PORT: Final = 8081

@@ -28,7 +28,7 @@ from kcluster.core.traces import Trace
 from kcluster.core.turn import Core, Event, Received, Send, Turn
 from kcluster.errors import KclusterError, UsageError
 from kcluster.processes.datadir.small_files import acquire_lock_file, make_private
-from kcluster.processes.inherited import reset_signals
+from kcluster.processes.parent_state import reset_signals
 from kcluster.processes.supervisor.server_process import EXIT_REFUSED
 from kcluster.wire.bus.faults import FaultsSet, SetFaults
 from kcluster.wire.bus.servers import Bound, Failed, ProcessState, Recovering, Stop, Traced

@@ -24,7 +24,7 @@ from kcluster.processes.datadir.workdir import process_name
 from kcluster.processes.supervisor.server_process import ServerProcess
 from kcluster.processes.supervisor.waiting import now_ms, wall_ms
 from kcluster.wire.bus import control as c
-from kcluster.wire.bus.sealing import Seal
+from kcluster.wire.bus.snapshot_messages import Seal
 from kcluster.world import platform, process_table
 
 if TYPE_CHECKING:

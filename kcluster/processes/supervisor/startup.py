@@ -29,12 +29,12 @@ from kcluster.processes.datadir import certificates
 from kcluster.processes.datadir.links import ClusterInUse
 from kcluster.processes.datadir.small_files import open_log
 from kcluster.processes.datadir.workdir import Workdir, process_name
-from kcluster.processes.inherited import close_input_and_output
 from kcluster.processes.network.listeners import (
     apply_listener_options,
     describe_remote_access,
     normalize_listeners,
 )
+from kcluster.processes.parent_state import close_input_and_output
 from kcluster.processes.supervisor.commands import CommandHandler
 from kcluster.processes.supervisor.control_server import ControlServer
 from kcluster.processes.supervisor.deletion_watch import DeletionWatch
@@ -44,7 +44,7 @@ from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import ClusterFile, locate, lock_holder_pid, read_cluster
 from kcluster.supervisor_client.like_kafka import check_release, checked_release
-from kcluster.supervisor_client.wording import option_name, option_spelling_for, start_command
+from kcluster.supervisor_client.option_names import option_name, option_spelling_for, start_command
 from kcluster.wire.bus import control as c
 from kcluster.wire.security import Security
 from kcluster.world.process_table import PidWatch

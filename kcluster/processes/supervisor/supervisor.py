@@ -50,7 +50,6 @@ from kcluster.wire.bus.clock_moves import ClockMoved
 from kcluster.wire.bus.events import NO_BROKER, ClusterEvent
 from kcluster.wire.bus.faults import FaultsSet, FaultStruck
 from kcluster.wire.bus.monitoring import Image
-from kcluster.wire.bus.sealing import Sealed
 from kcluster.wire.bus.servers import (
     Announce,
     Bound,
@@ -66,6 +65,7 @@ from kcluster.wire.bus.servers import (
     Stop,
     Traced,
 )
+from kcluster.wire.bus.snapshot_messages import Sealed
 from kcluster.world import platform
 from kcluster.world.bus import Bus
 from kcluster.world.turn_driver import exit_on_bug

@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.seen import require
+from kcluster.check.observations import require
 from kcluster.check.share_states import RULES, ShareState, StateLifetime
 from kcluster.core.event_rate_limit import SHOWN
 from kcluster.core.traces import DeadLettersWritten

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kcluster.check.seen import require
+from kcluster.check.observations import require
 
 
 def check_fetch_sessions(core: Any) -> None:

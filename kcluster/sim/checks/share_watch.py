@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 
 from kcluster.basics.model import COORDINATOR, NO_LEADER, SHARE_STATE_TOPIC, TopicId, TopicPartition
 from kcluster.check.deletions import NEVER
-from kcluster.check.seen import require
+from kcluster.check.observations import require
 from kcluster.check.share_deliveries import TIMER_MS, DeliveryChecker, MemberSessions
 from kcluster.check.share_states import RULES, ShareGroupSettings, ShareState
 from kcluster.client_core.exchange import broker_of_connection

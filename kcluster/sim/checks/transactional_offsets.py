@@ -15,7 +15,7 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.history import ClientHistory
-from kcluster.check.seen import require
+from kcluster.check.observations import require
 
 MARK: Final = b"#"
 """The separator before the number in the value of a record."""

@@ -18,7 +18,7 @@ from typing import Any
 
 from kcluster.basics.model import READ_COMMITTED, TopicPartition
 from kcluster.check.elections import ElectionChecker, ProposedIsr
-from kcluster.check.seen import InvariantViolated, require
+from kcluster.check.observations import InvariantViolated, require
 from kcluster.core.broker.fast_path.repeated_produce import FastProduce
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import PartitionChanged

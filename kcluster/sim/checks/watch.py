@@ -22,8 +22,7 @@ from kcluster.basics.model import (
 )
 from kcluster.check.deletions import ANY_SIZE, DeletionChecker, segments_below_start
 from kcluster.check.invariants import InvariantChecker, Read
-from kcluster.check.producers import producer_states
-from kcluster.check.seen import (
+from kcluster.check.observations import (
     ObservedBatch,
     ObservedPosition,
     ObservedProducer,
@@ -31,8 +30,9 @@ from kcluster.check.seen import (
     ObservedReplica,
     require,
 )
+from kcluster.check.producers import producer_states
 from kcluster.check.transaction_rules import aborted_filter_of
-from kcluster.core.broker.upkeep import RetentionDue
+from kcluster.core.broker.periodic_tasks import RetentionDue
 from kcluster.core.cluster_clock import ClusterClock
 from kcluster.core.log.segment import LOG
 from kcluster.core.metadata import records as r

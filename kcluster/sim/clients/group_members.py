@@ -14,8 +14,8 @@ from typing import Any
 
 from kcluster.basics.model import NO_EPOCH, NO_LEADER, OFFSETS_TOPIC, TopicPartition
 from kcluster.check.groups import CommitAttempt, MemberHistory
+from kcluster.check.observations import require
 from kcluster.check.ownership import GroupPartition
-from kcluster.check.seen import require
 from kcluster.client_core.assignors import COOPERATIVE_STICKY, RANGE
 from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From
 from kcluster.client_core.exchange import OutgoingRequest, broker_of_connection

@@ -12,7 +12,7 @@ from kcluster.config.dead_letters import ENABLED
 from kcluster.config.groups import DEAD_LETTER_COPY, DEAD_LETTER_TOPIC
 from kcluster.core.metadata.image import GROUP_RESOURCE
 from kcluster.sim.checks.dead_letters import LETTERS
-from kcluster.sim.checks.rare import RareStates
+from kcluster.sim.checks.rare_states import RareStates
 from kcluster.sim.checks.share_watch import STATE_PARTITIONS, ShareClient, ShareGroupObserver
 from kcluster.sim.checks.watch import ClusterObserver
 from kcluster.sim.clients.admin import alter_config, create_topic

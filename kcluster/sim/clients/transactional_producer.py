@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.history import FAIL, OK, UNKNOWN, SentRecord
-from kcluster.check.seen import require
+from kcluster.check.observations import require
 from kcluster.check.transaction_rules import EpochOwners
 from kcluster.client_core.admin import AdminCore
 from kcluster.client_core.coordination import GROUP, TRANSACTION

@@ -27,7 +27,7 @@ from multiprocessing import get_context
 from pathlib import Path
 from statistics import median
 
-from kcluster.check.seen import InvariantViolated
+from kcluster.check.observations import InvariantViolated
 from kcluster.sim.cluster import NotReached, StepLimit
 from kcluster.sim.mutants.controller import CONTROLLER_MUTANTS
 from kcluster.sim.mutants.group import GROUP_MUTANTS
@@ -37,8 +37,8 @@ from kcluster.sim.mutants.replication import REPLICATION_MUTANTS
 from kcluster.sim.mutants.share import SHARE_MUTANTS
 from kcluster.sim.mutants.streams import STREAMS_MUTANTS
 from kcluster.sim.mutants.transaction import TRANSACTION_MUTANTS
+from kcluster.sim.parent_watch import exit_with_parent
 from kcluster.sim.simulation import Simulation
-from kcluster.sim.starter import exit_with_parent
 
 MUTANTS = REPLICATION_MUTANTS | CONTROLLER_MUTANTS | LOG_MUTANTS
 ALL_MUTANTS = MUTANTS | GROUP_MUTANTS | TRANSACTION_MUTANTS | SHARE_MUTANTS | STREAMS_MUTANTS

@@ -11,15 +11,15 @@ import msgspec
 
 from kcluster.core.broker.checkpoints import Checkpoints
 from kcluster.core.broker.roles import ReplicaRoles
-from kcluster.core.log import pushed
+from kcluster.core.log import follower_validation
 from kcluster.core.log.checkpoints import HIGH_WATERMARKS
 from kcluster.core.log.leader_epochs import LeaderEpochs
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.core.log.recovery.epochs import RecoveredEpochs
 from kcluster.core.replication.follower import IncomingStreams
 from kcluster.core.replication.leader import LeaderState
+from kcluster.core.replication.push_sessions import OutgoingStreams
 from kcluster.core.replication.replica import Replica
-from kcluster.core.replication.streams import OutgoingStreams
 from kcluster.errors import ErrorCode
 from kcluster.sim.mutants.mutant import (
     Mutant,
@@ -367,6 +367,6 @@ REPLICATION_MUTANTS = index_by_name(
     Mutant(
         "trusts-what-is-pushed",
         "a follower appends pushed batches without checking their CRC",
-        "INV-3", (), patch(pushed, "crc32", _accepts_any_crc),
+        "INV-3", (), patch(follower_validation, "crc32", _accepts_any_crc),
     ),
 )  # fmt: skip

@@ -2,7 +2,7 @@
 
 load/          writes and reads the records, and stores what happened to each: begin here
 scenarios/     runs a file of timed faults while a load and a program of the user run
-judges/        finds lost, duplicated and reordered records, and their causes
+checkers/        finds lost, duplicated and reordered records, and their causes
 reports/       the verdict as a value, as text, as JUnit XML and as HTML
 checked_kills  runs a load during the kills of `kill-broker --check`
 """

@@ -14,10 +14,10 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.admin import Operation, OperationStopped
+from kcluster.client_core.concurrent import Semaphore
 from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED, PRODUCE
 from kcluster.client_core.shared_requests import GIVE_UP_MS, SharedRequests
-from kcluster.client_core.side_by_side import Semaphore
 from kcluster.errors import RETRIABLE, ErrorCode, error_name
 from kcluster.tools.copy import resuming
 from kcluster.tools.copy.checkpoints import (

@@ -17,13 +17,13 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client.runners.driver import LOGGER, STEP_MS_MAX, Driver
 from kcluster.client.transport.connect import Target
 from kcluster.client_core.admin import Operation, OperationStopped, Running, Start
+from kcluster.client_core.concurrent import Semaphore, run_concurrently
 from kcluster.client_core.shared_requests import PATIENCE, SharedRequests
-from kcluster.client_core.side_by_side import Semaphore, run_concurrently
 from kcluster.errors import UsageError
-from kcluster.tools.copy.beginning import choose_start_offsets
 from kcluster.tools.copy.comparison import PartitionComparison
 from kcluster.tools.copy.masks.sampling import sample_records
 from kcluster.tools.copy.partition import AGAIN, PartitionCopy
+from kcluster.tools.copy.start_offsets import choose_start_offsets
 from kcluster.tools.copy.task import CopyProgress, PartitionProblem, TopicCopyTask
 from kcluster.tools.copy.translation import translate_offset
 from kcluster.wire.records.batches import Record

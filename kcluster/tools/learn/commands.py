@@ -30,7 +30,7 @@ from typing import IO, Final
 
 from kcluster.basics import interpreter
 from kcluster.basics.command_hints import rewrite_commands
-from kcluster.tools.chaos.load.published import list_loads
+from kcluster.tools.chaos.load.status_files import list_loads
 from kcluster.tools.learn.conditions import CommandExited, CommandOutput, command_starts_with
 
 RUNNING_MAX: Final = 12

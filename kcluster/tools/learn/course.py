@@ -24,8 +24,8 @@ from kcluster.tools.learn.conditions import (
     Happening,
     LearnerAction,
 )
-from kcluster.tools.learn.figures import fill_in_command, fill_placeholders
 from kcluster.tools.learn.lesson import CheckedLesson, Lesson, LessonStep
+from kcluster.tools.learn.placeholders import fill_in_command, fill_placeholders
 from kcluster.tools.learn.progress import CourseProgress
 from kcluster.wire.bus.events import ClusterEvent
 

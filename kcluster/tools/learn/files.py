@@ -17,7 +17,7 @@ import msgspec
 
 from kcluster.basics import command_hints
 from kcluster.errors import InvalidInput, UsageError
-from kcluster.tools.learn import figures
+from kcluster.tools.learn import placeholders
 from kcluster.tools.learn.commands import HOLD, KILL
 from kcluster.tools.learn.conditions import (
     KINDS,
@@ -101,7 +101,11 @@ def read_lesson(path: Path) -> CheckedLesson:
     killed = (KILL.fullmatch(command) for step in lesson.steps for command in step.commands)
     own += [found[2] for found in killed if found is not None]
     return CheckedLesson(
-        path.stem, lesson, conditions, needs_groups or any(map(figures.names_a_group, texts)), own
+        path.stem,
+        lesson,
+        conditions,
+        needs_groups or any(map(placeholders.names_a_group, texts)),
+        own,
     )
 
 
@@ -145,14 +149,14 @@ def _lesson_mistakes(lesson: Lesson, said: set[str]) -> Iterator[tuple[str, str]
     for command in lesson.prepare:
         yield from (("prepare", problem) for problem in _command_mistakes(command))
     yield from (
-        ("end, why", problem) for problem in figures.placeholder_errors(lesson.end.why, said)
+        ("end, why", problem) for problem in placeholders.placeholder_errors(lesson.end.why, said)
     )
     for number, step in enumerate(lesson.steps, 1):
         place = f"steps {number}"
         if not step.until:
             yield f"{place}, until", "it needs a condition, or the step would never be done"
         for text in (step.do, step.then, *step.commands):
-            yield from ((place, problem) for problem in figures.placeholder_errors(text, said))
+            yield from ((place, problem) for problem in placeholders.placeholder_errors(text, said))
         for command in step.commands:
             yield from ((f"{place}, run", problem) for problem in _command_mistakes(command))
 

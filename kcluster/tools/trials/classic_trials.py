@@ -11,7 +11,7 @@ from kcluster.client_core.partitioner import partition_of_key
 from kcluster.observe.files.jsonl import InputRecord
 from kcluster.tools.trials.feeders import TopicFeeder
 from kcluster.tools.trials.run import QUIET_S
-from kcluster.tools.trials.stage import (
+from kcluster.tools.trials.trial_context import (
     COMMITS,
     UNTIL_HEALED_S,
     NotApplicable,

@@ -7,12 +7,12 @@ import itertools
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from kcluster.tools.trials.breakage import break_then_repair
+from kcluster.tools.trials.break_and_repair import break_then_repair
 from kcluster.tools.trials.dependencies import REGISTRY
 from kcluster.tools.trials.operation_trials import replace_instance
 from kcluster.tools.trials.relay import RelayFailure, TcpRelay
 from kcluster.tools.trials.run import STATE
-from kcluster.tools.trials.stage import TrialContext
+from kcluster.tools.trials.trial_context import TrialContext
 
 BROKEN_STATE_S: Final = 10
 """How long the command of `--state` may take while the command of `--break` may be blocking it."""

@@ -48,7 +48,7 @@ from kcluster.tools.trials.reference import (
 from kcluster.tools.trials.report import Report, TrialReport
 from kcluster.tools.trials.results import ResultRecord
 from kcluster.tools.trials.run import CONFIG, ProgramExited, SharedSetup, open_run
-from kcluster.tools.trials.stage import NotApplicable, NotTriggered, TrialContext
+from kcluster.tools.trials.trial_context import NotApplicable, NotTriggered, TrialContext
 from kcluster.tools.trials.trials import NAMES, ROWS, TrialSpec
 from kcluster.world import platform
 

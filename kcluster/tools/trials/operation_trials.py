@@ -10,7 +10,7 @@ from typing import Final
 from kcluster.errors import ApiError
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.tools.trials.run import ProgramRun
-from kcluster.tools.trials.stage import UNTIL_HEALED_S, NotTriggered, TrialContext
+from kcluster.tools.trials.trial_context import UNTIL_HEALED_S, NotTriggered, TrialContext
 
 REBALANCE_S: Final = 6
 """A member learns of a rebalance with its next heartbeat, within 3 s, or 5 s with KIP-848. A right

@@ -21,7 +21,7 @@ from kcluster.tools.trials.results import (
     compare_results,
 )
 from kcluster.tools.trials.run import QUIET_S
-from kcluster.tools.trials.stage import TrialContext
+from kcluster.tools.trials.trial_context import TrialContext
 from kcluster.tools.trials.trials import TrialSpec
 
 EXITS_MAX: Final = 3

@@ -18,7 +18,7 @@ from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.client import Consumer
 from kcluster.cluster import Cluster
 from kcluster.cluster.description import ClusterSpec
-from kcluster.cluster.of_run import program_environment
+from kcluster.cluster.program_env import program_environment
 from kcluster.errors import ApiError, KclusterError, Unhealthy
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.programs import ProgramRunner

@@ -20,7 +20,7 @@ from kcluster.tools.trials.reference import Baseline
 from kcluster.tools.trials.relay import RelayFailure
 from kcluster.tools.trials.results import FindingKind
 from kcluster.tools.trials.run import STATE, SharedSetup
-from kcluster.tools.trials.stage import NotApplicable, TrialContext
+from kcluster.tools.trials.trial_context import NotApplicable, TrialContext
 
 TOPICS_MAX: Final = 5
 """A trial is repeated for at most this many output topics."""

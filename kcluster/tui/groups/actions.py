@@ -13,9 +13,9 @@ from typing import Final, NamedTuple
 from kcluster.basics.model import TopicPartition, partitions_by_topic, pluralize
 from kcluster.basics.quantities import parse_integer
 from kcluster.client.admin import GROUPS_MS, Admin
+from kcluster.client.offset_reset import compute_reset_offsets, require_inactive_group
 from kcluster.client.positions import parse_position
-from kcluster.client.resetting import compute_reset_offsets, require_inactive_group
-from kcluster.client_core.places import From, Place
+from kcluster.client_core.consumer_types import From, Place
 from kcluster.client_core.results import STREAMS, GroupMember
 from kcluster.tui.client_actions import client_action, command_line, do_if_confirmed
 from kcluster.tui.groups.members import MEMBERS_MAX, StartedMember, StartedMembers

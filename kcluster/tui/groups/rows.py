@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from kcluster.basics.model import TopicPartition, duration_text, pluralize, streams_instance_name
 from kcluster.client_core.results import NOT_READY, GroupMember, Tasks
 from kcluster.core.rebalance_texts import format_range
-from kcluster.tui.groups.course import CELL_MS, LagHistory
+from kcluster.tui.groups.lag_history import CELL_MS, LagHistory
 from kcluster.tui.groups.watch import REBALANCES, GroupWatch, WatchedGroup
 from kcluster.tui.groups.why import (
     explain_deleted,

@@ -22,7 +22,7 @@ from kcluster.client_core import group_operations as ops
 from kcluster.client_core import results
 from kcluster.client_core.results import Group, GroupListing, GroupMember
 from kcluster.observe.snapshot import ClusterSnapshot, PartitionStatus, ReplicaStatus
-from kcluster.tui.groups.course import NOBODY_READS, CatchUpEstimate, LagHistory
+from kcluster.tui.groups.lag_history import NOBODY_READS, CatchUpEstimate, LagHistory
 from kcluster.tui.page_sources import PageConnections
 from kcluster.tui.view import View
 

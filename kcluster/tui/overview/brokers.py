@@ -7,10 +7,11 @@ from typing import NamedTuple
 
 from kcluster.basics.model import COORDINATOR, format_address, pluralize
 from kcluster.observe.snapshot import BrokerStatus, ClusterSnapshot, CoordinatorStatus
-from kcluster.tui.overview.history import TrafficHistory
 from kcluster.tui.overview.panels import cpu_percent, state_label
+from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
+from kcluster.tui.widgets.clickable import ClickableRow
 from kcluster.tui.widgets.lines import (
     Line,
     Row,
@@ -23,7 +24,6 @@ from kcluster.tui.widgets.lines import (
     shorten,
     width_of,
 )
-from kcluster.tui.widgets.places import ClickableRow
 from kcluster.tui.widgets.symbols import Symbols, bar_character
 
 CARD_HEIGHT = 8

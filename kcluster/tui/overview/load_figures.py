@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from kcluster.tools.chaos.load.published import PublishedFigures, PublishedLoad, PublishedVerdict
+from kcluster.tools.chaos.load.status_files import PublishedFigures, PublishedLoad, PublishedVerdict
 
 
 @dataclass(slots=True)

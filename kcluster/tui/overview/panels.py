@@ -12,8 +12,8 @@ from kcluster.observe.snapshot import (
     CoordinatorStatus,
     ExternalStatus,
 )
-from kcluster.tui.overview.history import TrafficHistory
 from kcluster.tui.overview.load_figures import LoadState
+from kcluster.tui.overview.traffic_history import TrafficHistory
 from kcluster.tui.view import View
 from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import Line, Row, Span, clean, shorten, width_of

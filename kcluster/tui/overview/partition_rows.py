@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tui.overview.history import STEP_MS
 from kcluster.tui.overview.segment_bar import log_bytes
+from kcluster.tui.overview.traffic_history import STEP_MS
 from kcluster.tui.view import View, next_in_cycle
 
 NOISE = 100

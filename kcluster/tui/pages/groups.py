@@ -9,7 +9,7 @@ from kcluster.basics.command_hints import rewrite_commands
 from kcluster.tui import keys
 from kcluster.tui.groups import actions
 from kcluster.tui.groups import rows as group_rows
-from kcluster.tui.groups.course import CELL_MS
+from kcluster.tui.groups.lag_history import CELL_MS
 from kcluster.tui.groups.members import StartedMembers
 from kcluster.tui.groups.watch import GroupWatch, WatchedGroup
 from kcluster.tui.groups.why import explain_lag

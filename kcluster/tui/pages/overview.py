@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.observe.snapshot import PartitionStatus
-from kcluster.tools.chaos.load.published import PublishedLoad, list_loads
+from kcluster.tools.chaos.load.status_files import PublishedLoad, list_loads
 from kcluster.tui import keys
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview import brokers, panels

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.command_hints import rewrite_commands
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.places import ConsumerRecord
+from kcluster.client_core.consumer_types import ConsumerRecord
 from kcluster.observe.files.record_json import format_json_line
 from kcluster.observe.snapshot import PartitionStatus
 from kcluster.tui.keys import KeyBinding

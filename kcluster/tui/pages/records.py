@@ -7,7 +7,7 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client.positions import parse_position
-from kcluster.client_core.places import From, Place
+from kcluster.client_core.consumer_types import From, Place
 from kcluster.errors import UsageError
 from kcluster.tui.keys import KeyBinding
 from kcluster.tui.page import PageHost

@@ -18,7 +18,7 @@ from kcluster.client import trimming
 from kcluster.client.admin import Admin
 from kcluster.client.positions import parse_position
 from kcluster.client.producer import Producer
-from kcluster.client_core.places import Place
+from kcluster.client_core.consumer_types import Place
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_config
 from kcluster.core.metadata.topic_names import topic_name_problem
 from kcluster.errors import ApiError, UsageError

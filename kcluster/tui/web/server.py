@@ -25,7 +25,7 @@ from typing import Final
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from kcluster.tui.terminal.ending import ShutdownGuard
+from kcluster.tui.terminal.shutdown import ShutdownGuard
 from kcluster.tui.web import tab
 from kcluster.world.host_header import is_own_host
 

@@ -75,7 +75,7 @@ class Up(msgspec.Struct, frozen=True, tag=True):
     has_registry: bool | None = None
     """Whether the cluster has a schema registry."""
     reader: Literal["up", "run", "python"] = "up"
-    """In whose words a refusal names options: see `supervisor_client/wording.py`."""
+    """In whose words a refusal names options: see `supervisor_client/option_names.py`."""
 
 
 class Progress(msgspec.Struct, frozen=True, tag=True):

@@ -43,7 +43,7 @@ from kcluster.wire.bus import monitoring
 from kcluster.wire.bus.cleanup import CleanedUp, CleanUp
 from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
 from kcluster.wire.bus.faults import FaultsSet, FaultStruck, SetFaults
-from kcluster.wire.bus.sealing import Seal, Sealed
+from kcluster.wire.bus.snapshot_messages import Seal, Sealed
 
 # --- shared values ------------------------------------------------------------------------
 

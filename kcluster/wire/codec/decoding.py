@@ -23,7 +23,7 @@ from typing import Any, Final, NoReturn
 
 from kcluster.errors import RemoteProtocolError, TooManyElementsError
 from kcluster.wire.codec import varint
-from kcluster.wire.codec.plan import (
+from kcluster.wire.codec.fields import (
     Message,
     MessageField,
     Struct,

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from kcluster.wire.codec import varint
-from kcluster.wire.codec.plan import Message, MessageField, Struct, fields_of, flexible_versions
+from kcluster.wire.codec.fields import Message, MessageField, Struct, fields_of, flexible_versions
 from kcluster.wire.codec.source import FunctionSource
 from kcluster.wire.codec.types import WireType
 

@@ -23,7 +23,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.errors import RemoteProtocolError
 from kcluster.wire.codec.decoding import Decoder, build_decoder
 from kcluster.wire.codec.encoding import Encoder, build_encoder, describe_bad_field, size_of
-from kcluster.wire.codec.plan import Message, Struct, valid_versions
+from kcluster.wire.codec.fields import Message, Struct, valid_versions
 
 __all__ = [
     "Message",

@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.fields import Struct
 from kcluster.wire.codec.types import Bool, Int8, Int32, String, versions
 from kcluster.wire.messages.incremental_alter_configs import AlterConfigsResourceResponse
 

@@ -14,7 +14,7 @@ from typing import Annotated
 import msgspec
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.fields import Struct
 from kcluster.wire.codec.types import ZERO_UUID, Bool, Int8, Int16, Int32, String, Uuid, versions
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Annotated
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.fields import Struct
 from kcluster.wire.codec.types import Int16, Int32, Int64, String, versions
 
 

@@ -27,7 +27,7 @@ from typing import Annotated, Final
 import msgspec
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.fields import Struct
 from kcluster.wire.codec.types import (
     ZERO_UUID,
     Int8,

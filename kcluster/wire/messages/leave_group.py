@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 from kcluster.wire.apis import ApiMessage
-from kcluster.wire.codec.plan import Struct
+from kcluster.wire.codec.fields import Struct
 from kcluster.wire.codec.types import Int16, Int32, String, versions
 
 BY_AN_ADMIN: Final = "member was removed by an admin"

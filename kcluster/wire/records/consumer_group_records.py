@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final
 
-from kcluster.wire.codec.plan import Message, Struct
+from kcluster.wire.codec.fields import Message, Struct
 from kcluster.wire.codec.types import ZERO_UUID, Bytes, Int8, Int32, Int64, String, Uuid, versions
 
 

@@ -19,8 +19,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
 
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode, RemoteProtocolError
+from kcluster.wire.codec.fields import Message, Struct, valid_versions
 from kcluster.wire.codec.message import decode, encode
-from kcluster.wire.codec.plan import Message, Struct, valid_versions
 from kcluster.wire.codec.types import ZERO_UUID, Bytes, Int32, Int64, String, Uuid, versions
 from kcluster.wire.records import consumer_group_records as consumer
 from kcluster.wire.records.batches import Record

@@ -16,8 +16,8 @@ import struct
 from typing import Annotated, ClassVar, Final
 
 from kcluster.errors import CorruptLogError, RemoteProtocolError
+from kcluster.wire.codec.fields import Message, Struct
 from kcluster.wire.codec.message import decode, encode
-from kcluster.wire.codec.plan import Message, Struct
 from kcluster.wire.codec.types import ZERO_UUID, Int8, Int16, Int32, Int64, String, Uuid, versions
 
 _PREFIX: Final = struct.Struct(">h")

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final
 
-from kcluster.wire.codec.plan import Message
+from kcluster.wire.codec.fields import Message
 from kcluster.wire.codec.types import Int8, Int32, Int64, String, versions
 from kcluster.wire.messages.streams_group_heartbeat import Endpoint, KeyValue, Subtopology, TaskIds
 

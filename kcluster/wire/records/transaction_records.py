@@ -15,8 +15,8 @@ import struct
 from typing import Annotated, ClassVar, Final
 
 from kcluster.errors import CorruptLogError, RemoteProtocolError
+from kcluster.wire.codec.fields import Message, Struct, valid_versions
 from kcluster.wire.codec.message import decode, encode
-from kcluster.wire.codec.plan import Message, Struct, valid_versions
 from kcluster.wire.codec.types import Int8, Int16, Int32, Int64, String, versions
 
 _PREFIX: Final = struct.Struct(">h")

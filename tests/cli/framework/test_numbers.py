@@ -9,7 +9,7 @@ import pytest
 from kcluster.cli import main
 from kcluster.cli.framework import loader, numbers, parameters
 from kcluster.client import positions
-from kcluster.client_core.places import From, Place
+from kcluster.client_core.consumer_types import From, Place
 from kcluster.errors import UsageError
 
 

@@ -17,7 +17,7 @@ from kcluster.client.security.settings import ClientSecurity
 from kcluster.client.transport.connect import Target
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import saved_cluster_file
-from kcluster.supervisor_client.saved import SavedCluster
+from kcluster.supervisor_client.saved_clusters import SavedCluster
 
 PROD, OTHER, SAVED = "127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"
 ALICE = 'user = "alice"\npassword-file = "password"\n'

@@ -11,7 +11,7 @@ import pytest
 from kcluster.basics.command_hints import SYNONYMS
 from kcluster.basics.model import COORDINATOR
 from kcluster.cli import main
-from kcluster.cli.framework import changes
+from kcluster.cli.framework import read_only_guard
 from kcluster.cli.framework.options import process_ids
 from kcluster.errors import UsageError
 from tests.support.cli.parsing import ALL
@@ -52,7 +52,7 @@ def test_the_guards_see_the_command_with_the_values_of_its_table_and_variables(
         seen.append((command, *map(context.params.get, ("cluster", "bootstrap", "if_exists"))))
         raise UsageError("the test ends the command here")
 
-    monkeypatch.setattr(changes, "check_change_allowed", check)
+    monkeypatch.setattr(read_only_guard, "check_change_allowed", check)
     monkeypatch.setenv("KCLUSTER_TOPIC_DELETE_IF_EXISTS", "1")
     Path("kcluster.toml").write_text('[topic.delete]\nbootstrap = "127.0.0.1:1"')
     main.run(["topic", "rm", "a"])
@@ -80,7 +80,7 @@ def test_controller_is_another_name_of_the_option_coordinator(
         seen.append(context.params["coordinator"])
         raise UsageError("the test ends the command here")
 
-    monkeypatch.setattr(changes, "check_change_allowed", check)
+    monkeypatch.setattr(read_only_guard, "check_change_allowed", check)
     if way == "file":
         Path("kcluster.toml").write_text(f"[kill-broker]\n{name} = true")
     elif way == "variable":

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from kcluster.core.broker.upkeep import PROBE_INTERVAL_MS
+from kcluster.core.broker.periodic_tasks import PROBE_INTERVAL_MS
 from kcluster.core.turn import Received, Request, run_turn
 from kcluster.wire.bus import servers as bus
 from kcluster.wire.codec.frame import request_frame

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.broker.upkeep import RetentionDue
+from kcluster.core.broker.periodic_tasks import RetentionDue
 from kcluster.core.metadata import records as r
 from kcluster.errors import ErrorCode
 from kcluster.wire.bus import servers as bus

@@ -6,7 +6,7 @@ from typing import Any
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core import traces
-from kcluster.core.broker.upkeep import RetentionDue, WatermarkCheckpointDue
+from kcluster.core.broker.periodic_tasks import RetentionDue, WatermarkCheckpointDue
 from kcluster.core.metadata import records as r
 from kcluster.core.replication.follower_state import FollowerPhase
 from kcluster.core.turn import Received, Request, Sync, Synced

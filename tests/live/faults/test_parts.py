@@ -14,7 +14,7 @@ from kcluster import Cluster
 from kcluster.client import ApiError, TopicPartition
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.errors import InvalidInput
-from kcluster.tools.chaos.judges.hazards import SINGLE_USES, ClientWatch, find_hazards
+from kcluster.tools.chaos.checkers.hazards import SINGLE_USES, ClientWatch, find_hazards
 from tests.support.live.clusters import LiveCluster
 from tests.support.live.command_line import ok
 

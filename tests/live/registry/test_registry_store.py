@@ -22,7 +22,7 @@ from kcluster.registry.store import STORE_MS, SchemaStore
 from kcluster.registry.topic import PARTITION, TOPIC, SchemasTopic, TopicPosition
 from kcluster.wire.bus import control as c
 from kcluster.wire.bus.request_fault import RequestFault
-from kcluster.wire.names import api_key
+from kcluster.wire.name_lookup import api_key
 from tests.support.live.clusters import LiveCluster
 from tests.support.registry.in_memory import ask, record
 

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core.places import Consumed
+from kcluster.client_core.consumer_types import Consumed
 from kcluster.errors import UsageError
 from kcluster.observe.files import record_template
 from kcluster.observe.files.jsonl import InputRecord, parse_record

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from kcluster.basics.model import TopicPartition
-from kcluster.tools.chaos.judges.records import CheckResult, RecordChecker, ReplicaToCheck
-from kcluster.tools.chaos.judges.replicas import read_from_files
-from kcluster.tools.chaos.load.ledger import OK, SentRecords
-from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.checkers.records import CheckResult, RecordChecker, ReplicaToCheck
+from kcluster.tools.chaos.checkers.replicas import read_from_files
+from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
+from kcluster.tools.chaos.load.send_outcomes import OK, SentRecords
 from kcluster.tools.chaos.load.workload import RecordGenerator
 from kcluster.wire.records.batches import Record, build_batch
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
-from kcluster.tools.chaos.judges.faults import FAULTS_MAX, FaultPeriod
-from kcluster.tools.chaos.judges.findings import FINDINGS_MAX, AnomalyFinding
-from kcluster.tools.chaos.judges.marks import SLOTS, TimelineMark
+from kcluster.tools.chaos.checkers.faults import FAULTS_MAX, FaultPeriod
+from kcluster.tools.chaos.checkers.findings import FINDINGS_MAX, AnomalyFinding
+from kcluster.tools.chaos.checkers.marks import SLOTS, TimelineMark
 from kcluster.tools.chaos.load.samples import INTERVALS_MAX, LoadSamples
 from kcluster.tools.chaos.load.waits import SHOWN_MAX, OutageSummary, ServiceGap
 from kcluster.tools.chaos.reports.report import (

@@ -9,16 +9,16 @@ from typing import Any, cast
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core import partition_apis as q
 from kcluster.client_core.admin import AdminCore, Future, Operation, OperationStopped
+from kcluster.client_core.concurrent import Semaphore, run_concurrently
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.shared_requests import PRODUCE_BYTES, SharedRequests
-from kcluster.client_core.side_by_side import Semaphore, run_concurrently
 from kcluster.errors import ErrorCode
-from kcluster.tools.copy.beginning import choose_start_offsets
 from kcluster.tools.copy.checkpoints import LOAD, SAVE
 from kcluster.tools.copy.comparison import PartitionComparison
 from kcluster.tools.copy.partition import PartitionCopy
 from kcluster.tools.copy.records import TURNS
+from kcluster.tools.copy.start_offsets import choose_start_offsets
 from kcluster.tools.copy.task import TopicCopyTask
 from kcluster.tools.copy.translation import translate_offset
 from kcluster.wire.messages.fetch import AbortedTransaction, PartitionData

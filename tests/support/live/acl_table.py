@@ -32,9 +32,9 @@ from kcluster.wire.acl import (
     Resource,
 )
 from kcluster.wire.apis import APIS
+from kcluster.wire.codec.fields import fields_of
 from kcluster.wire.codec.frame import parse_response_header, request_frame
 from kcluster.wire.codec.message import Message, Struct, decode
-from kcluster.wire.codec.plan import fields_of
 from kcluster.wire.error_responses import name_of
 from kcluster.wire.messages.create_acls import AclCreation, CreateAclsRequest
 from kcluster.wire.messages.create_topics import CreatableTopic, CreateTopicsRequest

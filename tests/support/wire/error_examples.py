@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from kcluster.wire.codec.fields import fields_of
 from kcluster.wire.codec.message import Struct
-from kcluster.wire.codec.plan import fields_of
 
 
 def example(cls: Any) -> Any:

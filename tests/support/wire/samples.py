@@ -9,7 +9,7 @@ from random import Random
 from typing import Any, TypeVar
 
 import kcluster.wire.messages
-from kcluster.wire.codec.plan import Message, Struct, fields_of, valid_versions
+from kcluster.wire.codec.fields import Message, Struct, fields_of, valid_versions
 from kcluster.wire.codec.types import WireType
 
 _MODULES = [

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.tools.chaos.judges.records import is_ruled_out
-from kcluster.tools.chaos.load.ledger import FAIL, UNKNOWN
-from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.checkers.records import is_ruled_out
+from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
+from kcluster.tools.chaos.load.send_outcomes import FAIL, UNKNOWN
 from kcluster.tools.chaos.load.workload import OTHER, token_of
 from tests.support.chaos.logs import WORKLOAD, in_order, judged, sent, values, write
 

@@ -8,10 +8,14 @@ import xml.etree.ElementTree as ET
 import pytest
 
 from kcluster.cli.reports.verdict import exit_code
-from kcluster.tools.chaos.judges.share_groups import FinalLog, check_deliveries, is_always_released
-from kcluster.tools.chaos.judges.verdict import CheckResult
+from kcluster.tools.chaos.checkers.share_groups import (
+    FinalLog,
+    check_deliveries,
+    is_always_released,
+)
+from kcluster.tools.chaos.checkers.verdict import CheckResult
 from kcluster.tools.chaos.load.deliveries import DeliveryTracker
-from kcluster.tools.chaos.load.ledger import LoadMetrics
+from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 from kcluster.tools.chaos.load.workload import EMPTY, OTHER
 from kcluster.tools.chaos.reports import html_page, junit, wording
 from kcluster.tools.chaos.reports.report import LoadReport, ShareCounts, make_report

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.tools.chaos.judges import transactions as transaction_judge
-from kcluster.tools.chaos.judges.records import LOST, CheckResult
-from kcluster.tools.chaos.judges.transactions import ABORTED, ConsumerView, TransactionHistory
-from kcluster.tools.chaos.load.ledger import OK, UNKNOWN
-from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.checkers import transactions as transaction_judge
+from kcluster.tools.chaos.checkers.records import LOST, CheckResult
+from kcluster.tools.chaos.checkers.transactions import ABORTED, ConsumerView, TransactionHistory
+from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
+from kcluster.tools.chaos.load.send_outcomes import OK, UNKNOWN
 from kcluster.tools.chaos.load.workload import RecordGenerator, token_of
 from kcluster.wire.records.batches import TRANSACTIONAL, Record, build_batch, patch_header
 from kcluster.wire.records.markers import Marker, build_marker

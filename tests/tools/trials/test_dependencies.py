@@ -10,7 +10,7 @@ import pytest
 from kcluster.errors import InvalidInput
 from kcluster.tools.trials import causes, engine
 from kcluster.tools.trials.dependencies import REGISTRY, DependencyAccess, DependencyRelays
-from kcluster.tools.trials.stage import NotTriggered
+from kcluster.tools.trials.trial_context import NotTriggered
 from tests.support.trials import COUNT, Scripted, results, setup_of
 
 MISSED = NotTriggered("no request has gone through the relay")

@@ -11,7 +11,7 @@ import pytest
 import kcluster
 from kcluster.errors import Unhealthy, UsageError
 from kcluster.tools.trials.results import Difference, FindingKind, ResultRecord
-from kcluster.tools.trials.stage import NotTriggered
+from kcluster.tools.trials.trial_context import NotTriggered
 from tests.support.trials import COUNT, Scripted, results
 
 MARKUP = '<script>&"]]>'

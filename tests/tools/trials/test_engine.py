@@ -13,7 +13,7 @@ from kcluster.tools.trials import engine
 from kcluster.tools.trials.reference import ReferenceRun
 from kcluster.tools.trials.results import Difference, FindingKind, ResultRecord
 from kcluster.tools.trials.run import ProgramExited
-from kcluster.tools.trials.stage import NotTriggered
+from kcluster.tools.trials.trial_context import NotTriggered
 from kcluster.tools.trials.trials import NAMES
 from tests.support.trials import COUNT, Scripted, results, setup_of
 

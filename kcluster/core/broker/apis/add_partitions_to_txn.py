@@ -6,7 +6,8 @@ producer gets INVALID_PRODUCER_EPOCH in place of PRODUCER_FENCED.
 
 Brokers send versions 4 and 5, with any number of transactions. They also use them to ask, with
 `verify_only`, whether partitions are in a transaction. Partitions that are not get
-TRANSACTION_ABORTABLE, in version 4 INVALID_TXN_STATE (KIP-890; see `core/broker/verification.py`).
+TRANSACTION_ABORTABLE, in version 4 INVALID_TXN_STATE (KIP-890; see
+`core/broker/transaction_verification.py`).
 """
 
 from __future__ import annotations

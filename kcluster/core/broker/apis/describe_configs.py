@@ -17,8 +17,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kcluster.config import BROKER_SETTINGS, Definition, Kind
-from kcluster.config.altering import definition_to_describe
 from kcluster.config.brokers import synonyms_of
+from kcluster.config.dynamic_updates import definition_to_describe
 from kcluster.config.groups import CLIENT_METRICS_SETTINGS
 from kcluster.config.releases import STORES_MIN_ISR, is_since
 from kcluster.config.topics import MIN_ISR

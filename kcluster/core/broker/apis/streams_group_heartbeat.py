@@ -15,7 +15,11 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.config.releases import HAS_STATIC_STREAMS_MEMBERS, is_before
 from kcluster.core import traces
-from kcluster.core.broker.authorization.needs import CREATES_TOPICS, SEES_TOPICS, Need
+from kcluster.core.broker.authorization.required_permissions import (
+    CREATES_TOPICS,
+    SEES_TOPICS,
+    Need,
+)
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.coordinators.groups.streams import heartbeat, topology
 from kcluster.core.coordinators.groups.streams.group import StreamsGroup

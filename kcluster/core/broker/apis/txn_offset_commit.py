@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.broker.apis.offset_commit import utf16_length
-from kcluster.core.broker.verification import UNCERTAIN
+from kcluster.core.broker.transaction_verification import UNCERTAIN
 from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch

@@ -1,4 +1,5 @@
-"""Refuses what ACLs do not allow. This is the one place that enforces the table in `needs.py`.
+"""Refuses what ACLs do not allow. This is the one place that enforces the table in
+`required_permissions.py`.
 
     request -> authorize -> a name without the permission: refused, no handler sees the request
                      -> a list: things without the permission are taken out of it
@@ -27,15 +28,20 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from kcluster.core.access_events import AccessFailureReporter
 from kcluster.core.broker.authorization.client import ClientAuthorization
-from kcluster.core.broker.authorization.needs import NEEDS, READS_SHARED, ApiPermissions, Need
+from kcluster.core.broker.authorization.required_permissions import (
+    NEEDS,
+    READS_SHARED,
+    ApiPermissions,
+    Need,
+)
 from kcluster.core.broker.permitted_operations import NOT_ASKED
 from kcluster.core.metadata.acls import AclSubject, Authorizer
-from kcluster.core.refusals import AccessFailureReporter
 from kcluster.errors import ErrorCode
 from kcluster.wire.acl import CLUSTER_NAME, Operation, Resource
+from kcluster.wire.codec.fields import MessageField, fields_of
 from kcluster.wire.codec.message import Message, Struct, encode
-from kcluster.wire.codec.plan import MessageField, fields_of
 from kcluster.wire.error_responses import (
     entries_at,
     error_response,
@@ -65,7 +71,7 @@ REPORTED_MAX: Final = 10
 """How many refused things of one request are reported."""
 
 _UNDECLARED: Final = ApiPermissions(Need(Operation.CLUSTER_ACTION, Resource.CLUSTER))
-"""For an API without a row in `needs.py`."""
+"""For an API without a row in `required_permissions.py`."""
 
 _COORDINATOR_TYPES: Final = {0: Resource.GROUP, 1: Resource.TRANSACTIONAL_ID}
 """The types of keys in FindCoordinator."""

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from kcluster.basics.model import ZERO_TOPIC_ID
-from kcluster.core.broker.authorization.needs import Need
+from kcluster.core.broker.authorization.required_permissions import Need
 from kcluster.core.metadata.acls import AclSubject, Authorizer
 from kcluster.core.metadata.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kcluster.wire.acl import CLUSTER_NAME, OPERATIONS, Operation, Resource
@@ -14,8 +14,8 @@ from kcluster.wire.codec.message import Message, Struct
 from kcluster.wire.error_responses import name_of
 
 if TYPE_CHECKING:
+    from kcluster.core.access_events import AccessFailureReporter
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.refusals import AccessFailureReporter
     from kcluster.core.turn import Turn
 
 _CONFIG_TYPES: Final = {TOPIC_RESOURCE: Resource.TOPIC, GROUP_RESOURCE: Resource.GROUP}

@@ -17,7 +17,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.core import traces
 from kcluster.core.coordinators.groups import rebalance, records
 from kcluster.core.coordinators.groups.consumer import transitions
-from kcluster.core.coordinators.groups.consumer.clocks import stop_for_group as stop_clocks
+from kcluster.core.coordinators.groups.consumer.deadlines import stop_for_group as stop_clocks
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, MemberDeadline
 from kcluster.core.coordinators.groups.consumer.records import records_of
 from kcluster.core.coordinators.groups.group import (

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from kcluster.client.transport.connect import Target
-from kcluster.tools.chaos.load.ledger import LoadMetrics
+from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 from kcluster.tools.chaos.load.workload import RecordGenerator
 
 

@@ -1,4 +1,4 @@
-"""Writes and reads records while faults happen. `judges/load.py` then checks every replica.
+"""Writes and reads records while faults happen. `checkers/load.py` then checks every replica.
 
     Load(plan, cluster)
       .prepare()      creates the topic, and notes the current end of each partition
@@ -28,14 +28,14 @@ from kcluster.client.transport.connect import Target
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import UsageError
 from kcluster.processes.supervisor.waiting import wall_ms
-from kcluster.tools.chaos.judges.load import FinishedLoad, PartitionEnd, judge_load
-from kcluster.tools.chaos.judges.transactions import TransactionHistory
+from kcluster.tools.chaos.checkers.load import FinishedLoad, PartitionEnd, judge_load
+from kcluster.tools.chaos.checkers.transactions import TransactionHistory
 from kcluster.tools.chaos.load.client_thread import ClientThread
-from kcluster.tools.chaos.load.ledger import LoadMetrics, SentRecords
+from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.plan import LoadPlan
-from kcluster.tools.chaos.load.published import LoadPublisher
 from kcluster.tools.chaos.load.reader import LoadReader
-from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.load.send_outcomes import LoadMetrics, SentRecords
+from kcluster.tools.chaos.load.status_files import LoadPublisher
 from kcluster.tools.chaos.load.topic import AGAIN_S, LoadTopic
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
 from kcluster.tools.chaos.load.workload import RecordGenerator

@@ -18,7 +18,7 @@ from kcluster.client.consumer import Consumer
 from kcluster.client_core.consumer import ConsumerRecord, ConsumerSettings, From, Place
 from kcluster.client_core.group_consumer import Assigned
 from kcluster.tools.chaos.load.client_thread import ClientThread
-from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.writer import AGAIN_S, BROKEN
 
 POLL_MS: Final = 200

@@ -16,7 +16,7 @@ from kcluster.client.runners.driver import Driver
 from kcluster.client_core.share_consumer import ShareConsumerCore
 from kcluster.client_core.share_fetch_observer import Acquisition, ObservedExchange, OnResponse
 from kcluster.client_core.share_records import Outcome
-from kcluster.tools.chaos.judges.share_groups import is_released
+from kcluster.tools.chaos.checkers.share_groups import is_released
 from kcluster.tools.chaos.load.deliveries import DeliveryTracker
 from kcluster.tools.chaos.load.reader import POLL_MS, LoadReader
 

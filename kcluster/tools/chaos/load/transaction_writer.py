@@ -16,8 +16,8 @@ from typing import Final
 
 from kcluster.client.producer import Producer
 from kcluster.errors import ApiError, ProducerFailed
-from kcluster.tools.chaos.judges.transactions import ABORTED, TransactionHistory
-from kcluster.tools.chaos.load.ledger import OK, UNKNOWN
+from kcluster.tools.chaos.checkers.transactions import ABORTED, TransactionHistory
+from kcluster.tools.chaos.load.send_outcomes import OK, UNKNOWN
 from kcluster.tools.chaos.load.writer import AGAIN_S, BROKEN, BURST, WriterThread
 
 ABORTS: Final = 0.2

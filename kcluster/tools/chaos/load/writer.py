@@ -22,7 +22,7 @@ from kcluster.client.producer import Producer
 from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
 from kcluster.errors import ErrorCode, KclusterError
 from kcluster.tools.chaos.load.client_thread import ClientThread
-from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, SentRecords
+from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, UNKNOWN, SentRecords
 
 IN_FLIGHT_MAX: Final = 50_000
 """Maximum number of records in flight, for each writer."""

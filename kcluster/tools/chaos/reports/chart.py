@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from kcluster.observe.process_history import format_duration_ms
-from kcluster.tools.chaos.judges.faults import FaultPeriod
-from kcluster.tools.chaos.judges.marks import ANOMALY
+from kcluster.tools.chaos.checkers.faults import FaultPeriod
+from kcluster.tools.chaos.checkers.marks import ANOMALY
 from kcluster.tools.chaos.reports.markup import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline
 from kcluster.tools.chaos.reports.wording import outages

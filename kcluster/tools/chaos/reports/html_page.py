@@ -12,8 +12,8 @@ from typing import Final
 
 from kcluster.basics.model import pluralize
 from kcluster.observe.process_history import format_duration_ms
-from kcluster.tools.chaos.judges.findings import AnomalyFinding
-from kcluster.tools.chaos.judges.marks import REACTIONS
+from kcluster.tools.chaos.checkers.findings import AnomalyFinding
+from kcluster.tools.chaos.checkers.marks import REACTIONS
 from kcluster.tools.chaos.reports import chart
 from kcluster.tools.chaos.reports.markup import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport, LoadTimeline

@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from kcluster.tools.chaos.judges.findings import OF_SHARE_GROUPS
+from kcluster.tools.chaos.checkers.findings import OF_SHARE_GROUPS
 from kcluster.tools.chaos.reports.markup import escape_text
 from kcluster.tools.chaos.reports.report import LoadReport
 from kcluster.tools.chaos.reports.wording import (

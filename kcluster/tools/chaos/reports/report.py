@@ -14,14 +14,14 @@ import msgspec
 
 from kcluster.basics.model import pluralize
 from kcluster.check.anomalies import JEPSEN
-from kcluster.tools.chaos.judges.faults import FaultPeriod
-from kcluster.tools.chaos.judges.findings import MAY_FOLLOW, OF_SHARE_GROUPS, AnomalyFinding
-from kcluster.tools.chaos.judges.hazards import Hazard
-from kcluster.tools.chaos.judges.marks import TimelineMark
-from kcluster.tools.chaos.judges.records import is_ruled_out
-from kcluster.tools.chaos.judges.verdict import CheckResult
-from kcluster.tools.chaos.load.ledger import LoadMetrics
+from kcluster.tools.chaos.checkers.faults import FaultPeriod
+from kcluster.tools.chaos.checkers.findings import MAY_FOLLOW, OF_SHARE_GROUPS, AnomalyFinding
+from kcluster.tools.chaos.checkers.hazards import Hazard
+from kcluster.tools.chaos.checkers.marks import TimelineMark
+from kcluster.tools.chaos.checkers.records import is_ruled_out
+from kcluster.tools.chaos.checkers.verdict import CheckResult
 from kcluster.tools.chaos.load.samples import LoadSamples, round_figure
+from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 from kcluster.tools.chaos.load.waits import OutageSummary
 
 SCHEMA: Final = 1

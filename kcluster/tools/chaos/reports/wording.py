@@ -9,7 +9,7 @@ import msgspec
 
 from kcluster.basics.model import pluralize
 from kcluster.observe.process_history import format_duration_ms
-from kcluster.tools.chaos.judges.findings import OF_SHARE_GROUPS, WORDS
+from kcluster.tools.chaos.checkers.findings import OF_SHARE_GROUPS, WORDS
 from kcluster.tools.chaos.load.waits import SERVICE_MS, OutageSummary
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport, ShareCounts
 

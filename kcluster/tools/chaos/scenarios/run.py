@@ -21,7 +21,7 @@ from kcluster.basics.quantities import parse_duration_ms
 from kcluster.cluster import Cluster
 from kcluster.cluster.chaos import ScenarioOptions
 from kcluster.cluster.description import ClusterSpec
-from kcluster.cluster.of_run import program_environment
+from kcluster.cluster.program_env import program_environment
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.observe.files.verify import verify_cluster
 from kcluster.observe.files.verify_target import load_verify_target
@@ -30,7 +30,7 @@ from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.find import recorded_cluster
 from kcluster.supervisor_client.like_kafka import check_release, checked_release
-from kcluster.tools.chaos.judges.hazards import ClientWatch, find_hazards
+from kcluster.tools.chaos.checkers.hazards import ClientWatch, find_hazards
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.tools.chaos.reports import last_verdict
 from kcluster.tools.chaos.reports.report import AnomalyReport, LoadReport

@@ -20,7 +20,7 @@ from kcluster.observe.snapshot import ClusterSnapshot
 from kcluster.processes.datadir.journal import last_events
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.supervisor_client.find import locate
-from kcluster.tools.chaos.judges.faults import effect_time_ms
+from kcluster.tools.chaos.checkers.faults import effect_time_ms
 from kcluster.tools.chaos.scenarios.scenario import (
     SHIPPED,
     Scenario,

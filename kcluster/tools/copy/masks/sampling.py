@@ -8,10 +8,10 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.admin import Operation, OperationStopped
+from kcluster.client_core.concurrent import Semaphore, run_concurrently
 from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.partition_apis import LIST, LIST_COMMITTED
 from kcluster.client_core.shared_requests import SharedRequests
-from kcluster.client_core.side_by_side import Semaphore, run_concurrently
 from kcluster.tools.copy.reading import RangeReader
 from kcluster.tools.copy.task import TopicCopyTask
 from kcluster.wire.records.batches import Record

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kcluster.basics.model import TopicId
-from kcluster.config.start import parse_settings
+from kcluster.config.startup_settings import parse_settings
 from kcluster.core.coordinators.groups.share.assignor import assign_partitions
 from kcluster.core.metadata import records as r
 from kcluster.core.traces import MemberChange, ShareGroupChanged

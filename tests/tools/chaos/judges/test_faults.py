@@ -3,8 +3,8 @@ from __future__ import annotations
 from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces as t
 from kcluster.observe.fault_history import count_injected_faults
-from kcluster.tools.chaos.judges import faults as bounds
-from kcluster.tools.chaos.judges.faults import FaultPeriod, effect_time_ms, faults_during
+from kcluster.tools.chaos.checkers import faults as bounds
+from kcluster.tools.chaos.checkers.faults import FaultPeriod, effect_time_ms, faults_during
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal, clock
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from kcluster.core import traces as t
 from kcluster.observe.process_history import UNKNOWN
-from kcluster.tools.chaos.judges import findings
-from kcluster.tools.chaos.judges.faults import FaultPeriod
-from kcluster.tools.chaos.judges.findings import AnomalyFinding, ProducerGuarantees
-from kcluster.tools.chaos.judges.verdict import AnomalyLocation, CheckResult
+from kcluster.tools.chaos.checkers import findings
+from kcluster.tools.chaos.checkers.faults import FaultPeriod
+from kcluster.tools.chaos.checkers.findings import AnomalyFinding, ProducerGuarantees
+from kcluster.tools.chaos.checkers.verdict import AnomalyLocation, CheckResult
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal, clock
 
 ONE = ProducerGuarantees(1, is_idempotent=False)

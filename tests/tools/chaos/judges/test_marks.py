@@ -1,8 +1,8 @@
 from __future__ import annotations
 
 from kcluster.core import traces as t
-from kcluster.tools.chaos.judges.findings import AnomalyFinding
-from kcluster.tools.chaos.judges.marks import timeline_marks
+from kcluster.tools.chaos.checkers.findings import AnomalyFinding
+from kcluster.tools.chaos.checkers.marks import timeline_marks
 from tests.support.observe.fake_journal import NOON_MS, FakeJournal
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from kcluster.client_core.admin import Operation
 from kcluster.errors import CorruptLogError, ErrorCode
-from kcluster.tools.chaos.judges.replicas import (
+from kcluster.tools.chaos.checkers.replicas import (
     UnreadableReplica,
     read_from_broker,
     read_from_files,

@@ -12,9 +12,9 @@ import pytest
 from kcluster.client.transport.connect import Target
 from kcluster.client_core.producer import ProducerSettings
 from kcluster.errors import ErrorCode, ProducerFailed, ProducerFenced, TransactionAborted
-from kcluster.tools.chaos.judges.transactions import ABORTED
+from kcluster.tools.chaos.checkers.transactions import ABORTED
 from kcluster.tools.chaos.load import transaction_writer
-from kcluster.tools.chaos.load.ledger import OK, UNKNOWN, LoadMetrics, SentRecords
+from kcluster.tools.chaos.load.send_outcomes import OK, UNKNOWN, LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.transaction_writer import TransactionWriter
 from kcluster.tools.chaos.load.workload import RecordGenerator
 

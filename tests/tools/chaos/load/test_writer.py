@@ -6,7 +6,7 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client.transport.connect import Target
 from kcluster.client_core.producer import Delivered, Failed, ProducerSettings
 from kcluster.errors import ErrorCode
-from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, LoadMetrics, SentRecords
+from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, UNKNOWN, LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.workload import RecordGenerator
 from kcluster.tools.chaos.load.writer import PlainWriter
 

@@ -3,8 +3,8 @@ from __future__ import annotations
 import pytest
 
 from kcluster.cli.reports.verdict import exit_code
-from kcluster.tools.chaos.judges.records import CheckResult
-from kcluster.tools.chaos.load.ledger import LoadMetrics
+from kcluster.tools.chaos.checkers.records import CheckResult
+from kcluster.tools.chaos.load.send_outcomes import LoadMetrics
 from kcluster.tools.chaos.reports.report import LoadReport, LoadSettings, ReplicaReport, make_report
 
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from kcluster.core.coordinators.groups.consumer import clocks, conversion, transitions
+from kcluster.core.coordinators.groups.consumer import conversion, deadlines, transitions
 from kcluster.core.coordinators.groups.consumer.draft import GroupDraft
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, DeadlineKind
 from kcluster.core.coordinators.groups.consumer.member import (
@@ -83,10 +83,10 @@ def handle_join(
 
         def start_deadlines(later: Turn) -> None:
             for kind in (DeadlineKind.JOIN, DeadlineKind.REBALANCE):
-                clocks.stop(shard, group, member.id, kind)
+                deadlines.stop(shard, group, member.id, kind)
             transitions.renew_session(shard, group, member, later)
             wait_ms = member.rebalance_timeout_ms
-            clocks.start(shard, group, member.id, DeadlineKind.SYNC, wait_ms, later)
+            deadlines.start(shard, group, member.id, DeadlineKind.SYNC, wait_ms, later)
 
         draft.then.append(start_deadlines)
 
@@ -165,7 +165,7 @@ def handle_sync(
     if group.epoch > member.epoch and member.state is not MemberState.UNREVOKED_PARTITIONS:
         _start_join_deadline(shard, group, member, turn)
         raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
-    clocks.stop(shard, group, member.id, DeadlineKind.SYNC)
+    deadlines.stop(shard, group, member.id, DeadlineKind.SYNC)
     transitions.renew_session(shard, group, member, turn)
     assignment = encode_assignment(group.partitions_of(member.assigned, shard.image()))
 
@@ -216,7 +216,7 @@ def _start_join_deadline(
     shard: GroupShard, group: ConsumerGroup, member: ConsumerMember, turn: Turn
 ) -> None:
     wait_ms = member.rebalance_timeout_ms
-    clocks.start_if_absent(shard, group, member.id, DeadlineKind.JOIN, wait_ms, turn)
+    deadlines.start_if_absent(shard, group, member.id, DeadlineKind.JOIN, wait_ms, turn)
 
 
 def handle_leave(

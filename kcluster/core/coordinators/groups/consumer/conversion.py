@@ -25,7 +25,7 @@ from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.core import traces
 from kcluster.core.coordinators.groups import rebalance
 from kcluster.core.coordinators.groups import records as classic_records
-from kcluster.core.coordinators.groups.consumer import clocks
+from kcluster.core.coordinators.groups.consumer import deadlines
 from kcluster.core.coordinators.groups.consumer.draft import GroupDraft
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, DeadlineKind
 from kcluster.core.coordinators.groups.consumer.member import ClassicMetadata, ConsumerMember, Part
@@ -195,7 +195,7 @@ def _finish_upgrade(
         known = classic.members.get(member.id)
         group.heard_ms[member.id] = known.heard_ms if known is not None else turn.now_ms
         session_ms = member.classic.session_timeout_ms
-        clocks.start(shard, group, member.id, DeadlineKind.SESSION, session_ms, turn)
+        deadlines.start(shard, group, member.id, DeadlineKind.SESSION, session_ms, turn)
     if had_members:
         turn.trace(traces.GroupConverted(group.id, group.TYPE, len(group.members)))
 
@@ -290,6 +290,6 @@ def _replace_with_classic(
     record = classic_records.group_record(classic, assignments, turn.wall_ms)
     tombstones = records_of(group.TYPE).group_tombstones(group)
     shard.append(turn, [*encode_records(tombstones, turn.wall_ms), record], done)
-    clocks.stop_for_group(shard, group)
+    deadlines.stop_for_group(shard, group)
     group.is_dead = True
     shard.groups[group.id] = classic

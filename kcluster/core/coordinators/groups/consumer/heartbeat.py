@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
-from kcluster.core.coordinators.groups.consumer import clocks, conversion, transitions
+from kcluster.core.coordinators.groups.consumer import conversion, deadlines, transitions
 from kcluster.core.coordinators.groups.consumer.group import DeadlineKind
 from kcluster.core.coordinators.groups.consumer.member import (
     JOINS,
@@ -135,7 +135,7 @@ def _join_or_stay(
         def renew_deadlines(later: Turn) -> None:
             if before.classic is not None:
                 for kind in (DeadlineKind.JOIN, DeadlineKind.SYNC):
-                    clocks.stop(shard, group, member.id, kind)
+                    deadlines.stop(shard, group, member.id, kind)
             transitions.renew_session(shard, group, member, later)
 
         draft.then.append(renew_deadlines)

@@ -20,7 +20,7 @@ import msgspec
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import TopicId
 from kcluster.core import traces
-from kcluster.core.coordinators.groups.consumer import clocks, conversion, patterns, tracing
+from kcluster.core.coordinators.groups.consumer import conversion, deadlines, patterns, tracing
 from kcluster.core.coordinators.groups.consumer.assignors import MemberSpec, assign_partitions
 from kcluster.core.coordinators.groups.consumer.draft import GroupDraft
 from kcluster.core.coordinators.groups.consumer.group import (
@@ -120,7 +120,7 @@ def join_static_member(
     )
     draft.then.append(lambda later: tracing.trace_static_rejoin(draft.shard, group, old, later))
     if old_id != member_id:
-        draft.then.append(lambda later: clocks.stop_for_member(draft.shard, group, old_id))
+        draft.then.append(lambda later: deadlines.stop_for_member(draft.shard, group, old_id))
     return member
 
 
@@ -257,7 +257,7 @@ def renew_session(
     session_ms = group.session_timeout_ms(shard.settings)
     if member.classic is not None:
         session_ms = member.classic.session_timeout_ms
-    clocks.start(shard, group, member.id, DeadlineKind.SESSION, session_ms, turn)
+    deadlines.start(shard, group, member.id, DeadlineKind.SESSION, session_ms, turn)
 
 
 def _update_revocation_deadline(
@@ -268,7 +268,7 @@ def _update_revocation_deadline(
     if member.classic is not None:
         return
     if member.state is MemberState.UNREVOKED_PARTITIONS:
-        clocks.start(
+        deadlines.start(
             shard,
             group,
             member.id,
@@ -278,7 +278,7 @@ def _update_revocation_deadline(
             epoch=member.epoch,
         )
     else:
-        clocks.stop(shard, group, member.id, DeadlineKind.REBALANCE)
+        deadlines.stop(shard, group, member.id, DeadlineKind.REBALANCE)
 
 
 def restart_deadlines(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
@@ -298,7 +298,9 @@ def deadline_missed(shard: GroupTable, clock: MemberDeadline, turn: Turn) -> Non
     try:
         fence_members(shard, group, [member], turn, clock.kind.value)
     except ApiError:
-        clocks.start(shard, group, member.id, clock.kind, FENCE_AGAIN_MS, turn, epoch=clock.epoch)
+        deadlines.start(
+            shard, group, member.id, clock.kind, FENCE_AGAIN_MS, turn, epoch=clock.epoch
+        )
 
 
 # --- leaving ------------------------------------------------------------------------------
@@ -355,7 +357,7 @@ def fence_members(
 
         def stop_deadlines(later: Turn) -> None:
             for member in gone:
-                clocks.stop_for_member(shard, group, member.id)
+                deadlines.stop_for_member(shard, group, member.id)
             tracing.trace_end_if_stable(shard, group, later)
 
         draft.then.append(stop_deadlines)

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from kcluster.basics.model import TopicPartition, pluralize
 from kcluster.client.admin import Admin
 from kcluster.client.trimming import offsets_at
-from kcluster.client_core.places import From, Place
+from kcluster.client_core.consumer_types import From, Place
 from kcluster.client_core.results import Group
 from kcluster.errors import UsageError
 

@@ -80,7 +80,7 @@ def check_change_allowed(command: str, context: Any) -> None:
     names = [values[param] for param in CLUSTERS.get(command, ("cluster",)) if values.get(param)]
     if not names or only_reads(command, values):
         return
-    from kcluster.supervisor_client.saved import read_saved_cluster, require_writable
+    from kcluster.supervisor_client.saved_clusters import read_saved_cluster, require_writable
 
     for name in names:
         require_writable(name, _describe_change(command, context))

@@ -22,23 +22,23 @@ from kcluster.errors import CorruptLogError
 from kcluster.observe.fault_history import count_injected_faults
 from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.find import locate
-from kcluster.tools.chaos.judges import findings
-from kcluster.tools.chaos.judges import transactions as transaction_judge
-from kcluster.tools.chaos.judges.faults import faults_during
-from kcluster.tools.chaos.judges.findings import FINDINGS_MAX
-from kcluster.tools.chaos.judges.marks import timeline_marks
-from kcluster.tools.chaos.judges.records import RecordChecker, ReplicaToCheck
-from kcluster.tools.chaos.judges.replicas import (
+from kcluster.tools.chaos.checkers import findings
+from kcluster.tools.chaos.checkers import transactions as transaction_judge
+from kcluster.tools.chaos.checkers.faults import faults_during
+from kcluster.tools.chaos.checkers.findings import FINDINGS_MAX
+from kcluster.tools.chaos.checkers.marks import timeline_marks
+from kcluster.tools.chaos.checkers.records import RecordChecker, ReplicaToCheck
+from kcluster.tools.chaos.checkers.replicas import (
     BEHIND_S,
     ReplicaBatch,
     UnreadableReplica,
     read_from_broker,
     read_from_files,
 )
-from kcluster.tools.chaos.judges.transactions import ConsumerView, TransactionHistory
-from kcluster.tools.chaos.load.ledger import LoadMetrics, SentRecords
+from kcluster.tools.chaos.checkers.transactions import ConsumerView, TransactionHistory
+from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.plan import LoadPlan
-from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.load.send_outcomes import LoadMetrics, SentRecords
 from kcluster.tools.chaos.load.topic import LoadTopic
 from kcluster.tools.chaos.load.workload import RecordGenerator
 from kcluster.tools.chaos.reports.report import (
@@ -216,7 +216,7 @@ def _check_share_group(
     records that the group had to deliver, by partition."""
     if (share := load.share) is None:
         return None
-    from kcluster.tools.chaos.judges.share_groups import FinalLog, check_deliveries  # noqa: PLC0415 - only for --share
+    from kcluster.tools.chaos.checkers.share_groups import FinalLog, check_deliveries  # noqa: PLC0415 - only for --share
 
     logs = [
         FinalLog(expected, end.log_start_offset, start)

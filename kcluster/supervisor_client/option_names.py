@@ -23,7 +23,7 @@ import msgspec
 from kcluster.errors import UsageError
 
 if TYPE_CHECKING:
-    from kcluster.config.start import StartupSettings
+    from kcluster.config.startup_settings import StartupSettings
 
 Reader = Literal["up", "run", "python"]
 
@@ -120,7 +120,7 @@ def check_start_configs(given: Mapping[str, str]) -> StartupSettings:
 
     The definitions of configs quote the options of `kcluster up` that take their place, because
     the manual and Kafka's tools show them, too. The error quotes those that the user can set."""
-    from kcluster.config.start import validate_settings  # noqa: PLC0415 - most starts have no configs
+    from kcluster.config.startup_settings import validate_settings  # noqa: PLC0415 - most starts have no configs
 
     try:
         return validate_settings(given, CONFIG_EXAMPLE.text)

@@ -18,7 +18,7 @@ from kcluster.core.turn import Received, Timer, Turn
 from kcluster.errors import CorruptLogError
 from kcluster.wire.bus.cleanup import CleanUp
 from kcluster.wire.bus.clock_moves import ClockMoved, MoveClock
-from kcluster.wire.bus.sealing import Seal, Sealed
+from kcluster.wire.bus.snapshot_messages import Seal, Sealed
 
 if TYPE_CHECKING:
     from kcluster.core.broker.checkpoints import Checkpoints
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from kcluster.core.broker.roles import ReplicaRoles
     from kcluster.core.broker.state import BrokerState
     from kcluster.core.replication.follower import IncomingStreams
-    from kcluster.core.replication.streams import OutgoingStreams
+    from kcluster.core.replication.push_sessions import OutgoingStreams
 
 PROBE_INTERVAL_MS: Final = 500
 

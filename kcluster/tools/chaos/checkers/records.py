@@ -24,10 +24,10 @@ from typing import Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.errors import CorruptLogError
-from kcluster.tools.chaos.judges.replicas import ReplicaBatch, UnreadableReplica
-from kcluster.tools.chaos.judges.verdict import AnomalyLocation, CheckResult
-from kcluster.tools.chaos.load.ledger import FAIL, OK, SentRecords
-from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.checkers.replicas import ReplicaBatch, UnreadableReplica
+from kcluster.tools.chaos.checkers.verdict import AnomalyLocation, CheckResult
+from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
+from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, SentRecords
 from kcluster.tools.chaos.load.workload import (
     EMPTY,
     FOREIGN,

@@ -17,8 +17,8 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from kcluster.tools.chaos.judges.findings import WORDS
-from kcluster.tools.chaos.judges.verdict import AnomalyLocation, CheckResult
+from kcluster.tools.chaos.checkers.findings import WORDS
+from kcluster.tools.chaos.checkers.verdict import AnomalyLocation, CheckResult
 from kcluster.tools.chaos.load.deliveries import DeliveryTracker, PartitionDeliveries
 from kcluster.tools.chaos.load.workload import sequence_of
 from kcluster.tools.chaos.reports.report import ShareCounts

@@ -28,8 +28,8 @@ from kcluster.observe.event_traces import trace_of
 from kcluster.observe.fault_history import can_delay_messages, parse_fault
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
 from kcluster.observe.process_history import UNKNOWN, Clock
-from kcluster.tools.chaos.judges.faults import FaultPeriod
-from kcluster.tools.chaos.judges.verdict import AnomalyRange, CheckResult
+from kcluster.tools.chaos.checkers.faults import FaultPeriod
+from kcluster.tools.chaos.checkers.verdict import AnomalyRange, CheckResult
 from kcluster.wire.bus.events import ClusterEvent
 
 FINDINGS_MAX: Final = 100

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.core.broker.authorization.needs import NEEDS, Need
+from kcluster.core.broker.authorization.required_permissions import NEEDS, Need
 from kcluster.wire.acl import OPERATIONS
 from kcluster.wire.apis import APIS, Api
-from kcluster.wire.codec.plan import Struct, fields_of
+from kcluster.wire.codec.fields import Struct, fields_of
 from tests.support.wire.api_gaps import GAPS
 
 

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from kcluster.tools.chaos.load.ledger import FAIL, OK, UNKNOWN, LoadMetrics, SentRecords
+from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, UNKNOWN, LoadMetrics, SentRecords
 
 MS = 1_000_000
 

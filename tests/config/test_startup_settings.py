@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kcluster.config import Settings
-from kcluster.config.start import kafka_name, parse_settings
+from kcluster.config.startup_settings import kafka_name, parse_settings
 from kcluster.config.users import stored_setting_warnings
 from tests.support.config.user_cases import SUPER_USERS
 

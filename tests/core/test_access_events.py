@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from kcluster.core.access_events import NAME_CHARACTERS, RECENT_MAX, SAME_MS, AccessFailureReporter
 from kcluster.core.event_rate_limit import SHOWN
-from kcluster.core.refusals import NAME_CHARACTERS, RECENT_MAX, SAME_MS, AccessFailureReporter
 from kcluster.core.traces import Denied, SignInFailed
 from kcluster.core.turn import Turn
 

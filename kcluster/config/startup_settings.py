@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
-from kcluster.config.altering import FOR_ALL_LISTENERS, check_retention, listener_setting
 from kcluster.config.brokers import BROKER_SETTINGS, SYNONYMS
+from kcluster.config.dynamic_updates import FOR_ALL_LISTENERS, check_retention, listener_setting
 from kcluster.config.other_releases import ONCE_LOOSER, RENAMED, modernize_value, why_without_effect
 from kcluster.config.settings import Settings
 from kcluster.config.topics import TOPIC_SETTINGS, check_topic_conflicts

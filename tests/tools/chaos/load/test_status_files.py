@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from kcluster.tools.chaos.load import published
-from kcluster.tools.chaos.load.published import (
+from kcluster.tools.chaos.load import status_files
+from kcluster.tools.chaos.load.status_files import (
     LoadPublisher,
     PublishedFigures,
     PublishedLoad,
@@ -33,7 +33,7 @@ def logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_a_load_is_found_while_it_runs_and_afterwards_with_its_verdict(
     logs: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(published, "EVERY_S", 0.001)
+    monkeypatch.setattr(status_files, "EVERY_S", 0.001)
     looks = threading.Semaphore(0)
 
     def look() -> tuple[str, PublishedFigures]:
@@ -58,7 +58,7 @@ def test_files_of_loads_that_ended_without_a_verdict_are_removed(
     logs: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     code = (
-        "from kcluster.tools.chaos.load.published import *\n"
+        "from kcluster.tools.chaos.load.status_files import *\n"
         f"Publication('dev', 'a1', '', 't', lambda: ())._write('running', {FIGURES})\n"
         "print(flush=True)\n"
         "input()"
@@ -74,7 +74,7 @@ def test_files_of_loads_that_ended_without_a_verdict_are_removed(
     (logs / f"load-{os.getpid()}-b2.json").write_bytes(b"{")
     assert list_loads("dev") == []
     assert [path.name for path in logs.iterdir()] == [f"load-{os.getpid()}-b2.json"]
-    monkeypatch.setattr(published, "SILENT_MS", -1)
+    monkeypatch.setattr(status_files, "SILENT_MS", -1)
     assert list_loads("dev") == []
     assert not [*logs.iterdir()]
 
@@ -84,8 +84,8 @@ def test_old_verdicts_are_removed(logs: Path, monkeypatch: pytest.MonkeyPatch) -
     publication.start()
     publication.publish_verdict(PublishedVerdict("ok", 1, 0, 0, 0, None))
     assert [type(load) for load in list_loads("dev")] == [PublishedLoad]
-    monkeypatch.setattr(published, "KEPT_MS", -1)
-    monkeypatch.setattr(published, "SILENT_MS", -1)
+    monkeypatch.setattr(status_files, "KEPT_MS", -1)
+    monkeypatch.setattr(status_files, "SILENT_MS", -1)
     assert list_loads("dev") == []
     assert not [*logs.iterdir()]
 

@@ -11,14 +11,14 @@ import msgspec
 import pytest
 
 from kcluster.cli import main
-from kcluster.cli.framework import changes, connection_options, loader, parameters
+from kcluster.cli.framework import connection_options, loader, parameters, read_only_guard
 from kcluster.cli.framework.foreign_commands import DELETING
 from kcluster.client.admin import connect_admin
 from kcluster.client.producer import Producer
 from kcluster.client.transport.connect import Target
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import saved_cluster_file
-from kcluster.supervisor_client.saved import SavedCluster
+from kcluster.supervisor_client.saved_clusters import SavedCluster
 from tests.support.cli.prompts import answer
 from tests.support.client.secure_broker import SecureBroker, running
 
@@ -113,13 +113,20 @@ def test_commands_that_read_get_a_read_only_connection(run: Run, reached: list[T
 
 
 def test_every_command_is_refused_unless_it_is_known_to_only_read(run: Run) -> None:
-    known = {*changes.READS, *changes.READS_WITHOUT, *changes.READS_WITH, *changes.CLUSTERS}
+    known = {
+        *read_only_guard.READS,
+        *read_only_guard.READS_WITHOUT,
+        *read_only_guard.READS_WITH,
+        *read_only_guard.CLUSTERS,
+    }
     assert known <= set(COMMANDS)
     passed = set()
     for name, command in {**COMMANDS, "topic of-tomorrow": COMMANDS["topic ls"]}.items():
         values = {param.name: "prod" for param in command.params} | {"dry_run": False}
         try:
-            changes.check_change_allowed(name, SimpleNamespace(params=values, command=command))
+            read_only_guard.check_change_allowed(
+                name, SimpleNamespace(params=values, command=command)
+            )
         except UsageError:
             continue
         passed.add(name)
@@ -127,7 +134,7 @@ def test_every_command_is_refused_unless_it_is_known_to_only_read(run: Run) -> N
         "run", "ls", "version", "dump-segment", "chaos ls", "chaos show", "sim", "config show",
         "config path", "completion", "test-app",
     }  # fmt: skip
-    assert passed == changes.READS | without_cluster | {"copy"}
+    assert passed == read_only_guard.READS | without_cluster | {"copy"}
 
 
 def test_a_read_only_connection_sends_no_change(run: Run, broker: SecureBroker) -> None:
@@ -210,4 +217,4 @@ def test_only_the_command_line_can_answer(
 def test_every_command_that_deletes_in_any_kafka_can_ask() -> None:
     names = {name: {param.name for param in COMMANDS[name].params} for name in DELETING}
     asking = {name for name, own in names.items() if "bootstrap" in own and "confirm" not in own}
-    assert asking == set(changes.QUESTIONS)
+    assert asking == set(read_only_guard.QUESTIONS)

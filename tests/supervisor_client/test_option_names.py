@@ -8,7 +8,7 @@ import pytest
 
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.listeners import split_hosts
-from kcluster.supervisor_client.wording import (
+from kcluster.supervisor_client.option_names import (
     check_start_configs,
     option_name,
     option_spelling_for,

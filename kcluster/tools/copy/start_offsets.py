@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Final
 
 from kcluster.client_core.admin import Operation, OperationStopped
+from kcluster.client_core.concurrent import run_concurrently
 from kcluster.client_core.partition_apis import LIST_COMMITTED
-from kcluster.client_core.side_by_side import run_concurrently
 from kcluster.tools.copy.partition import PartitionCopy
 from kcluster.tools.copy.reading import RangeReader, RecordFilter
 

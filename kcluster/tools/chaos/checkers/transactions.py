@@ -21,10 +21,10 @@ from dataclasses import dataclass
 
 from kcluster.basics.model import TopicPartition
 from kcluster.check.anomalies import EXAMPLES_MAX
-from kcluster.tools.chaos.judges.records import LOST, check_read_order
-from kcluster.tools.chaos.judges.verdict import AnomalyLocation, CheckResult
-from kcluster.tools.chaos.load.ledger import OK, UNKNOWN
-from kcluster.tools.chaos.load.seen import ConsumedRecords
+from kcluster.tools.chaos.checkers.records import LOST, check_read_order
+from kcluster.tools.chaos.checkers.verdict import AnomalyLocation, CheckResult
+from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
+from kcluster.tools.chaos.load.send_outcomes import OK, UNKNOWN
 from kcluster.tools.chaos.load.workload import RecordGenerator, sequence_of, stream_of, token_of
 from kcluster.tools.chaos.reports.report import TransactionCounts
 
