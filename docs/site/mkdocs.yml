@@ -52,52 +52,58 @@ nav:
       - start/first-cluster.md
       - start/first-test.md
   - Guides:
-      - guides/pytest.md
-      - guides/other-languages.md
-      - guides/ci.md
-      - guides/project.md
-      - guides/test-app.md
-      - guides/fault-injection.md
-      - guides/chaos-testing.md
-      - guides/clock.md
-      - guides/like-kafka.md
-      - guides/connecting.md
-      - guides/docker.md
-      - guides/python-client.md
-      - guides/security.md
-      - guides/records.md
-      - guides/consumer-groups.md
-      - guides/brokers.md
-      - guides/tui.md
-      - guides/any-kafka.md
-      - guides/schemas.md
-      - guides/transactions.md
-      - guides/share-groups.md
-      - guides/streams.md
-      - guides/copying.md
-      - guides/masking.md
-      - guides/troubleshooting.md
+      - Test an application:
+          - guides/test-app.md
+          - guides/pytest.md
+          - guides/other-languages.md
+          - guides/ci.md
+          - guides/project.md
+          - guides/like-kafka.md
+      - Break a cluster:
+          - guides/fault-injection.md
+          - guides/chaos-testing.md
+          - guides/clock.md
+      - Use a cluster:
+          - guides/tui.md
+          - guides/records.md
+          - guides/consumer-groups.md
+          - guides/transactions.md
+          - guides/share-groups.md
+          - guides/streams.md
+          - guides/schemas.md
+          - guides/security.md
+          - guides/brokers.md
+          - guides/connecting.md
+          - guides/docker.md
+          - guides/python-client.md
+          - guides/troubleshooting.md
+      - Work with other clusters:
+          - guides/any-kafka.md
+          - guides/copying.md
+          - guides/masking.md
   - Reference:
       - reference/commands.md
       - reference/options.md
       - reference/exit-codes.md
+      - reference/record-formats.md
       - reference/python-api.md
-      - reference/events.md
       - reference/settings.md
-      - reference/guarantees.md
+      - reference/events.md
+      - reference/directories.md
       - reference/kafka-apis.md
       - reference/clients.md
+      - reference/guarantees.md
       - reference/test-app.md
       - reference/scenarios.md
-      - reference/record-formats.md
       - reference/schema-registry.md
       - reference/copy.md
-      - reference/directories.md
       - reference/alternatives.md
+      - reference/not-tested.md
+      - reference/upgrading.md
   - Internals:
       - internals/architecture.md
       - internals/invariants.md
       - internals/simulator.md
       - internals/benchmarks.md
-      - internals/lessons.md
       - internals/contributing.md
+      - internals/lessons.md
