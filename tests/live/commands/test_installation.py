@@ -44,7 +44,6 @@ def test_an_installed_kcluster_runs_the_first_minute_of_the_readme(
     [minute] = [block.text for block in blocks(README) if block.runs and block.language == "sh"]
     guide = blocks(DOCS / "guides" / "python-client.md")
     client = next(block.text for block in guide if block.language == "python")
-    client = client.replace('"orders"', '"invoices"')  # The README has created that topic.
     place = {"HOME": str(tmp_path), "PATH": f"{programs}:{os.environ['PATH']}"}
     try:
         run("bash", "-euc", minute, **place)
