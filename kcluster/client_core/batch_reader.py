@@ -3,7 +3,7 @@
     fetch         makes one attempt for many partitions, with one request for each broker
     BatchReader   reads one partition, repeats its requests, and follows the leader
 
-The exchange waits while a broker throttles the client (KIP-219), and `Negotiation` lowers the
+The exchange waits while a broker throttles the client (KIP-219), and `VersionNegotiator` lowers the
 version for old brokers.
 """
 

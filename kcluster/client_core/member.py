@@ -1,7 +1,8 @@
 """What the members of both group protocols have in common: settings, states, the owner, and the
 base class `Member`.
 
-`Membership` uses the classic protocol, and `ConsumerMembership` the consumer protocol (KIP-848).
+`ClassicMembership` uses the classic protocol, and `ConsumerMembership` the consumer protocol
+(KIP-848).
 """
 
 from __future__ import annotations

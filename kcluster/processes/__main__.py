@@ -21,7 +21,7 @@ from kcluster.world import platform
 
 def main() -> int:
     platform.name_process("kc-supervisor")
-    platform.new_session()  # for systems on which `Launch` cannot request it
+    platform.new_session()  # for systems on which `SupervisorProcess` cannot request it
     parent_state.reset_signals()
     parent_state.close_files()
     parent_state.raise_resource_limits()

@@ -9,18 +9,18 @@ import pytest
 
 PROGRAM = """
 import ctypes, os, sys
-from kcluster.basics.forks import OfOneProcess, watch
+from kcluster.basics.forks import ProcessBound, watch_for_fork
 
-class Client(OfOneProcess):
+class Client(ProcessBound):
     pass
 
 client = Client()
-watch(client)
+watch_for_fork(client)
 child = {fork}()
 if child:
-    assert not client._is_copy
+    assert not client._is_forked_copy
     sys.exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
-os._exit(7 if client._is_copy else 1)
+os._exit(7 if client._is_forked_copy else 1)
 """
 
 

@@ -30,14 +30,14 @@ class FakeSupervisor:
     def states(self) -> list[bus.ProcessState]:
         return [bus.ProcessState(1, 1, "", 0, "killed")]
 
-    def command(self, command: c.Kill) -> c.Done:
+    def run_command(self, command: c.Kill) -> c.Done:
         moments = [
             c.ProcessEvent(name, 1, 1, int((1_000_000 + at) * 1e6))
             for name, at in (("signalled", 1_000), ("died", 1_003))
         ]
         return c.Done(command.ids, moments)
 
-    def follow(self, after: int, patience_ms: int) -> Iterator[list[ClusterEvent]]:
+    def follow_events(self, after: int, patience_ms: int) -> Iterator[list[ClusterEvent]]:
         yield []
         yield from self._batches
         while True:
@@ -65,7 +65,7 @@ def journal() -> FakeJournal:
     return journal
 
 
-def follow(
+def follow_events(
     monkeypatch: pytest.MonkeyPatch,
     batches: list[list[ClusterEvent]],
     images: Images,

@@ -24,7 +24,7 @@ Usage = namedtuple("Usage", "total used free")
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setenv("KCLUSTER_HOME", str(tmp_path / "home"))
     # Socket directories that other programs leave in /tmp do not matter.
-    monkeypatch.setattr("kcluster.processes.check_cluster.left_by_older_versions", list)
+    monkeypatch.setattr("kcluster.processes.check_cluster.find_legacy_sockets", list)
     return tmp_path / "home"
 
 

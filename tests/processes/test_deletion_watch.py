@@ -123,8 +123,8 @@ def test_force_kills_a_paused_server_that_has_lost_its_supervisor_and_its_guard(
 HOLDS = """
 import sys
 from pathlib import Path
-from kcluster.processes.datadir.small_files import write_lock
-locks = [write_lock(Path(path)) for path in sys.argv[2:]]
+from kcluster.processes.datadir.small_files import acquire_lock_file
+locks = [acquire_lock_file(Path(path)) for path in sys.argv[2:]]
 Path(sys.argv[2]).write_text(sys.argv[1])
 print(flush=True)
 sys.stdin.read()

@@ -36,7 +36,7 @@ def test_a_load_of_another_terminal_is_shown_with_its_rate_and_its_verdict(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     found = [published("one", 7, 1_500, 2.0)]
-    monkeypatch.setattr("kcluster.tui.pages.overview.loads_of", lambda name: found)
+    monkeypatch.setattr("kcluster.tui.pages.overview.list_loads", lambda name: found)
     view = examples.view_after_a_kill()
     view.other_loads.update([published("one", 7, 1_000, 1.0)])
     view.other_loads.update(found)

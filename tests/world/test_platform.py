@@ -159,7 +159,7 @@ def test_freed_memory_is_kept_for_the_next_messages() -> None:
 
 def test_give_way_lowers_the_priority_but_not_to_the_idle_class() -> None:
     program = (
-        "import os; from kcluster.world import platform; os.setsid(); platform.give_way();"
+        "import os; from kcluster.world import platform; os.setsid(); platform.lower_priority();"
         "print(os.getpriority(os.PRIO_PROCESS, 0));"
         "print(not hasattr(os, 'SCHED_BATCH') or os.sched_getscheduler(0) == os.SCHED_BATCH)"
     )
@@ -169,7 +169,7 @@ def test_give_way_lowers_the_priority_but_not_to_the_idle_class() -> None:
 @pytest.mark.skipif(not Path("/proc/self/autogroup").exists(), reason="no autogroups here")
 def test_give_way_also_lowers_the_priority_of_the_session() -> None:
     program = (
-        "import os; from kcluster.world import platform; os.setsid(); platform.give_way();"
+        "import os; from kcluster.world import platform; os.setsid(); platform.lower_priority();"
         "print(open('/proc/self/autogroup').read())"
     )
     assert words_of(program)[-1] == "5"
@@ -179,7 +179,7 @@ def test_work_in_slices_pauses_in_between_but_not_after_its_end() -> None:
     program = (
         "import signal; from kcluster.world import platform; rests = [];"
         "platform.time.sleep = rests.append\n"
-        "with platform.in_slices(0.001, 0.002, 0.003):\n"
+        "with platform.run_with_pauses(0.001, 0.002, 0.003):\n"
         "    while len(rests) < 3: sum(range(100))\n"
         "print(set(rests), signal.getitimer(signal.ITIMER_REAL), signal.getsignal(signal.SIGALRM))"
     )
@@ -197,7 +197,7 @@ def test_a_slice_is_as_long_as_the_wait_before_it_up_to_a_bound() -> None:
         "def setitimer(which, seconds):\n"
         "    slices.append(round(seconds, 4)); arm(which, min(seconds, 0.001))\n"
         "signal.setitimer = setitimer\n"
-        "with platform.in_slices(0.001, 0.0001, 0.003):\n"
+        "with platform.run_with_pauses(0.001, 0.0001, 0.003):\n"
         "    while waits: sum(range(100))\n"
         "print(*slices[1:4])"
     )

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from kcluster.basics.model import TopicPartition
+from kcluster.basics.model import (
+    TopicPartition,
+)
 from kcluster.client.admin_calls import AdminBase
 from kcluster.client.runners.interrupts import public
 from kcluster.client.runners.threads import BlockingRunner
@@ -120,7 +122,7 @@ class AdminMethods(AdminBase, BlockingRunner):
 
     @public
     def led(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
-        """Those of these partitions that exist and have a leader, sorted."""
+        """Return those of these partitions that exist and have a leader, sorted."""
         return self._run(self._do(operations.led(partitions)))
 
     @public

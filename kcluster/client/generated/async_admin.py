@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from kcluster.basics.model import TopicPartition
+from kcluster.basics.model import (
+    TopicPartition,
+)
 from kcluster.client.admin_calls import AdminBase
 from kcluster.client.runners.asyncio import AsyncRunner
 from kcluster.client.runners.interrupts import public
@@ -124,7 +126,7 @@ class AsyncAdminMethods(AdminBase, AsyncRunner):
 
     @public
     async def led(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
-        """Those of these partitions that exist and have a leader, sorted."""
+        """Return those of these partitions that exist and have a leader, sorted."""
         return await self._run(self._do(operations.led(partitions)))
 
     @public

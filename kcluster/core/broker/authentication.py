@@ -172,7 +172,7 @@ class PasswordCheckJob(msgspec.Struct, Timer, eq=False):
 
 
 class Authentication(msgspec.Struct, eq=False):
-    """The authentication of one connection. It is a `Gate`."""
+    """The authentication of one connection. It is a `AuthenticationGate`."""
 
     shared: Authenticator
     connection: Connection

@@ -74,7 +74,7 @@ class Connection(msgspec.Struct, eq=False):
     has_fetched: bool = False
     """Whether the client has sent a Fetch request."""
     held: list[memoryview] = []
-    """The frames that `Admission` holds back: all later ones wait behind the first."""
+    """The frames that `RequestAdmission` holds back: all later ones wait behind the first."""
     postponed: int = 0
     """The number of the fault that holds back the first request in `held`; 0 for none."""
     client_id: str | None = None

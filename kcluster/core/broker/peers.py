@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Peers:
-    """The running processes. This class implements `Membership`, which leaders use."""
+    """The running processes. This class implements `BrokerMembership`, which leaders use."""
 
     def __init__(self, state: BrokerState, controller_restarted: Callable[[Turn], None]) -> None:
         """Track the processes of the cluster. `controller_restarted` is called when a message shows

@@ -1,8 +1,8 @@
 """Reads the text of an Avro schema into a graph of types.
 
-The rules are those of `Schema.Parser` in Apache Avro 1.12 for Java, with which Confluent's registry
-reads schemas. They go beyond the specification: a text can have comments, it can use a name
-before it defines it, and it can repeat a definition.
+The rules are those of `Schema.AvroParser` in Apache Avro 1.12 for Java, with which Confluent's
+registry reads schemas. They go beyond the specification: a text can have comments, it can use a
+name before it defines it, and it can repeat a definition.
 """
 
 from __future__ import annotations

@@ -92,7 +92,7 @@ class FinalChecks:
                 try:
                     read_all_records(replica.log)
                 except CorruptLogError as error:
-                    core.pending_work.damaged(replica, error)
+                    core.pending_work.fail_corrupt_log(replica, error)
                     has_found = True
         return has_found
 

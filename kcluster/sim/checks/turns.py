@@ -259,7 +259,7 @@ class TurnChecks:
             and message.wants_shutdown
             and not core.is_frozen
             and not core.partitions.is_starting
-            and core.brokers.session(event.source, event.source_epoch, message.broker_epoch)
+            and core.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
         ):
             self._elections.check_shutdown(event.source, after, core.partitions.can_lead)
 

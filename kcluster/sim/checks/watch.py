@@ -433,7 +433,7 @@ def _producer_state_end(log: Any) -> int:
 def _producer_states(log: Any) -> dict[int, ObservedProducer]:
     return {
         id: ObservedProducer(epoch, tuple(batch[3] for batch in batches))
-        for id, (epoch, batches) in log.producers.view().items()
+        for id, (epoch, batches) in log.producers.last_batches().items()
     }
 
 

@@ -204,7 +204,7 @@ class SimClient:
         self._connections.clear()
         self._waiting.clear()
 
-    # --- ClientEnd ------------------------------------------------------------------------
+    # --- ClientEndpoint ------------------------------------------------------------------------
 
     def on_response(self, connection: int, frame: bytes) -> None:
         if waiting := self._waiting.pop(request_key(connection, frame), None):

@@ -47,7 +47,7 @@ class OffsetCheckpoints(msgspec.Struct, omit_defaults=True):
     targets: list[int]
     """Both lists ascend. The copy began at the first pair, and goes on at the last one."""
     since_ms: int | None = None
-    """The time that `Selection.since_ms` had in the first run."""
+    """The time that `RecordSelection.since_ms` had in the first run."""
     overtaken: int = 0
     """How many offsets the source has deleted before they were copied."""
 

@@ -173,7 +173,7 @@ class PartitionComparison:
 
 def _skip_removed_record(source: _RecordCursor, target: _RecordCursor) -> bool:
     """Skip the next record of one side, which the other side has removed. Returns whether it is
-    one of the source. Raises Stopped if neither side can have removed one."""
+    one of the source. Raises OperationStopped if neither side can have removed one."""
     ours = source.records[0] if source.records else None
     theirs = target.records[0] if target.records else None
     skips_ours = ours is not None and target.may_lack_record

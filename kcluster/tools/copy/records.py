@@ -1,6 +1,6 @@
 """Copies the records of topics that exist on both sides. All I/O happens in the caller's thread.
 
-RecordCopy --> an operation for each partition --> SharedRequests (source, target) --> Driver
+RecordCopier --> an operation for each partition --> SharedRequests (source, target) --> Driver
 
 The operations run in the core of the source, and wait for the responses of both cores.
 """

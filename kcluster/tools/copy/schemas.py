@@ -68,8 +68,8 @@ class _SubjectState:
 
 class SchemaCopy:
     """Copies schemas between two registries. The constructor only reads. It, `carry_out` and
-    `catch_up` raise UsageError, such as `RegistryRefused` and `Unreachable`. A call waits for one
-    of another thread to end."""
+    `catch_up` raise UsageError, such as `RegistryRefused` and `RegistryUnreachable`. A call waits
+    for one of another thread to end."""
 
     def __init__(
         self, source: RegistryClient, target: RegistryClient, topics: Sequence[str] | None

@@ -14,7 +14,8 @@ from kcluster.tools.copy.partition import PartitionCopy
 from kcluster.tools.copy.reading import RangeReader, RecordFilter
 
 CANDIDATES_MAX: Final = 200_000
-"""For `Selection.last`, the timestamps and offsets of so many records of a topic are in memory."""
+"""For `RecordSelection.last`, the timestamps and offsets of so many records of a topic are in
+memory."""
 
 
 def choose_start_offsets(new: list[PartitionCopy], first: PartitionCopy) -> Operation[None]:

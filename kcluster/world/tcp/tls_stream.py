@@ -1,4 +1,4 @@
-"""The bytes of a TCP connection that are encrypted with TLS. It keeps the rules of `Stream`.
+"""The bytes of a TCP connection that are encrypted with TLS. It keeps the rules of `ByteStream`.
 
     socket --recv--> incoming BIO --SSLObject--> buffer of the caller
     socket <--send-- outgoing BIO <--SSLObject-- parts of the caller

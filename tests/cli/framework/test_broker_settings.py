@@ -35,14 +35,16 @@ def test_one_error_lists_all_configs_that_are_not_accepted() -> None:
     ]
 
 
-@pytest.mark.parametrize("is_local", [True, False])
+@pytest.mark.parametrize("is_local_cluster", [True, False])
 def test_topic_settings_without_effect_are_named_for_a_cluster_of_kcluster(
-    is_local: bool, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    is_local_cluster: bool, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kcluster.cli.framework.broker_settings.is_local", lambda: is_local)
+    monkeypatch.setattr(
+        "kcluster.cli.framework.broker_settings.is_local_cluster", lambda: is_local_cluster
+    )
     note_ineffective_configs({"retention.ms": "1", "remote.copy.lag.ms": "1"})
     note = "configs without effect: remote.copy.lag.ms. kcluster has no tiered storage.\n"
-    assert capsys.readouterr().err == (note if is_local else "")
+    assert capsys.readouterr().err == (note if is_local_cluster else "")
 
 
 def test_a_python_program_is_told_of_settings_without_effect(

@@ -34,7 +34,7 @@ class FakeFailover:
         timeline.add_events(journal.events)
         return timeline
 
-    def idle(self, until_s: float) -> None:
+    def discard_events_until(self, until_s: float) -> None:
         self.idled += 1
 
 

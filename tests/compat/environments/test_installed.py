@@ -32,13 +32,13 @@ def test_records_outlive_a_leader(kcluster: Cluster) -> None:
 
 SCREEN = """
 import asyncio
-from kcluster.tui.start import Opening
+from kcluster.tui.start import TuiLauncher
 from kcluster.tui.watch_feed import WatchFeed
 
 async def look():
     watch = WatchFeed("dev")
     watch.start()
-    app = Opening(watch, is_read_only=True).application()
+    app = TuiLauncher(watch, is_read_only=True).application()
     async with app.run_test(size=(140, 40)) as pilot:
         while app.view.snapshot is None:
             await pilot.pause(0.1)

@@ -38,7 +38,7 @@ def test_the_leader_deletes_and_then_its_followers_without_a_periodic_check() ->
         follows = clean(stage, id)
         assert follows is not None
         assert (follows.log_start_offset, follows.isr) == (10, [])
-        assert stage[id].log.segments() == [(10, 0)]
+        assert stage[id].log.segment_sizes() == [(10, 0)]
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,7 @@ def test_old_segments_are_gone_on_all_replicas_after_two_requests() -> None:
         assert [stage[id].heard(ClockMoved) for id in (1, 2, 3)] == [
             [ClockMoved(number, 2 * DAY_MS)]
         ] * 3
-    assert [stage[id].log.segments() for id in (1, 2, 3)] == [[(10, 0)]] * 3
+    assert [stage[id].log.segment_sizes() for id in (1, 2, 3)] == [[(10, 0)]] * 3
 
 
 def test_a_broker_that_lacks_the_new_time_waits_for_it() -> None:

@@ -155,7 +155,7 @@ def test_whole_segments_are_deleted_from_disk() -> None:
     stage[1].answers()
     stage[1].asks(trim(10), 2)
     assert trimmed(stage[1].answer()) == (0, 10)
-    assert [base for base, _ in replica.log.segments()] == [10]
+    assert [base for base, _ in replica.log.segment_sizes()] == [10]
 
 
 def test_a_truncation_below_the_log_start_takes_the_checkpoint_along() -> None:

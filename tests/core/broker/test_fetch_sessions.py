@@ -239,7 +239,7 @@ def test_a_log_that_goes_offline_ends_the_wait() -> None:
     broker = single()[1]
     reader = Reader(broker).idle({0: 0, 1: 0})
     reader.send({}, max_wait_ms=500)
-    broker.log.fail("broken")
+    broker.log.mark_failed("broken")
     broker.core.pending_work.mark_dirty(broker.replica)
     broker.run()
     assert reader.receive() == {0: ErrorCode.KAFKA_STORAGE_ERROR}

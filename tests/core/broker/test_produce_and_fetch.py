@@ -291,7 +291,7 @@ def test_a_read_that_ends_within_a_segment_does_not_go_on_in_the_next() -> None:
     stage.create([1], segment_bytes="300")
     for size in (10, 100, 10, 10, 100, 10):
         stage[1].asks(produce(b"x" * size, acks=1), 9)
-    assert len(stage[1].log.segments()) > 1
+    assert len(stage[1].log.segment_sizes()) > 1
     stage[1].answers()
     for max_bytes in range(1, 800, 7):
         stage[1].asks(fetch(0, max_bytes=max_bytes), 12)

@@ -363,7 +363,7 @@ def send(stage: Stage, sequence: int, *values: bytes) -> None:
 
 def sequences(member: Member) -> list[tuple[int, int]]:
     """(first sequence, base offset) of the batches that the log knows of producer 7."""
-    known = member.log.producers.view().get(7)
+    known = member.log.producers.last_batches().get(7)
     return [(batch[0], batch[2]) for batch in known[1]] if known else []
 
 
@@ -710,7 +710,7 @@ def test_a_log_whose_disk_failed_before_the_broker_is_a_member_is_reported_as_of
     stage = Stage(1)
     stage.create([1])
     write(stage, 1, b"a")
-    stage[1].log.fail("sync: EIO")
+    stage[1].log.mark_failed("sync: EIO")
     stage[1].core.pending_work.mark_dirty(stage[1].replica)
     stage[1].hears(
         COORDINATOR, bus.HeartbeatReply(stage[1].core.epoch, 1, True, unknown_epoch=True)

@@ -32,7 +32,7 @@ def put(stage: Stage, *values: bytes, leader: int = 1) -> None:
 
 def segments(stage: Stage) -> list[list[tuple[int, int]]]:
     """(base offset, bytes) of each segment, by broker."""
-    return [member.log.segments() for _, member in sorted(stage.members.items())]
+    return [member.log.segment_sizes() for _, member in sorted(stage.members.items())]
 
 
 def log_bytes(member: Member) -> int:
@@ -74,10 +74,10 @@ def test_a_segment_that_was_sealed_after_the_log_start_had_passed_it_goes_as_wel
     stage[1].asks(trim(-1), 2)
     assert trimmed(stage[1].answer()) == (0, 10)
     put(stage, b"x" * 700)
-    assert [base for base, _ in stage[1].log.segments()] == [0, 10]
+    assert [base for base, _ in stage[1].log.segment_sizes()] == [0, 10]
     stage.wait(LOOKS_MS)
     assert log_bytes(stage[1]) == stage[1].log.size_bytes
-    assert [base for base, _ in stage[1].log.segments()] == [10]
+    assert [base for base, _ in stage[1].log.segment_sizes()] == [10]
 
 
 def test_followers_free_old_records_although_new_ones_come_before_they_look() -> None:
@@ -103,7 +103,7 @@ def test_a_follower_that_was_away_frees_what_was_deleted_meanwhile(restart: str)
     back = stage.start(3, incarnation=2, disk=away.disk, restart=restart)
     assert back.log.size_bytes
     stage.wait(LOOKS_MS)
-    assert back.log.segments() == [(10, 0)]
+    assert back.log.segment_sizes() == [(10, 0)]
 
 
 def test_a_follower_keeps_what_it_does_not_know_to_be_committed() -> None:

@@ -363,7 +363,7 @@ class Chaos:
 
     def next_sequence(self) -> int:
         """Of the log. The client may have sent this batch already."""
-        epoch, batches = self.stage[1].log.producers.view().get(self.producer.id, (-1, []))
+        epoch, batches = self.stage[1].log.producers.last_batches().get(self.producer.id, (-1, []))
         return batches[-1][1] + 1 if batches and epoch == self.producer.epoch else 0
 
     def learn(self) -> None:

@@ -152,9 +152,9 @@ def test_any_port_says_when_it_moves_the_ports_of_a_cluster() -> None:
 KEEPS = """
 import sys
 from kcluster.processes.network import ports
-ports.claim_name = lambda port: f"{sys.argv[1]}-{port}"
-kept = ports.KeptPorts()
-print(all(kept.keep(int(port)) for port in sys.argv[2:]), flush=True)
+ports.port_lock_name = lambda port: f"{sys.argv[1]}-{port}"
+kept = ports.PortReservations()
+print(all(kept.reserve(int(port)) for port in sys.argv[2:]), flush=True)
 sys.stdin.read()
 """
 

@@ -178,7 +178,7 @@ def test_the_code_of_the_servers_starts_no_thread_when_it_is_imported() -> None:
     system libraries of macOS that start some."""
     program = f"""
 import importlib, sys
-from kcluster.processes import lean_start
+from kcluster.processes import fast_startup
 for module in {list(ENTRIES.values())}:
     importlib.import_module(module)
 print(*sys.modules.keys() & {{"_scproxy", "psutil", "ssl", "urllib.request"}})

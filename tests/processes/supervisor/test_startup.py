@@ -17,9 +17,9 @@ from kcluster.wire.bus.control import Up
 
 WRITER = """
 import os, sys
-from kcluster.processes.supervisor.startup import Starter
+from kcluster.processes.supervisor.startup import StarterChannel
 from kcluster.wire.bus.control import Progress
-starter = Starter()
+starter = StarterChannel()
 for _ in range(5_000):
     starter.write(Progress("ready", 1))
 print("goes on", file=sys.stderr)

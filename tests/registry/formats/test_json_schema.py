@@ -289,7 +289,8 @@ def test_a_validation_without_end_is_given_up(source: Any, monkeypatch: Any) -> 
 def test_only_encoding_imports_the_library() -> None:
     program = (
         "import sys; from kcluster.registry.formats.json_schema import JsonSchema\n"
-        "schema = JsonSchema('{}', {}); schema.cannot_read(schema); schema.decode(b'1')\n"
+        "schema = JsonSchema('{}', {}); schema.read_incompatibilities(schema);"
+        " schema.decode(b'1')\n"
         "assert 'jsonschema' not in sys.modules"
     )
     subprocess.run([sys.executable, "-c", program], check=True)

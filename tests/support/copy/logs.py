@@ -159,12 +159,12 @@ class _Cluster:
     def __init__(self, name: str, logs: list[Log], asked: list[Request]) -> None:
         self.name, self._logs, self._asked = name, logs, asked
 
-    def ask(self, kind: q.PartitionApi, tp: TopicPartition, argument: Any = None) -> Future[Any]:
+    def submit(self, kind: q.PartitionApi, tp: TopicPartition, argument: Any = None) -> Future[Any]:
         call: Future[Any] = Future()
         self._asked.append((self._logs[tp.partition], kind, argument, call))
         return call
 
-    def identity(self, _topic: str) -> bytes:
+    def topic_identity(self, _topic: str) -> bytes:
         return b"%d" % id(self._logs[0])
 
     def ensure_same_topic(self, _topic: str) -> Operation[None]:

@@ -1,7 +1,7 @@
 """A supervisor whose brokers have four bugs, each in one partition of the topic PLANTED.
 
-Each bug happens once, and the brokers go on as if nothing was wrong. `Launch` can start this module
-in place of `kcluster.processes`.
+Each bug happens once, and the brokers go on as if nothing was wrong. `SupervisorProcess` can start
+this module in place of `kcluster.processes`.
 """
 
 from __future__ import annotations

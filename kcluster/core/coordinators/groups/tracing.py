@@ -1,4 +1,4 @@
-"""Tells `Handovers` when the members of a classic group stop and resume reading.
+"""Tells `RebalanceTracker` when the members of a classic group stop and resume reading.
 
     eager protocol         A member gives up all its partitions before it joins again.
     cooperative protocol   It goes on reading those that its subscription names as owned. It gives

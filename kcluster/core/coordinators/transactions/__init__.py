@@ -19,7 +19,7 @@ A transaction takes these steps:
 3. The producer may add the offsets of a consumer group, which stay pending: `commit_in_transaction`
    in `core/coordinators/groups/commits.py`.
 4. It commits or aborts. `transaction.next_state` says what each request does in each state.
-5. When the decision is committed, the producer gets its response, and `Markers.write` asks all
+5. When the decision is committed, the producer gets its response, and `MarkerSender.write` asks all
    leaders to write a marker. In `__consumer_offsets`, a commit marker makes the pending offsets
    those of the group.
 6. When all partitions have their marker, the transaction is complete.

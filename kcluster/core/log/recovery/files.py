@@ -57,7 +57,7 @@ class LogFiles:
                 self.delete(name)
 
     def complete_compactions(self) -> None:
-        """Put compacted segments in place that a crash has left as `*.swap` (see `Swap`)."""
+        """Put compacted segments in place that a crash has left as `*.swap` (see `SegmentSwap`)."""
         for base_offset in self.offsets(LOG + SWAP):
             name = file_name(base_offset, LOG)
             path = self.path(name)
@@ -69,8 +69,8 @@ class LogFiles:
                 continue
             for other in self.offsets(LOG):
                 if base_offset < other < end_offset:
-                    # The compacted file replaces this one. Rename it first, as `Swap.replace_files`
-                    # does.
+                    # The compacted file replaces this one. Rename it first, as
+                    # `SegmentSwap.replace_files` does.
                     self._rename(file_name(other, LOG), file_name(other, LOG) + DELETED)
                     self.delete(file_name(other, LOG) + DELETED)
             # The indexes may belong to the old or to the new segment, so they are rebuilt. A

@@ -104,7 +104,7 @@ def scan_segment(
                 cache.assign(epoch, header[Field.BASE_OFFSET])
             segment.add(last_offset_of(header), size_of(header), header[Field.MAX_TIMESTAMP])
             # The batch is already in the file. Otherwise `known` would keep all positions, and
-            # `bound_known` would take longer with each small batch.
+            # `trim_position_cache` would take longer with each small batch.
             segment.written_size = segment.size
             segment.trim_position_cache()
     except CorruptLogError as error:

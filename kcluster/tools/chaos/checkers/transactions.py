@@ -4,7 +4,7 @@
     readers --> ConsumedRecords: the records that were received
                          both --> `check_transactions` --> anomalies, by name
 
-The names of the anomalies are those in `judge`, and these two:
+The names of the anomalies are those in `check_transactions`, and these two:
 
     aborted-read      a record of an aborted transaction was received (TXN-4)
     partial-commit    only some records of a transaction can be read (TXN-1)
@@ -73,7 +73,7 @@ def check_transactions(
     flags: Mapping[int, bytearray],
 ) -> None:
     """Add the anomalies to `verdict`. `log_starts` has the log start offset of each partition, and
-    `flags` what is known about each record; see `Judge.flags`."""
+    `flags` what is known about each record; see `RecordChecker.flags`."""
     lost: set[int] = set()
     for reading in readings:
         case = _TransactionChecker(verdict, workload, histories, reading)

@@ -1,8 +1,8 @@
 """The records that the readers received: one number of eight bytes for each offset.
 
 Each reader has its own next offset in each partition that it reads. A lower offset was received
-again; a higher one leaves a gap. `judge` later checks if the log has records in the gap. All reader
-threads share a `ConsumedRecords`, which has a lock.
+again; a higher one leaves a gap. the checkers later checks if the log has records in the gap. All
+reader threads share a `ConsumedRecords`, which has a lock.
 """
 
 from __future__ import annotations

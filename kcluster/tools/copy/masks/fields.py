@@ -73,7 +73,7 @@ class FieldMasker:
         outer: MaskRule | None = None,
     ) -> Any:
         """Return the masked form of the value at `place`. `outer` is the rule for an object around
-        it, which applies to all that has no rule of its own. Raises Unmaskable."""
+        it, which applies to all that has no rule of its own. Raises MaskingError."""
         if searches and outer and not outer.keeps_value:
             searches = [search for search in searches if search.way is MatchKind.AS_WRITTEN]
         rule = outer
@@ -100,7 +100,7 @@ class FieldMasker:
         return self._mask_unmatched(value, searches, place, rule)
 
     def mask_scalar(self, value: Any, rule: MaskRule) -> Any:
-        """Return what replaces a single value. Raises Unmaskable."""
+        """Return what replaces a single value. Raises MaskingError."""
         if self._lists_fields and isinstance(value, str):
             self.replaced[value] = rule
         try:

@@ -1,4 +1,4 @@
-"""Tells `Handovers` when the members of a consumer group stop and resume reading.
+"""Tells `RebalanceTracker` when the members of a consumer group stop and resume reading.
 
 A member stops reading a partition when it is told to give it up, and reads all others without a
 pause (KIP-848). Call these functions when the records of a decision are appended.

@@ -69,13 +69,13 @@ class FakeBroker:
     held: list[DelayedResponse] = field(default_factory=list)
     other_brokers: OtherBrokers = field(default_factory=OtherBrokers)
     forwarded: list[tuple[Any, ...]] = field(default_factory=list)
-    """The arguments of `Forwards.send`."""
+    """The arguments of `RequestForwarder.send`."""
 
     def __post_init__(self) -> None:
         self.state = BrokerState(1, 101, self.settings, SimDisk())
         self.state.image = self.image
         self.peers = SimpleNamespace(
-            is_dead=self.dead.__contains__, has_dead=lambda: bool(self.dead)
+            is_dead=self.dead.__contains__, has_dead_brokers=lambda: bool(self.dead)
         )
         self.delayed_responses = SimpleNamespace(add=self._answer_when)
         self.forwards = SimpleNamespace(send=lambda *args: self.forwarded.append(args))
