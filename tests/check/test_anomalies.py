@@ -88,7 +88,7 @@ def test_an_anomaly_is_found_by_its_name(damage, name):
 
 def test_a_group_may_skip_records_below_an_attempted_deletion():
     history, place = good(), ("g", TP)
-    history.groups.give(place, 2)
+    history.groups.record_delivery(place, 2)
     commit = history.groups.record_commit(place, "m", 1, 3)
     commit.acknowledged = history.groups.moment()
     assert set(find_anomalies(history).counts) == {"skipped-record"}

@@ -255,7 +255,7 @@ from kcluster.cli.framework import prestart
 def launch():
     early = [m for m in ('typer', 'tomllib', 'kcluster.cli.framework.defaults') if m in sys.modules]
     print('launched before', early)
-prestart.launch = launch
+prestart.launch_supervisor = launch
 main.run(['up', '--restart', 'sometimes'])
 print([m for m in ('tomllib', 'platformdirs') if m in sys.modules])
 """

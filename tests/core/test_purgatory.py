@@ -18,7 +18,7 @@ class Patient(Waiter):
     def expire(self, turn: Turn) -> None:
         self.told.append(self.name)
 
-    def reached(self, turn: Turn, index: int, error: ErrorCode) -> None:
+    def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
         self.told.append(f"{self.name}{index}:{error.name}")
 
 

@@ -65,7 +65,7 @@ def journal() -> FakeJournal:
     return journal
 
 
-def follow_events(
+def follow(
     monkeypatch: pytest.MonkeyPatch,
     batches: list[list[ClusterEvent]],
     images: Images,

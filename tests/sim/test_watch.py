@@ -135,7 +135,7 @@ def test_a_reply_that_waits_for_an_earlier_one_may_have_older_metadata() -> None
     )
     waiting = SimpleNamespace(parts=None)
     ready = SimpleNamespace(parts=[b"answer"], header=SimpleNamespace(correlation_id=ASKED[1]))
-    core.connections.of(ASKED[0]).calls.extend([waiting, ready])
+    core.connections.get_or_create(ASKED[0]).calls.extend([waiting, ready])
     checks.check_broker(other, core, [])
     core.peers._dead[leader.id] = leader.incarnation
     checks.check_broker(other, core, [died(leader.id, leader.incarnation)])
@@ -179,7 +179,9 @@ def test_a_fetch_may_be_empty_when_the_high_watermark_lies_inside_a_compacted_ba
     with pytest.raises(InvariantViolated, match="at least one whole batch"):
         checks.check_response(leader.id, request, nothing, ASKED)
     joined = empty_batch(0, 4, 0, 0)
-    monkeypatch.setattr("kcluster.sim.checks.turns.peek", lambda log, start, max_bytes, end: joined)
+    monkeypatch.setattr(
+        "kcluster.sim.checks.turns.peek_batches", lambda log, start, max_bytes, end: joined
+    )
     checks.check_response(leader.id, request, nothing, ASKED)
     part.high_watermark = 5
     with pytest.raises(InvariantViolated, match="at least one whole batch"):

@@ -106,7 +106,7 @@ def _close() -> None:
 def _serve(listener: socket.socket) -> None:
     main = importlib.import_module("kcluster.cli.main")
     loader = importlib.import_module("kcluster.cli.framework.loader")
-    roots = {name: loader.commands(name) for name in loader.syntax().commands}
+    roots = {name: loader.load_commands(name) for name in loader.cached_commands().commands}
     gc.freeze()  # A collection in a command would copy all pages of the server.
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel forgets ended commands at once
     # The test process closes our standard input at its end.

@@ -45,7 +45,7 @@ def test_rates_and_forecasts_do_not_depend_on_how_often_members_commit(every_s: 
         (course(written=100, read=100, lag=10, stops=20), "never", "never: nothing is read"),
         (course(written=100, read=300, lag=5_000, seconds=3), "…",
          "not known yet: its rate is being measured"),
-        (course(written=100, read=300, lag=32_000), "in 2 m 10 s", "in 2 m 10 s"),
+        (course(written=100, read=300, lag=32_000), "in 2 min 10 s", "in 2 min 10 s"),
     ],
 )  # fmt: skip
 def test_the_forecast_says_when_a_group_will_have_caught_up(

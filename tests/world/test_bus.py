@@ -419,7 +419,7 @@ from kcluster.core.turn import Send
 mine, theirs = sys.argv[1:]
 loop = asyncio.new_event_loop()
 bus = Bus(2, 1, mine, loop)
-bus.peers_changed([ProcessState(1, 1, theirs, 0, "running")])
+bus.update_peers([ProcessState(1, 1, theirs, 0, "running")])
 def receive(event):
     if event.payload:
         bytes_seen = bytes(event.payload[0][:1]) * len(event.payload[0])

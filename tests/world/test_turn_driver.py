@@ -279,7 +279,7 @@ def test_a_process_that_was_stopped_notices(tmp_path: Path) -> None:
             # The test needs real time to pass while the process is stopped.
             process.wait(timeout=0.4)
         process.send_signal(signal.SIGCONT)
-        assert process.stdout.readline() == "StoodStill\n"
+        assert process.stdout.readline() == "ProcessStalled\n"
     finally:
         process.kill()
         process.wait()

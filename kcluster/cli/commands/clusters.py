@@ -193,7 +193,7 @@ def forget(
 
 @app.command()
 def ls(output_format: OutputFormat = Format.TABLE) -> None:
-    """List your clusters, and the remote clusters that you have saved.
+    """List your clusters, and the saved names of others.
 
     \b
     kcluster ls -o json

@@ -117,7 +117,7 @@ def _counts_diverged_follower(was: Any) -> Any:
         if follower.stream is None and follower.newest_stream == (inc, entry.stream):
             follower.incarnation = inc
             position = min(entry.log_end_offset, leader.position)
-            follower.update_position(position, leader.position, turn.now_ms)
+            follower.on_ack(position, leader.position, turn.now_ms)
 
     return open_stream
 

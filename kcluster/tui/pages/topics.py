@@ -313,6 +313,12 @@ def format_retention(settings: Mapping[str, str]) -> str:
     return " ".join(words) or "forever"
 
 
+def _format_retention_ms(ms: int) -> str:
+    """Use the largest unit that gives a whole number, as in 36h, because the column is narrow."""
+    units = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000))
+    return next((f"{ms // size}{unit}" for unit, size in units if ms and not ms % size), f"{ms}ms")
+
+
 def partition_rows(topic: TopicFigures, width: int, room: int) -> list[Line]:
     """Draw each partition with its leader, ISR, offsets and size, in as many columns as fit."""
     texts, shown = [], topic.partitions[: room * COLUMNS_MAX]

@@ -191,7 +191,7 @@ def test_a_damaged_log_goes_offline_when_its_age_is_read() -> None:
     """After a restart, the timestamps of old segments are first read for retention."""
     stage = filled(1, retention_ms="1000", segment_bytes="200")
     segment = stage[1].log.chain.items[0]
-    segment.indexes.forget()
+    segment.indexes.unload()
     stage[1].disk.files[segment.path].data[16] = 9  # the magic byte
     stage.wait(LOOKS_MS)
     assert "there is no batch at 0" in stage[1].replica.offline

@@ -28,8 +28,9 @@ def test_a_directory_is_removed_when_its_supervisor_has_ended(base: Path) -> Non
     living = sockets.make_socket_directory()
     program = (
         "import os, sys; from kcluster.processes.network import sockets;"
-        " sockets.bases = lambda: [sys.argv[1]];"
-        " print(sockets.make_sockets().path, flush=True); os.kill(os.getpid(), 9)"
+        " sockets.socket_parent_dirs = lambda: [sys.argv[1]];"
+        " print(sockets.make_socket_directory().path, flush=True);"
+        " os.kill(os.getpid(), 9)"
     )
     done = subprocess.run(
         [sys.executable, "-c", program, str(base)], stdout=subprocess.PIPE, text=True, check=False
