@@ -24,7 +24,7 @@ The producer
                         offsets in them, and `transaction_errors` says what follows each error
 
 The consumers
-    consumer            fetches the assigned partitions; `with_isolation_level` has its settings
+    consumer            fetches the assigned partitions; `consumer_settings` has its settings
     assigned_partition  the position in one partition
     fetch_buffer        the records that were not returned yet, each batch as a `fetched_batch`
     consumer_types      the records and positions that users see

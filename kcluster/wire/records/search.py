@@ -67,7 +67,7 @@ class RecordSearch:
     def read_sized_parts(
         self, batch: Buffer, position: int = 0
     ) -> Iterator[tuple[list[Record], int]]:
-        """The matching records of a batch, as `records.read_sized_parts` returns all of them. Parts
+        """The matching records of a batch, as `batches.read_sized_parts` returns all of them. Parts
         without a match are left out."""
         header, packed = packed_records(batch, position)
         for body, count in record_parts(packed, header.compression, header.record_count):

@@ -6,7 +6,7 @@ record, so that it can copy the bytes of the records that it keeps.
     varint length | attributes | varint timestamp delta | varint offset delta
     | varint key length, key | varint value length, value | headers
 
-As in `records.read_records`, all sizes in a batch are checked against its bytes. A damaged batch
+As in `batches.read_records`, all sizes in a batch are checked against its bytes. A damaged batch
 raises RemoteProtocolError.
 
 Sources: KIP-98 (records), KIP-534 (delete horizon), Kafka's MemoryRecords.filterTo and

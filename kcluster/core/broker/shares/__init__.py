@@ -21,9 +21,8 @@ A record takes this path:
    before it is assigned.
 2. The member opens a share session with each leader, and fetches.
 3. `SharePartition.request_confirmation` lets the share coordinator confirm the leader's state,
-   because a
-   replaced leader could otherwise deliver accepted records again. The first time, it reads the
-   state, which fences earlier leaders.
+   because a replaced leader could otherwise deliver accepted records again. The first time, it
+   reads the state, which fences earlier leaders.
 4. `selection.select_records` chooses free records, which are locked for the member.
 5. The member acknowledges them, usually with its next fetch.
 6. `ShareStateShard.execute_commands` in `core/coordinators/share_state.py` appends the whole state
