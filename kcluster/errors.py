@@ -91,13 +91,15 @@ class UsageError(KclusterError):
         return error
 
     def about(self, value: str) -> Self:
-        """Set `value`, so that the command line can put the hint in its place. Returns `self`."""
+        """Record the wrong value that the user typed, so that the command line can show the command
+        with the hint in place of that value. Returns `self`."""
         self.value = value
         return self
 
     @staticmethod
     def kind_of(exit_code: int) -> type[UsageError]:
-        """Return the kind of an error that another process has sent with this number."""
+        """Return the subclass of UsageError with this exit code, to rebuild an error that another
+        process has sent."""
         kinds = (InvalidInput, NotRunning, NotFound, Unhealthy, CheckFailed, TimedOut)
         return next((kind for kind in kinds if kind.exit_code == exit_code), UsageError)
 

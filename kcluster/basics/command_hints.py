@@ -94,7 +94,8 @@ _registry: tuple[str, ...] = ()
 _has_file = False
 """Whether the command uses a client properties file, however it was specified."""
 _is_saved = False
-"""Whether -c has the saved name of a cluster that kcluster does not run."""
+"""Whether the value of -c is a name that the user has saved for an external cluster, which kcluster
+does not run."""
 
 
 def unused_project_file_note() -> str:
@@ -125,8 +126,8 @@ def resolve_aliases(arguments: Sequence[str]) -> list[str]:
 def remember_command_line(arguments: Sequence[str]) -> None:
     """Store which cluster the command line names, so that hints name the same one.
 
-    The cluster is a guess for the errors of a command line that Click refuses. `remember_target`
-    replaces it before a command runs."""
+    The cluster is guessed from the raw arguments, so that hints have it even if Click refuses them.
+    `remember_target` replaces it before a command runs."""
     global _connection, _registry, _is_saved  # noqa: PLW0603 - one command line for each process
     _is_saved = False
     _connection = _registry = ()
@@ -157,7 +158,8 @@ def without_password(text: str) -> str:
 
 
 def mark_cluster_as_saved() -> None:
-    """Record that -c has the saved name of a cluster that kcluster does not run."""
+    """Record that the value of -c is a name that the user has saved for an external cluster, which
+    kcluster does not run."""
     global _is_saved  # noqa: PLW0603 - as above
     _is_saved = True
 

@@ -88,7 +88,8 @@ class Limits(msgspec.Struct, frozen=True):
     arena_bytes: int = 2 << 20
     """Size of one buffer for received requests."""
     purgatory_requests: int = 10_000
-    """Most requests of one broker that may wait for a condition."""
+    """Most requests that may wait in the purgatory of one broker, such as a Fetch that waits for
+    records."""
     groups_per_shard: int = 20_000
     """Most groups in one partition of `__consumer_offsets`."""
     pending_offsets_per_shard: int = 200_000
@@ -111,7 +112,8 @@ class Limits(msgspec.Struct, frozen=True):
     """Most members of one group, including those that have got a member id and have not joined
     yet."""
     requests_per_loading_shard: int = 2_000
-    """Most requests that may wait until a coordinator has loaded one partition of its topic."""
+    """Most requests that may wait while a coordinator loads one partition of its internal topic,
+    such as `__consumer_offsets`."""
     metadata_tail_records: int = 10_000
     """Committed metadata records kept in memory to bring brokers up to date."""
     metadata_snapshot_records: int = 20_000

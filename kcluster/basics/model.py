@@ -49,7 +49,8 @@ CONTROLLER_NAMES = ("coordinator", "controller")
 """The words by which users name the process that runs the controller."""
 
 REGISTRY = -3
-"""Stands for the process of the schema registry, which is not on the bus."""
+"""The id that stands for the schema registry among the processes. It is no address, because the
+registry is not on the bus (ZeroMQ)."""
 
 OUTPUT_COORDINATOR = 0
 """The id of the coordinator in JSON output, if the broker ids do not begin at 0."""

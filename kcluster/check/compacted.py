@@ -24,8 +24,9 @@ class CommittedRecords:
     """The batches by base offset, as they were committed. A batch that is still the same needs no
     comparison of its records."""
     hidden: set[int] = field(default_factory=set)
-    """The offsets of markers and of records of aborted transactions. They may be missing, and no
-    other record may be missing because of them (TXN-10)."""
+    """The offsets that read_committed consumers do not get: transaction markers and records of
+    aborted transactions. Compaction may remove them, but may not remove an older record because one
+    of them has its key (TXN-10)."""
 
     def add_committed(self, batch: ObservedBatch, ended: Iterable[int] = ()) -> None:
         """Add a batch that has just been committed, as its leader appended it. `ended` are the

@@ -24,8 +24,8 @@ from kcluster.core.cluster_clock import REAL_TIME, ClusterClock
 
 NEVER = 1 << 62
 ANY_SIZE = NEVER - 1
-"""Stands for the size of a log in which a write failed. Retention had counted bytes that were then
-removed, so the real size says nothing."""
+"""The size that is assumed for a log in which a write failed. It allows any deletion by size,
+because retention had counted bytes that were then removed."""
 DELETED_RECORDS = "INV-20"
 
 SegmentFile = tuple[TopicPartition, bytes, int]
@@ -68,8 +68,8 @@ class DeletionChecker:
         self._retention_bytes[topic] = lowest
 
     def allow_delete_records(self, tp: TopicPartition, offset: int) -> None:
-        """Note that a client is about to delete the records below `offset`. -1 is the high
-        watermark."""
+        """Record that a client is about to delete the records below `offset`, so that the checks
+        accept this deletion. -1 means the high watermark."""
         self._asked[tp] = max(self._asked.get(tp, 0), offset if offset >= 0 else NEVER)
 
     # --- checks ---------------------------------------------------------------------------

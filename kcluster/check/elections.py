@@ -64,7 +64,8 @@ class ElectionChecker:
         after: PartitionChanged,
         broker_epochs: Mapping[int, int],
     ) -> None:
-        """Check the controller's decision about `proposed`, the only event of its turn."""
+        """Check the controller's decision about the ISR that a leader has proposed (INV-9, INV-10).
+        The controller must have handled no other event between the states `before` and `after`."""
         if after.partition_epoch == before.partition_epoch:
             return
         require(
@@ -179,7 +180,9 @@ class ElectionChecker:
         states: Mapping[TopicPartition, PartitionChanged],
         can_lead: Callable[[int, Key], bool],
     ) -> None:
-        """Check a turn in which the controller did nothing except allow broker `id` to stop."""
+        """Check that broker `id`, which may now shut down, leads no partition that another in-sync
+        replica could lead (REP-8). Call it only if allowing the shutdown was all that the
+        controller did in this turn."""
         for tp, state in states.items():
             key = (state.topic_id, state.partition)
             others = [other for other in state.isr if other != id and can_lead(other, key)]

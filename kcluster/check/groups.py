@@ -13,9 +13,10 @@ The group coordinator deletes a group that has neither members nor offsets, like
 `GroupCoordinatorShard.cleanupGroupMetadata`. The next member starts a new group with the same id,
 whose generations count from 1 again.
 
-A *moment* is a counter that orders all requests and replies of all clients. A commit that was
-neither acknowledged nor refused may have been accepted at any time until a later commit, or one of
-a later generation, was acknowledged: the group coordinator refuses older ones from then on.
+A *moment* is a logical time: a counter that orders all requests and replies of all clients. A
+commit that was neither acknowledged nor refused may have been accepted at any time until a later
+commit, or one of a later generation, was acknowledged: the group coordinator refuses older ones
+from then on.
 """
 
 from __future__ import annotations
@@ -38,9 +39,9 @@ class AssignedMember:
 
     member: str
     asked: int
-    """The moment at which the request was sent."""
+    """The logical time (see `next_moment`) at which the request was sent."""
     responded: int
-    """The moment at which the reply arrived."""
+    """The logical time at which the response arrived."""
 
 
 @dataclass(slots=True)
@@ -51,9 +52,10 @@ class CommitAttempt:
     generation: int
     offset: int
     asked: int
-    """The moment at which the request was sent."""
+    """The logical time (see `next_moment`) at which the request was sent."""
     acknowledged: int | None = None
-    """The moment at which the reply arrived; None without a reply that acknowledges it."""
+    """The logical time at which the response arrived; None if no response acknowledged the
+    commit."""
     is_refused: bool = False
 
 
@@ -64,9 +66,9 @@ class FetchedOffset:
     who: str
     offset: int
     asked: int
-    """The moment at which the request was sent."""
+    """The logical time (see `next_moment`) at which the request was sent."""
     responded: int
-    """The moment at which the reply arrived."""
+    """The logical time at which the response arrived."""
 
 
 @dataclass(slots=True)
@@ -78,11 +80,11 @@ class MemberHistory:
     )
     """The members that a partition was assigned to, by (group, generation, partition)."""
     deletions: dict[str, list[int]] = field(default_factory=dict)
-    """The moments at which each group was deleted."""
+    """The logical times at which each group was deleted."""
     commits: dict[GroupPartition, list[CommitAttempt]] = field(default_factory=dict)
     reads: dict[GroupPartition, list[FetchedOffset]] = field(default_factory=dict)
     given: dict[GroupPartition, dict[int, int]] = field(default_factory=dict)
-    """The moment at which a member first received the record at each offset."""
+    """The logical time at which a member first received the record at each offset."""
     ownership: OwnershipHistory = field(default_factory=OwnershipHistory)
     repeated: int = 0
     """How many records were delivered again, which at-least-once delivery allows."""
@@ -100,8 +102,8 @@ class MemberHistory:
         partitions: Sequence[TopicPartition],
         asked: int | None = None,
     ) -> None:
-        """Record that a response assigned `partitions` to a member. `asked` is the moment of the
-        request, which is only needed when groups may be deleted."""
+        """Record that a response assigned `partitions` to a member. `asked` is the logical time of
+        the request, which is only needed when groups may be deleted."""
         responded = self.next_moment()
         owner = AssignedMember(member, responded if asked is None else asked, responded)
         for tp in partitions:

@@ -117,8 +117,9 @@ class InvariantChecker:
         self._check_candidates(truth)
 
     def on_leader_log_failed(self, last: ObservedReplica, read: Read) -> None:
-        """Record what a leader committed in the turn in which its log failed. It may have raised
-        its high watermark to that of `last`. Its ISR at that time is not known."""
+        """Record which batches a leader committed just before its log failed. `last` is the
+        leader's last state, whose high watermark may have risen. Its ISR at that time is not
+        known."""
         truth = self.partition(last.topic_id, last.tp)
         if last.high_watermark > truth.committed_end:
             self._record_committed(truth, truth.replicas[last.broker], last, read)
@@ -423,7 +424,8 @@ class InvariantChecker:
                 )  # fmt: skip
 
     def check_image(self, who: str, end_offset: int, digest: int) -> None:
-        """Check a committed metadata image of the process `who`."""
+        """Check that the committed metadata image of the process `who` equals that of every other
+        process at the same offset (INV-17)."""
         self.checks += 1
         first_seen = self.images.setdefault(end_offset, (digest, who))
         require(

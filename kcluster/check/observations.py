@@ -107,7 +107,8 @@ class ObservedReplica:
     open_transactions: Mapping[int, int] = field(default_factory=dict, compare=False)
     """{producer id: first offset} of the transactions that the replica knows to be open."""
     is_settled: bool = field(default=True, compare=False)
-    """Whether the turn was carried out completely. It was not when its process was killed."""
+    """Whether the broker finished handling its last events. False if its process was killed
+    meanwhile."""
 
     def __str__(self) -> str:
         return f"{self.tp} on broker {self.broker}"

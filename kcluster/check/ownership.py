@@ -24,7 +24,8 @@ GroupPartition = tuple[str, TopicPartition]
 
 @dataclass(slots=True)
 class OwnershipPeriod:
-    """The time in which a member holds a partition. All times are moments of `GroupHistory`."""
+    """The period in which a member owns a partition. All times are logical times, from
+    `MemberHistory.next_moment`."""
 
     member: str
     asked: int

@@ -30,7 +30,7 @@ class AcquisitionLock:
 
     session: MemberSessions
     asked: int
-    """The moment at which its fetch was sent."""
+    """The logical time at which the fetch that acquired the record was sent."""
     earliest_ms: int
     latest_ms: int
     rule: str = "SHR-4"
@@ -44,12 +44,12 @@ class MemberSessions:
     member: str
     locks: list[AcquisitionLock] = field(default_factory=list)
     connections: dict[int, int] = field(default_factory=dict)
-    """The connections to which the session may belong, each with the moment at which its opening
-    got a response, or NEVER."""
+    """The connections to which the session may belong, each with the logical time at which the
+    request that opened the session got a response, or NEVER."""
     disturbed: int = 0
-    """The last moment at which the session may have ended."""
+    """The last logical time at which the session may have ended."""
     opened: int = 0
-    """The moment at which the last confirmed opening was sent."""
+    """The logical time at which the last successful request to open a session was sent."""
 
     def open(self, connection: int, asked: int, moment: int) -> None:
         """Record the response to a request that opens a session. The new session replaces those
@@ -73,8 +73,8 @@ class MemberSessions:
             self.locks.clear()
 
     def check_session_lost(self) -> None:
-        """Check that the session may have ended, when the broker responds that it does not have
-        it."""
+        """Check a broker's response that it does not have this member's session: something must
+        have happened that can end a session (SHR-9)."""
         require(
             self.opened <= self.disturbed, "SHR-9", "a session ends only with its own connection",
             f"the session of {self.member} is gone",
@@ -132,7 +132,8 @@ class DeliveryChecker:
         now_ms: int,
     ) -> None:  # fmt: skip
         """Check the records that the leader of `epoch` delivers in response to a fetch that was
-        sent at the moment `asked`. `counts` has the delivery count of each acquired offset."""
+        sent at the logical time `asked`. `counts` has the delivery count of each acquired
+        offset."""
         state = self.state
         locks, lives = self._locks.setdefault(epoch, {}), state.lives_since(asked)
         state.require(bool(lives), "SHR-8", "records are delivered, but the state is deleted")
@@ -185,7 +186,8 @@ class DeliveryChecker:
         locks: Mapping[int, AcquisitionLock],
         now_ms: int,
     ) -> None:
-        """Check the records up to the last delivered one that cannot be final."""
+        """Check the unfinished records below the highest delivered offset: each must be within the
+        limit of records in flight (SHR-6), and must be delivered now or still be locked."""
         state, last = self.state, max(counts)
         for offset in range(max(life.snapshot.start_offset, life.origin), last):
             if state.may_be_final(life, offset):

@@ -65,11 +65,12 @@ class StateLifetime:
     """The first offset that the group has to get; NO_START until a leader has chosen it."""
     ended: int = NEVER
     final: dict[int, int] = field(default_factory=dict)
-    """The moment at which each offset was committed as final."""
+    """The logical time at which each offset was committed as acknowledged, archiving or
+    archived."""
     epochs: dict[int, int] = field(default_factory=dict)
-    """The moment from which each leader epoch is known to have read the state."""
+    """The logical time from which each leader epoch is known to have read the state."""
     deliveries: Counter[int] = field(default_factory=Counter)
-    """How many responses have had each offset."""
+    """How often each offset has been delivered in a response."""
     accepted: set[int] = field(default_factory=set)
     """The offsets that a member has asked to accept, with any result."""
     rejected: set[int] = field(default_factory=set)
@@ -88,7 +89,8 @@ class ShareState(msgspec.Struct, eq=False):
     _deletions: DeletionChecker
     lives: list[StateLifetime] = []
     decided: int = 0
-    """The moment of the last initialization or deletion. Leaders lose their locks with it."""
+    """The logical time of the last initialization or deletion of the state, at which leaders lose
+    their acquisition locks."""
     _decision: Decision = (-1, -1)
     resets: set[int] = set()
     """The start offsets that an administrator has asked for."""
@@ -103,7 +105,8 @@ class ShareState(msgspec.Struct, eq=False):
 
     @property
     def life(self) -> StateLifetime | None:
-        """The present life; None when there is no state."""
+        """The lifetime that began with the last creation or reset of the state; None if there is no
+        state."""
         return self.lives[-1] if self.lives and self.lives[-1].ended == NEVER else None
 
     def lives_since(self, moment: int) -> list[StateLifetime]:
@@ -140,7 +143,8 @@ class ShareState(msgspec.Struct, eq=False):
     # --- committed records ----------------------------------------------------------------
 
     def check_snapshot(self, snapshot: ShareSnapshotValue | None, moment: int) -> None:
-        """Check the next record of this share-partition. None is a tombstone."""
+        """Check the next committed snapshot of this share-partition's state against the previous
+        one, and keep it. None is a tombstone, which deletes the state."""
         life = self.life
         if snapshot is None:
             self.require(self.may_be_deleted, "SHR-3", "nobody has asked to delete the state")
@@ -247,7 +251,7 @@ def _snapshots_differ(one: ShareSnapshotValue, other: ShareSnapshotValue) -> boo
 
 
 def _final_offsets(snapshot: ShareSnapshotValue) -> set[int]:
-    """The final offsets from the start offset on."""
+    """Return the offsets in the snapshot's batches that are acknowledged, archiving or archived."""
     return {
         offset
         for batch in snapshot.state_batches

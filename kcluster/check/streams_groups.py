@@ -41,7 +41,8 @@ class TasksByRole(NamedTuple):
 
     @staticmethod
     def of(value: Any) -> TasksByRole:
-        """The tasks in a record or a response."""
+        """Return the active and standby tasks of an assignment, from a stored record or a
+        response."""
         return TasksByRole(tasks_of(value.active_tasks), tasks_of(value.standby_tasks))
 
     @property
@@ -140,8 +141,9 @@ class StreamsGroupChecker:
             self.require(not (has_room and moved), "STR-5", id, "has lost", moved, "in", state)
 
     def check_description(self, group: DescribedGroup, first: int) -> None:
-        """Check a response to StreamsGroupDescribe: the group, or GROUP_ID_NOT_FOUND. `first` is
-        the index in `states` of the one that was the newest when the request was sent."""
+        """Check that a StreamsGroupDescribe response (the group, or GROUP_ID_NOT_FOUND) equals a
+        committed state of the group (STR-3). `first` is the index in `states` of the newest state
+        when the request was sent."""
         state = StreamsGroupSnapshot(group.group_epoch, group.assignment_epoch, {})
         for member in group.members:
             roles = TasksByRole.of(member.assignment), TasksByRole.of(member.target_assignment)

@@ -312,7 +312,8 @@ class EpochOwners:
     """{(producer id, epoch): (name of the producer, when it got the response)}"""
 
     def check_init_response(self, producer: tuple[int, int], name: str, now: int) -> None:
-        """Check a response to InitProducerId."""
+        """Check that an InitProducerId response gives no producer an id and epoch that another one
+        has already (TXN-8)."""
         owner, _ = self._given.setdefault(producer, (name, now))
         require(
             owner == name, "TXN-8", "one producer has a producer epoch",

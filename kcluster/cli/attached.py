@@ -39,7 +39,7 @@ LINES_AHEAD_MAX: Final = 16
 OUTPUT_BYTES_MAX: Final = 16 << 20
 
 LAST_COMMAND_S: Final = 2
-"""When the input has ended, each command that takes longer is interrupted."""
+"""The seconds after which a command is interrupted, once standard input has been closed."""
 
 _roots: dict[str, Any] = {}
 
@@ -75,7 +75,8 @@ class _CommandInput:
         self.is_interrupted = self.is_over = self._has_ended = False
 
     def interrupt(self, *_: object) -> None:
-        """Handle a signal. After the end of the input, it interrupts only the running command."""
+        """Raise KeyboardInterrupt for a signal. Before standard input is closed, that ends the
+        whole session; afterwards it interrupts only the running command."""
         self.is_interrupted = not self._has_ended
         raise KeyboardInterrupt
 

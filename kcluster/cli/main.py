@@ -110,7 +110,7 @@ def run(arguments: list[str], roots: dict[str, Any] | None = None) -> int:
 def _split_off_program(command: str, arguments: list[str]) -> tuple[list[str], list[str]]:
     """Split `kcluster run -n 1 -- pytest --debug` into the words of kcluster and those of the
     program, which begin with `--`. Without `--`, the program may begin with the second word after
-    `print_candidates`. For other commands, the second list is empty."""
+    `run`. For other commands, the second list is empty."""
     place = len(arguments)
     if command in ("run", "test-app"):
         place = arguments.index("--" if "--" in arguments else command)

@@ -24,8 +24,9 @@ GROUPS_MS: Final = 10_000
 """Timeout of commands that describe groups: how long a group may be without a coordinator."""
 
 QUOTA_MS: Final = 600_000
-"""How long an operation of a command may wait for a quota (KIP-599). With a quota of 1 partition
-per second, creating a topic with 600 partitions causes a wait of about this length."""
+"""How long an admin operation of a CLI command may wait while the cluster throttles it (KIP-599).
+With a quota of 1 partition per second, creating a topic with 600 partitions causes a wait of about
+this length."""
 
 FOR_COMMANDS: Final = Timeouts(quota_ms=QUOTA_MS)
 

@@ -127,7 +127,7 @@ _SIMPLE: Final = {
 }
 
 _NAMES: Final = {types.NoneType: "None", collections.abc.Callable: "a function"}
-"""How error messages name these types. Others have their own name."""
+"""How error messages name these types. Other types are shown by their class name."""
 
 
 # --- values that consist of others ------------------------------------------------------------
@@ -244,7 +244,7 @@ class ArgumentChecker:
     annotations."""
 
     def __init__(self, function: Callable[..., Any], name: str, *, has_self: bool) -> None:
-        """`name` is the name of the function in error messages."""
+        """Prepare to check the arguments of `function`, which error messages call `name`."""
         self.name = name
         self._function = function
         self._has_self = has_self

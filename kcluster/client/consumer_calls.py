@@ -55,7 +55,8 @@ class ConsumerBase(Runner):
     _core: ConsumerSession
     _is_calling_back = False
     _taken_s: tuple[float, float] | None = None
-    """When `poll` returned the first and the last records that no transaction has committed."""
+    """The monotonic times of the first and the last `poll` that returned records which no
+    transaction has committed yet."""
     _looped: Sequence[ConsumerRecord] = ()
     """The records of the last `poll` of a loop over this consumer."""
     _rest: Iterable[ConsumerRecord] = ()
@@ -166,7 +167,7 @@ class ConsumerBase(Runner):
 
     @uninterrupted
     def rewind(self) -> None:
-        """Return the records again that `poll` has returned since the last committed transaction.
+        """Seek back, so that `poll` repeats all records since the last committed transaction.
         Call this after a transaction with `Producer.send_offsets` was aborted."""
         with self._lock_core():
             self._taken_s = None
@@ -233,7 +234,7 @@ class ConsumerBase(Runner):
 
     @uninterrupted
     def progress(self) -> dict[TopicPartition, Progress]:
-        """How far `poll` has come in each partition in which reading has begun."""
+        """The reading progress of each partition that this consumer has begun to read."""
         with self._lock_core():
             return self._core.reader.progress()
 

@@ -48,7 +48,8 @@ def normalize_subscription(
 
 
 class ConsumerSession:
-    """The state machines of one consumer. They share one `Exchange`, so one `Driver` runs them."""
+    """The state machines of one consumer: for fetching, for group membership and for admin
+    requests. They send their requests through one `Exchange`, so one `Driver` runs them."""
 
     def __init__(
         self,

@@ -144,7 +144,7 @@ class ProducerBase(Runner):
     def _initialize(self, transport: Transport) -> None:
         super()._initialize(transport)
         self._calls_back = threading.Lock()
-        """Held by the thread that calls callbacks."""
+        """The lock that a thread holds while it runs the program's delivery callbacks."""
 
     def _run_callbacks(self) -> None:
         """Run the pending delivery callbacks, in one thread at a time, so that the program gets the

@@ -97,7 +97,8 @@ class ShareConsumerBase(Runner):
         self._results: deque[Acknowledged] = deque()
         """The results for which `on_acknowledged` was not called yet."""
         self._errors: dict[TopicPartition, ApiError | None] = {}
-        """The next result of `commit`."""
+        """The first acknowledgement error of each partition, or None if it had none. The next
+        `commit` returns this."""
         self._is_in_loop = False
         """Whether a loop over this consumer has got a record, and has not asked for the next."""
 
@@ -277,8 +278,9 @@ class ShareConsumerBase(Runner):
         self._errors = errors
 
     def _leave_group(self, *, has_finished: bool) -> Waiting[None]:
-        """Close the state machine. `has_finished` says that the program has processed the last
-        records."""
+        """Send the last acknowledgements, leave the share group, and wait until that is done.
+        `has_finished` says that the program has processed the last records, so that implicit mode
+        accepts them."""
         core = self._core
         if has_finished:
             self._acknowledge_implicitly()

@@ -39,7 +39,7 @@ LOOKUPS: Final = (MetadataRequest, FindCoordinatorRequest)
 does not respond soon."""
 
 OPERATION: Final = "an operation"
-"""The key under which `RetryWaits` records the pauses of all operations."""
+"""The key under which `RetryWaits` records that admin operations are waiting to retry a request."""
 
 T = TypeVar("T")
 
@@ -59,7 +59,7 @@ class Ask:
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """A pause before an operation repeats a request."""
+    """A step that an admin operation yields to wait before it repeats a request."""
 
     ms: int | None = None
     """The length of the pause; None for `Timeouts.backoff_ms`."""
@@ -72,7 +72,8 @@ class Pause:
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """A step that starts another operation, which runs concurrently with the same deadline."""
+    """A step that an admin operation yields to start another operation, which runs concurrently
+    with the same deadline."""
 
     operation: Operation[Any]
 
@@ -112,12 +113,14 @@ result or raises its error."""
 
 @dataclass(slots=True, eq=False)
 class Running(Future[T]):
-    """An operation that was started, and its result."""
+    """An admin operation that was started. It is also the future that receives the operation's
+    result."""
 
     operation: Operation[T]
     deadline_ms: int | None
     quota_ms: int = 0
-    """How much more time pauses for a quota can add to the deadline."""
+    """How much further the deadline may be extended while the cluster throttles this operation, in
+    ms."""
     responses: list[Any] = field(default_factory=list)
     missing: int = 0
     """How many responses of the current step have not arrived yet."""
@@ -127,8 +130,9 @@ class Running(Future[T]):
 
 class AdminCore:
     def __init__(self, exchange: Exchange, *, uses_second_connection: bool = False) -> None:
-        """With `uses_second_connection`, requests go over the second connection to each broker,
-        because a consumer that shares this exchange fetches over the first one."""
+        """Create the state machine that runs admin operations. With `uses_second_connection`,
+        requests go over the second connection to each broker, because a consumer that shares this
+        exchange fetches over the first one."""
         self.exchange = exchange
         self._uses_second_connection = uses_second_connection
         self._deadlines: dict[Running[Any], None] = {}

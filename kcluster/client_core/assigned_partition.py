@@ -58,7 +58,7 @@ class AssignedPartition:
     last_epoch: int = -1
     """The leader epoch of the batch before `position`; -1 when that batch was not read."""
     begin_offset: int = -1
-    """The first position; -1 until it is known."""
+    """The offset at which reading began; -1 until it is known."""
     end_offset: int = -1
     """The end of what the consumer could read when `start` was looked up: the high watermark, or
     the last stable offset with `read_committed`."""
@@ -80,7 +80,8 @@ class AssignedPartition:
     buffered: int = 0
     """The number of records in `batches`."""
     passed_over: int = 0
-    """How many Fetch responses in a row had no records of it, although its log has more."""
+    """How many Fetch responses in a row had no records of this partition, although its log has
+    more."""
     lookup: dict[int, int] = field(default_factory=dict)
     """The offsets that ListOffsets has returned, by the timestamp in the request."""
 
@@ -91,8 +92,8 @@ class AssignedPartition:
 
     @property
     def next_lookup_timestamp(self) -> int:
-        """The timestamp for the next ListOffsets request: first that for the log start, then that
-        for the end, then the one in `start`."""
+        """The timestamp for the next ListOffsets request: first EARLIEST, then LATEST, then the
+        time in `start`."""
         if EARLIEST not in self.lookup:
             return EARLIEST
         return self.start.value if LATEST in self.lookup else LATEST

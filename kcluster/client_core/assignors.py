@@ -43,8 +43,8 @@ _GENERATION: Final = struct.Struct(">i")
 
 
 def subscription_user_data(assignor: str, generation: int) -> bytes | None:
-    """Return the user data in the subscription of a member whose last assignment is from
-    `generation`."""
+    """Return the user data that a member puts in its JoinGroup subscription: for cooperative-sticky
+    the generation of its last assignment, and otherwise None."""
     return _GENERATION.pack(generation) if assignor == COOPERATIVE_STICKY else None
 
 

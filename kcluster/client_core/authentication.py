@@ -58,7 +58,8 @@ class UnsupportedMechanism(SaslRefused):
 
 class SaslExchange:
     def __init__(self, credentials: Credentials, nonce: str, client_id: str) -> None:
-        """`nonce` is a random string that must be new for each authentication."""
+        """Prepare the SASL authentication of one connection. `nonce` is a random string that must
+        be new for each authentication."""
         self._credentials = credentials
         self._client_id = client_id.encode()
         self._tokens: Tokens = sasl_tokens(credentials, nonce)

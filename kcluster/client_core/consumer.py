@@ -78,7 +78,8 @@ class ConsumerCore:
         self._fetching: set[int] = set()
         """Brokers with a Fetch in flight."""
         self._rests_until_ms: dict[int, int] = {}
-        """When each broker can get the next Fetch that does not wait."""
+        """For each broker, the earliest time for the next Fetch with a maximum wait of 0. This
+        pause avoids a busy loop."""
         self._pump_at_ms: int | None = None
         """When `pump` has to check all partitions: 0 for at once, or None for only after a response
         or a call of the owner."""
@@ -156,8 +157,8 @@ class ConsumerCore:
         return self._partitions[tp].begin_offset
 
     def set_begin_offsets(self, offsets: Mapping[TopicPartition, int]) -> None:
-        """Set the offsets that `begin_offset` returns. All records before them count as
-        processed."""
+        """Set the offset at which reading counts as having begun in each of these partitions (see
+        `begin_offset`). All records before it count as processed."""
         for tp, offset in offsets.items():
             if tp in self._partitions:
                 self._partitions[tp].begin_offset = offset
@@ -183,8 +184,8 @@ class ConsumerCore:
         self._pump_at_ms = 0
 
     def withhold(self, partitions: list[TopicPartition]) -> None:
-        """Return no more records of these partitions, which are going to be removed. This is
-        independent of `set_paused`, which belongs to the program."""
+        """Stop returning records of these partitions, because the group is revoking them. This is
+        independent of `set_paused`, which the program controls."""
         for state in self._assigned_states(partitions):
             state.is_withheld = True
             self.buffer.update_readiness(state)
@@ -277,7 +278,7 @@ class ConsumerCore:
     # --- requests
 
     def pump(self, now_ms: int) -> None:
-        """Send the requests that are due."""
+        """Send the ListOffsets and Fetch requests that are due for the assigned partitions."""
         is_due = self._pump_at_ms is not None and now_ms >= self._pump_at_ms
         if not is_due and self._descriptions == self.exchange.descriptions:
             return

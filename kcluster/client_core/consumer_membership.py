@@ -68,8 +68,11 @@ deleted, or has gone back to the classic protocol; Java's consumer does not join
 
 
 class ConsumerMembership(Member):
-    """A group member that uses the consumer protocol. It calls `_enter_state` only when it joins or
-    leaves, so a heartbeat that is in flight during other changes of state still counts."""
+    """A group member that uses the consumer protocol (KIP-848).
+
+    `_enter_state` discards the responses to requests in flight, so this class calls it only when
+    the member joins or leaves. During other changes of state, a heartbeat in flight still counts.
+    """
 
     def __init__(
         self,
@@ -79,7 +82,8 @@ class ConsumerMembership(Member):
         settings: MembershipSettings | None = None,
         member_id: str = "",
     ) -> None:
-        """`member_id` is a unique id, which this member keeps when it joins again."""
+        """Create a member that has not joined yet. `member_id` is a unique id, which it keeps when
+        it joins again."""
         super().__init__(coordination, topics, owner, settings)
         self.member_id = member_id
         self.generation = JOINS

@@ -43,8 +43,9 @@ class CoordinatorConnection:
     def __init__(
         self, exchange: Exchange, key: str, kind: int = GROUP, *, has_fetches: bool = True
     ) -> None:
-        """`key` is a group id or a transactional id. `has_fetches` says whether this client also
-        sends Fetch requests."""
+        """Prepare to find the coordinator of `key`, which is a group id or a transactional id.
+        `has_fetches` says whether this client also sends Fetch requests; it then uses a second
+        connection to the coordinator."""
         self.exchange = exchange
         self.key = key
         self.name = f"group {key}" if kind == GROUP else f"transactional id {key}"
@@ -76,8 +77,9 @@ class CoordinatorConnection:
     ) -> None:
         """Send a request to the coordinator, which must be known.
 
-        `done(response, now_ms)` is called with None when there is no response. `overtakes`: do not
-        wait behind a JoinGroup without a response, but at most behind a Fetch."""
+        `done(response, now_ms)` is called with None when there is no response. With `overtakes`,
+        the request uses the connection of the fetches, so that it does not wait behind a pending
+        JoinGroup, but at most behind a Fetch."""
         broker = self.broker
         assert broker is not None
 

@@ -69,7 +69,8 @@ class ProducerBatch:
         self.is_part = False
 
     def reopen(self) -> None:
-        """Decode the batch into a builder again, so that it can get other sequence numbers."""
+        """Decode the encoded batch back into a builder, so that it can be encoded again with other
+        sequence numbers."""
         assert self.payload is not None
         self.builder = BatchBuilder()
         for record in read_records(self.payload):

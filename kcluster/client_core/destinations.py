@@ -113,8 +113,9 @@ class TopicState:
             self.switch_sticky_partition(self.current)
 
     def switch_sticky_partition(self, partition: int) -> None:
-        """If `partition` is the current one for records without a key, switch to the next one that
-        has a leader and the fewest batches. Call this when its batch is closed or it has no leader.
+        """Move records without a key away from `partition`, if they go there now, to the next
+        partition that has a leader and the fewest batches. Call this when the batch of `partition`
+        is closed or it has no leader.
 
         So a slow broker gets fewer records, as with Java's producer (KIP-794).
         """

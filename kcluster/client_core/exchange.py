@@ -83,7 +83,8 @@ class Exchange(PendingRequests):
         *,
         creates_topics: bool = False,
     ) -> None:
-        """`brokers`: ids of the brokers that are asked for Metadata first, in this order.
+        """Create the request tracker and metadata cache of a client. `brokers` has the ids of the
+        brokers that are asked for Metadata first, in this order.
 
         `creates_topics` lets brokers create a topic that does not exist."""
         super().__init__(patience)
@@ -93,15 +94,16 @@ class Exchange(PendingRequests):
         self.on_metadata: Callable[[int], None] = lambda now_ms: None
         """Called with now_ms after every Metadata response."""
         self.on_created: Callable[[str], None] | None = None
-        """Called with the name of a topic that exists now, and did not at first. With it, a topic
-        is created only after a response has said that it is missing, which takes a second request:
-        otherwise our brokers would respond as if it had existed before."""
+        """Called with the name of each topic that was missing at first and exists now. If this is
+        set, a topic is created only after a response has said that it is missing, which takes a
+        second request. Otherwise our brokers would respond as if it had existed before."""
         self._creates_topics = creates_topics
         self._turn = 0
         self._refreshing = False
         self._refresh_at_ms: int | None = None
         self._refresh_turn = 0
-        """The position of the broker that was asked for Metadata last."""
+        """The index, in the list of known brokers, of the broker that got the last Metadata
+        request."""
         self._has_no_response = False
         """Whether the last Metadata request had no response."""
         self._incomplete_since_ms: int | None = None
@@ -253,7 +255,7 @@ class Exchange(PendingRequests):
         self.topics.pop(topic, None)
 
     def is_missing(self, view: TopicView, now_ms: int) -> bool:
-        """Whether this topic has not existed for `Timeouts.topic_ms`."""
+        """Whether Metadata has reported this topic as missing for at least `Timeouts.topic_ms`."""
         since_ms = view.missing_since_ms
         return since_ms is not None and now_ms - since_ms >= self.timeouts.topic_ms
 
@@ -326,7 +328,8 @@ class Exchange(PendingRequests):
 
     @property
     def _is_cut_off(self) -> bool:
-        """Whether no known broker can be reached, and this client was created with others."""
+        """Whether all brokers of the last Metadata response are unreachable, while there are other
+        bootstrap brokers to try."""
         has_others = not set(self._first_brokers) <= set(self.brokers)
         return has_others and all(id in self.lost_because for id in self.brokers)
 

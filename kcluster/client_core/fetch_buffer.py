@@ -40,12 +40,14 @@ class FetchBuffer:
         """Partitions in which `take` has found records that cannot be decoded, with the reason.
         Their position is that of these records. The caller removes them."""
         self.search: RecordSearch | None = None
-        """With a search, `take` returns only its matches, and only `buffer_bytes` is a bound,
-        because a search takes thousands of records at once."""
+        """The text search that filters the records, or None. With one, `take` returns only its
+        matches, and only `buffer_bytes` limits the buffer, because a search takes thousands of
+        records at once."""
         self._settings = settings
         self._half_bytes = max(1, settings.buffer_bytes // 2)
         self._ready: OrderedDict[TopicPartition, AssignedPartition] = OrderedDict()
-        """The partitions whose records `take` can return, in the order of their turns."""
+        """The partitions whose records `take` can return, in the round-robin order in which it
+        takes them."""
 
     @property
     def has_records(self) -> bool:

@@ -36,7 +36,8 @@ class FetchedBatch:
         wanted: int,
         search: RecordSearch | None = None,
     ) -> None:
-        """The batch is copied, so that it does not keep the whole response in memory."""
+        """Store a copy of the encoded batch, so that it does not keep the whole Fetch response in
+        memory."""
         self.problem = ""
         """Why the rest of the batch cannot be decoded; empty if it can."""
         self.next_offset = max(wanted, header.base_offset)

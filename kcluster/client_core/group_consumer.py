@@ -103,7 +103,8 @@ class GroupConsumerCore:
         commit_ms: int = 1_000,
         member_id: str = "",
     ) -> None:
-        """`member_id` is a unique id, which only the consumer protocol needs."""
+        """Create a consumer that reads `topics` as a member of `group`, once `join` is called.
+        `member_id` is a unique id, which only the consumer protocol (KIP-848) needs."""
         self.exchange = exchange
         self.events: list[Assigned | Revoked] = []
         """Assigned and revoked partitions, oldest first. The caller removes the events."""
@@ -137,8 +138,8 @@ class GroupConsumerCore:
         """The offset of the last taken record, for partitions with taken records that are not
         marked as processed."""
         self._moved: set[TopicPartition] = set()
-        """Partitions whose offset the caller has given to `commit`, with no `mark_processed`
-        since."""
+        """Partitions whose offset the caller has set explicitly with `commit`, and for which
+        `mark_processed` has not been called since."""
         self.is_transactional = False
         """Whether offsets are committed by the transactions of a producer. This object then commits
         only the first position of partitions without a committed offset."""
@@ -381,9 +382,9 @@ class GroupConsumerCore:
         self.offsets.epochs[tp] = self.consumer.add(tp, start, now_ms, epoch)
 
     def _skip_trailing_gaps(self, partitions: Iterable[TopicPartition]) -> None:
-        """Commit the end of the log when all records are processed. After the last record there may
-        be offsets without one, because of compaction or the marker of a transaction; without this,
-        the group would have a lag."""
+        """Move the offset to commit to the fetch position, in partitions whose fetched records are
+        all processed. After the last record there may be offsets without one, because of compaction
+        or the marker of a transaction; without this, the group would have a lag."""
         if self.is_transactional:
             return  # This commit could arrive after that of a transaction, and replace it.
         for tp in partitions:

@@ -80,7 +80,8 @@ class GroupLeader:
         ]
 
     def on_assignment_kept(self, partitions: Iterable[TopicPartition]) -> None:
-        """Record the partitions that this member has after it skipped the assignment.
+        """Record the partitions of this static leader after it rejoined and kept the group's
+        previous assignment (KIP-814).
 
         If it is alone in its group, they show how many partitions there were at the last
         assignment. More were perhaps added since, or it comes back with more topics."""

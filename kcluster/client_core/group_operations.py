@@ -236,7 +236,8 @@ def fetch_listed_offsets(listed: Iterable[r.GroupListing]) -> Operation[dict[str
 
 
 def _fetch_offsets_batched(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
-    """Send one request for many groups of a coordinator (KIP-709, Kafka 3.0)."""
+    """Fetch the committed offsets of these groups, with one request for many groups of a
+    coordinator (KIP-709, Kafka 3.0)."""
 
     def build_request(some: list[str]) -> of.OffsetFetchRequest:
         groups = [of.OffsetFetchRequestGroup(group_id=name, topics=None) for name in some]
@@ -256,7 +257,8 @@ def _fetch_offsets_batched(names: Mapping[int, list[str]]) -> Operation[dict[str
 
 
 def _fetch_offsets_singly(names: Mapping[int, list[str]]) -> Operation[dict[str, Fetched]]:
-    """Send one request for each group, and at most KEYS_PER_REQUEST of them at a time."""
+    """Fetch the committed offsets of these groups, with one request for each group, and at most
+    KEYS_PER_REQUEST requests at a time."""
     fetched = {}
     for coordinator, some in split_keys(names):
         requests = [offset_fetch_request(name, None, require_stable=False) for name in some]

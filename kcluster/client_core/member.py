@@ -194,8 +194,8 @@ class Member(ABC):
             self._begin_revocation(sorted(self.owned), now_ms)
 
     def check_for_stall(self, now_ms: int) -> None:
-        """Record that the client is running. After a stall, ask the coordinator whether this is
-        still a member; see `StallDetector`."""
+        """Record that the client is running. If it was suspended for long, schedule a heartbeat at
+        once, to learn whether it is still a member; see `StallDetector`."""
         has_stood_still = self.presence.detect_stall(now_ms, self._stall_limit_ms())
         if has_stood_still and self.state in (MemberState.STABLE, MemberState.GIVING_UP):
             self._at_ms = now_ms
@@ -211,11 +211,13 @@ class Member(ABC):
 
     @abstractmethod
     def pump(self, now_ms: int) -> None:
-        """Take the steps that are due."""
+        """Take the membership steps that are due, such as finding the coordinator or sending a
+        heartbeat."""
 
     @abstractmethod
     def _stall_limit_ms(self) -> int:
-        """Return the shortest stall after which the coordinator may have removed this member."""
+        """Return how long the client may be suspended before the coordinator may have removed this
+        member."""
 
     @abstractmethod
     def _begin_revocation(self, partitions: list[TopicPartition], now_ms: int) -> None:
@@ -228,7 +230,8 @@ class Member(ABC):
 
     @abstractmethod
     def _finish_leaving(self, now_ms: int) -> None:
-        """Lose the remaining partitions, and change the state to OUT."""
+        """End the membership: report the remaining partitions as lost, and change the state to
+        OUT."""
 
     # --- state changes
 

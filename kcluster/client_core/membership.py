@@ -103,7 +103,8 @@ class ClassicMembership(Member):
         self._check_at_ms = 0
         """When to look up the coordinator again, if JoinGroup or SyncGroup has no response yet."""
         self._overtakes = False
-        """Whether LeaveGroup must not wait behind the response to an earlier request."""
+        """Whether LeaveGroup is sent over the other connection, so that it does not wait behind a
+        pending JoinGroup or SyncGroup."""
         self._join_response: JoinGroupResponse | None = None
         self._leader = GroupLeader(self.exchange, self.settings)
 
@@ -114,7 +115,8 @@ class ClassicMembership(Member):
     # --- called by the owner
 
     def subscribe(self, topics: list[str], now_ms: int) -> None:
-        """Read these topics from now on. A change starts a rebalance, in place of a heartbeat."""
+        """Subscribe to these topics from now on. If they have changed, a stable member rejoins the
+        group at once, which starts a rebalance."""
         self.topics = sorted(topics)
         if self.state is MemberState.STABLE and self.topics != self._joined_with:
             self._at_ms = now_ms

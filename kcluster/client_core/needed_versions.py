@@ -99,8 +99,9 @@ def _unsupported_fields(
 def _fields_at_risk(
     api: str, cls: type[Struct], version: int, wanted: int
 ) -> tuple[MessageField, ...]:
-    """Return the indispensable fields that `version` lacks, and those that contain such fields.
-    Produce and Fetch usually have none, so their partitions are not visited."""
+    """Return the fields of this struct that would be lost in `version` and are not in DISPENSABLE,
+    and the fields that contain such fields. Produce and Fetch usually have none, so their
+    partitions are not visited."""
     return tuple(
         field
         for field in fields_of(cls)

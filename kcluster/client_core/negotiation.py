@@ -49,8 +49,9 @@ class _PendingApiVersions:
 
 class VersionNegotiator:
     def __init__(self, on_unsupported: OnUnsupported | None = None) -> None:
-        """`on_unsupported` is called with each request that its broker does not support, and with
-        the error. Without it, such a request raises that error."""
+        """Create a negotiator that knows the versions of no broker yet. `on_unsupported` is called
+        with each request that its broker does not support, and with the error. Without it, such a
+        request raises that error."""
         self._on_unsupported = on_unsupported
         self._served: dict[int, dict[int, tuple[int, int]]] = {}
         """(lowest, highest) supported version, by connection and API key."""

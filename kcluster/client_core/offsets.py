@@ -36,8 +36,9 @@ class GroupOffsets:
         membership: ClassicMembership | ConsumerMembership,
         on_read: Callable[[TopicPartition, int, int, int], None],
     ) -> None:
-        """`on_read(tp, offset, leader_epoch, now_ms)` is called with the committed offset of a new
-        partition, or -1 if it has none, and the leader epoch of the record before it."""
+        """Track the committed offsets of one group member. `on_read(tp, offset, leader_epoch,
+        now_ms)` is called with the committed offset of a new partition, or -1 if it has none, and
+        the leader epoch of the record before it."""
         self.epochs: dict[TopicPartition, ReadEpochs] = {}
         """The leader epochs that were read in each partition. The owner adds them, and
         `remove_partitions` removes them."""

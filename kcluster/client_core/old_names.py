@@ -27,7 +27,8 @@ T = TypeVar("T")
 def with_new_names(
     function: str, given: dict[str, Any], parameters: Container[str], by_position: Container[str]
 ) -> dict[str, Any]:
-    """Return the keyword arguments of a call, with the new names that are among `parameters`.
+    """Return the keyword arguments of a call, with each old argument name replaced by its new name,
+    if that is among `parameters`.
 
     `by_position` has the parameters that the call gives by position. Raises ArgumentError, which
     names `function`, if the call gives an argument under both of its names."""

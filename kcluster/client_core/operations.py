@@ -141,7 +141,8 @@ class RetryReason:
             raise self.error from None
 
     def wait(self, code: int, message: str | None = None) -> Operation[None]:
-        """Pause, and remember this error as the reason."""
+        """Pause the operation before a retry, and remember this error as the reason to raise if it
+        times out."""
         self.error = ApiError(ErrorCode(code), message)
         yield Pause(why=str(self.error))
 

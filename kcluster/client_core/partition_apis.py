@@ -99,15 +99,16 @@ def _response_parts(response: Any) -> Parts:
 
 
 def offset_commit_api(group: str, action: str) -> PartitionApi:
-    """Describe OffsetCommit for this group, which must have no members. The argument of each
-    partition is (offset, metadata)."""
+    """Return the `PartitionApi` that commits offsets of this group, which must have no members. The
+    argument of each partition is (offset, metadata)."""
     return PartitionApi(
         action, 8, partial(_build_offset_commit, group), _response_parts, 200, group=group
     )
 
 
 def offset_fetch_api(group: str, action: str) -> PartitionApi:
-    """Describe OffsetFetch for this group. Its partitions need no argument."""
+    """Return the `PartitionApi` that fetches the committed offsets of this group. Its partitions
+    need no argument."""
 
     def build_offset_fetch(partitions: Arguments, _ids: TopicIds) -> Message:
         return offsets.offset_fetch_request(group, partitions, require_stable=False)

@@ -119,8 +119,8 @@ class PendingRequests:
         is removed when the broker responds again."""
         self.waits = RetryWaits()
         self.state_of: Callable[[int], str] = lambda broker_id: ""
-        """The state that keeps a broker from responding, in one word such as "paused"; "" if none
-        is known."""
+        """A function that returns the state that keeps a broker from responding, in one word such
+        as "paused", or "" if none is known."""
 
     @property
     def patience(self) -> Timeouts:
@@ -188,7 +188,8 @@ class PendingRequests:
             pending.done(response, now_ms)
 
     def is_still_wanted(self, outgoing: OutgoingRequest) -> bool:
-        """Whether this request should still be sent: its response is waited for, or it has none."""
+        """Whether this request should still be sent: it has not timed out or been dropped, or it
+        expects no response (acks=0)."""
         return outgoing.response is None or outgoing.correlation in self._pending
 
     def on_connection_lost(self, broker_id: int, now_ms: int, why: str = "") -> None:

@@ -70,7 +70,8 @@ EVENTS_MAX: Final = 10_000
 
 class ProducerCore:
     def __init__(self, exchange: Exchange, settings: ProducerSettings, random: Random) -> None:
-        """`random` chooses partitions for records without a key."""
+        """Create the state machine of a producer. `random` chooses partitions for records without a
+        key."""
         self.settings = settings
         self.exchange = exchange
         self._random = random
@@ -244,7 +245,8 @@ class ProducerCore:
         self.pump(now_ms)
 
     def _resume_sending(self, now_ms: int) -> None:
-        """A producer id was found or partitions were added: send the batches that wait for it."""
+        """Send the batches that were waiting for a producer id, or for their partitions to be added
+        to the transaction."""
         for state in self._partitions:
             state.waits_until_ms = now_ms
         self.pump(now_ms)
@@ -503,7 +505,8 @@ class ProducerCore:
     def _delay_retry(
         self, state: PartitionState, part: PartitionProduceResponse, code: ErrorCode, now_ms: int
     ) -> None:
-        """Send the batch again: at once if the response names a new leader, else after a pause."""
+        """Schedule the retry of a refused batch: at once if the response names a new leader, and
+        otherwise after a pause."""
         leader = part.current_leader
         if code in NOT_THE_LEADER and self.exchange.learn_leader(
             state.tp, leader.leader_id, leader.leader_epoch
@@ -520,8 +523,8 @@ class ProducerCore:
     def _back_off(
         self, state: PartitionState, now_ms: int, code: ErrorCode = ErrorCode.NONE
     ) -> int:
-        """Send the oldest batch after a pause, or when Metadata names a new leader. Returns the
-        pause in ms."""
+        """Delay the next attempt at this partition's oldest batch, until a pause is over or
+        Metadata names a new leader. Returns the pause in ms."""
         exchange = self.exchange
         pause_ms = exchange.timeouts.pause_ms(exchange.waits.record_failure(state.tp, now_ms, code))
         state.waits_until_ms = now_ms + pause_ms
@@ -530,7 +533,8 @@ class ProducerCore:
         return pause_ms
 
     def _reset_sequences(self, state: PartitionState, code: ErrorCode, now_ms: int) -> None:
-        """The log lacks earlier batches: send the oldest one with new sequence numbers."""
+        """Prepare to send the oldest batch again with a new producer id and sequence numbers,
+        because the leader's log lacks earlier batches."""
         batch = state.batches[0]
         if batch.producer == self._id.current:
             self._id.renew()
@@ -538,7 +542,8 @@ class ProducerCore:
         self._back_off(state, now_ms, code)
 
     def _split_large_batch(self, state: PartitionState, now_ms: int) -> None:
-        """The oldest batch is larger than the topic allows: replace it by two."""
+        """Replace this partition's oldest batch, which is larger than the topic allows, by two, and
+        make the topic's later batches smaller."""
         known = self._topics[state.tp.topic]
         known.batch_bytes = min(known.batch_bytes, state.batches[0].buffered // 2)
         state.split_oldest_batch(now_ms)

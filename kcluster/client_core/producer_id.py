@@ -35,8 +35,9 @@ class IdempotentProducerId:
         pump: Callable[[int], None],
         refused: Callable[[ErrorCode, str], None],
     ) -> None:
-        """`pump(now_ms)` is called when `current` is known, or when `request_id` can be called
-        again. `refused(code, message)` is called after an error that is not retriable."""
+        """Start without a producer id. `pump(now_ms)` is called when `current` is known, or when
+        `request_id` can be called again. `refused(code, message)` is called after an error that is
+        not retriable."""
         self.current = NO_PRODUCER
         self._exchange = exchange
         self._pump = pump
@@ -45,8 +46,8 @@ class IdempotentProducerId:
         self._ask_at_ms = 0
 
     def renew(self) -> None:
-        """Write no more batches with this producer id, because its next sequence number is not
-        known."""
+        """Discard the current producer id, because its next sequence number is not known. The
+        producer then requests a new one before it sends another batch."""
         self.current = NO_PRODUCER
 
     def request_id(self, now_ms: int) -> None:

@@ -78,7 +78,8 @@ class ProducerTransactions:
     def __init__(
         self, exchange: Exchange, settings: ProducerSettings, pump: Callable[[int], None]
     ) -> None:
-        """`pump(now_ms)` calls `pump` of this object, and sends records to added partitions."""
+        """Create the transaction state of a producer. The callback `pump(now_ms)` must call `pump`
+        of this object, and send the records of partitions that were added to the transaction."""
         assert settings.transactional_id is not None
         self.state = TransactionPhase.READY
         self.current = NO_PRODUCER
@@ -115,7 +116,8 @@ class ProducerTransactions:
         self._is_asking = False
         self._ask_at_ms = 0
         self._pause_ms = 0
-        """The last pause after CONCURRENT_TRANSACTIONS. It doubles with each."""
+        """The length of the last pause after CONCURRENT_TRANSACTIONS. It doubles each time that
+        error is repeated."""
         self._began_ms = 0
         self._commit_by_ms = 0
 
@@ -126,7 +128,8 @@ class ProducerTransactions:
 
     @property
     def produce_version(self) -> int:
-        """The version of Produce requests. From 12 on, they add the partitions themselves."""
+        """The version to use for Produce requests. From version 12 on, a Produce request itself
+        adds its partitions to the transaction."""
         return 12 if self._protocol == 2 else 11
 
     @property
@@ -226,8 +229,8 @@ class ProducerTransactions:
         )
 
     def pump(self, now_ms: int, *, is_drained: bool) -> None:
-        """Send the request that is due, if there is one. `is_drained`: no record waits for its
-        acknowledgement."""
+        """Send the next request of the transaction protocol, if one is due. `is_drained` says that
+        no record waits for its acknowledgement."""
         if self.problem is not None:
             return
         if self._coordination.problem is not None:

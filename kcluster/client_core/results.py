@@ -155,7 +155,8 @@ class LogDir(msgspec.Struct, frozen=True):
 
 
 class ScramCredentialInfo(msgspec.Struct, frozen=True):
-    """The password of a user for one mechanism."""
+    """The SCRAM mechanism and the iteration count of one of a user's credentials. It does not
+    contain the password."""
 
     mechanism: str
     """The name of the mechanism: SCRAM-SHA-256 or SCRAM-SHA-512."""
@@ -369,5 +370,5 @@ class OpenTransaction(msgspec.Struct, frozen=True):
 
 ClusterDescription = Cluster
 TransactionDescription = Transaction
-"""`kcluster.client` exports these two by other names, because `kcluster.Cluster` and the result of
-`Producer.transaction` have theirs."""
+"""The names under which `kcluster.client` exports `Cluster` and `Transaction` of this module,
+because `kcluster.Cluster` and the result of `Producer.transaction` already have those names."""

@@ -58,9 +58,10 @@ class RetryState:
 
     def __init__(self, request: Message) -> None:
         self.request = request
-        """What to send next."""
+        """The request to send in the next attempt. A request that changes topics keeps only those
+        that have to be retried."""
         self.response: Any = None
-        """The last response, with the results of the topics that earlier responses have settled."""
+        """The last response, together with the final results of topics from earlier responses."""
         self.errors: set[int] = set()
         """The errors of the last response because of which the request is repeated."""
         name = api_of(request).name
@@ -89,8 +90,8 @@ class RetryState:
         return self._next_pause() if self.errors else None
 
     def response_after_timeout(self, *, is_in_flight: bool) -> Any:
-        """Return the last response. The error message of each unfinished topic says what it has
-        waited for."""
+        """Return the last response as the result of an operation that has timed out. The error
+        message of each unfinished topic says what it has waited for."""
         if self._field is not None:
             end = "the request was not repeated, because the time would not suffice"
             if is_in_flight:

@@ -45,7 +45,8 @@ LINGER_MS: Final = 100
 """An acknowledgement is sent after this time, unless `poll` or `commit` sends it before."""
 
 TURN_MS: Final = 50
-"""With a strict limit and several leaders, how long each of them waits for records."""
+"""How long each leader may wait for records when several leaders are asked one after the other, as
+they are with `ShareSettings.is_strict`."""
 
 INT32_MAX: Final = 0x7FFFFFFF
 
@@ -96,10 +97,10 @@ class _LockedRecords:
     held: dict[int, AcquiredRecord] = field(default_factory=dict)
     """The records that were returned and have no final acknowledgement, by offset."""
     to_renew: set[int] = field(default_factory=set)
-    """The held offsets whose renewal was not sent yet."""
+    """The offsets in `held` whose lock renewal was not sent yet."""
     renewed: dict[int, bool | None] = field(default_factory=dict)
-    """The held offsets that were renewed since they were last returned, and whether the broker has
-    confirmed that; None until it responds."""
+    """The offsets in `held` whose lock was renewed since they were last returned, each with whether
+    the broker has confirmed that; None until it responds."""
 
 
 class ShareConsumerCore:
@@ -111,7 +112,8 @@ class ShareConsumerCore:
         member_id: str,
         settings: ShareSettings | None = None,
     ) -> None:
-        """`member_id` is a unique id. Kafka requires a UUID in base64."""
+        """Create a consumer that reads `topics` in the share group `group`, once `join` is called.
+        `member_id` is a unique id; Kafka requires a UUID in base64."""
         self.exchange = exchange
         self.settings = settings = settings or ShareSettings()
         self.results: list[Acknowledged] = []
@@ -254,7 +256,7 @@ class ShareConsumerCore:
                 self._send_at_ms = now_ms + LINGER_MS
 
     def commit(self, now_ms: int) -> None:
-        """Send the acknowledgements that wait. They have their results when
+        """Send the pending acknowledgements now. All have their results once
         `unconfirmed_partitions` is empty."""
         self._send_at_ms = now_ms
         self.pump(now_ms)
@@ -269,7 +271,7 @@ class ShareConsumerCore:
 
     @property
     def has_unsent(self) -> bool:
-        """Whether a deadline is set for sending acknowledgements."""
+        """Whether acknowledgements are waiting, and the time to send them is already scheduled."""
         return self._send_at_ms is not None
 
     def close(self, now_ms: int) -> None:
@@ -366,7 +368,9 @@ class ShareConsumerCore:
     # --- buffered and held records
 
     def _drop_if_lock_expiring(self, locked: _LockedRecords, now_ms: int) -> bool:
-        """Drop buffered records whose lock has ended or ends soon. Returns whether it did."""
+        """Drop these buffered records if their lock has ended or ends soon, or if their leader has
+        changed. They are released if the session is still open. Returns whether they were
+        dropped."""
         session = locked.session
         if not session.is_over:
             is_leader = self.exchange.leader(locked.partition.tp) == session.broker_id
@@ -431,8 +435,11 @@ class ShareConsumerCore:
                 locked.renewed = dict.fromkeys(locked.renewed, False)
 
     def _report_unsupported_renewal(self, session: ShareSession, parts: list[Any]) -> None:
-        """Report it if the broker renews no locks at all. In version 1 the type is invalid. If the
-        group's setting forbids it, only the message differs from that of a lock that has ended."""
+        """Add an error to `problems` if the response shows that the broker renews no locks at all.
+
+        In version 1, the acknowledge type RENEW is invalid. If the group's setting forbids
+        renewals, only the error message differs from that for a lock that has ended.
+        """
         for part in parts:
             code = ErrorCode(part.error_code)
             if code is ErrorCode.INVALID_REQUEST or "renew" in (part.error_message or "").lower():

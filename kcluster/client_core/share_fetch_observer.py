@@ -34,8 +34,8 @@ class ObservedExchange(Exchange):
     topic."""
 
     def __init__(self, brokers: list[int], on_fetch: Callable[[list[int]], OnResponse]) -> None:
-        """`on_fetch` is called with the partitions of each ShareFetch before that is sent. The
-        function that it returns is called if a response arrives."""
+        """Create an exchange that calls `on_fetch` with the partitions of each ShareFetch before
+        that is sent. The function that `on_fetch` returns is called if a response arrives."""
         super().__init__(brokers)
         self._on_fetch = on_fetch
 

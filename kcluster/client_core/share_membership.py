@@ -17,9 +17,12 @@ from kcluster.errors import ErrorCode
 from kcluster.wire.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
 
 FIRST_HEARTBEAT_MS: Final = 100
-"""Kafka assigns a partition only after it has initialized its state, and names 5 s as the time
-until the next heartbeat. So a new member without partitions asks again after this time, which
-doubles with each heartbeat."""
+"""How soon a new member without partitions sends its next heartbeat. The time doubles with each
+heartbeat.
+
+Kafka assigns a partition only after it has initialized its state, and would otherwise have the
+member wait 5 s until the next heartbeat.
+"""
 
 REASONS: Final = {
     ErrorCode.UNSUPPORTED_VERSION: "the cluster has no share groups: they need the feature"

@@ -75,7 +75,8 @@ class AcquiredBatches:
         acknowledge: Callable[[int, int, AcknowledgeType], None],
         on_damaged: Callable[[ApiError], None],
     ) -> None:
-        """`acknowledge(first_offset, last_offset, type)` is called for acquired offsets that `take`
+        """Store one partition of a ShareFetch response, without decoding it.
+        `acknowledge(first_offset, last_offset, type)` is called for acquired offsets that `take`
         does not return."""
         self.tp = tp
         self.left = deque(
@@ -121,7 +122,8 @@ class AcquiredBatches:
         return taken, decoded_bytes
 
     def skip_to(self, end_offset: int, kind: AcknowledgeType | None) -> None:
-        """Remove the offsets below `end_offset` from `left`, and acknowledge them with `kind`."""
+        """Skip the acquired offsets below `end_offset`, so that `take` does not return them, and
+        acknowledge them with `kind` unless it is None."""
         left = self.left
         while left and left[0][0] < end_offset:
             first, last, count = left.popleft()
@@ -136,7 +138,8 @@ class AcquiredBatches:
         self._parts, self._records = iter(()), []
 
     def _decode_batches(self, buffer: memoryview) -> Iterator[tuple[list[Record], int]]:
-        """Yields decoded records with their size. Afterwards, `left` is empty."""
+        """Yield the decoded records of the response in parts, each with its size. At the end, the
+        acquired offsets without a record are acknowledged, so that `left` is empty."""
         complete, rest = [], AcknowledgeType.GAP
         try:
             for batch in iter_batches(buffer):

@@ -95,7 +95,8 @@ class ShareSession:
             self.end()
 
     def end(self) -> None:
-        """Send no more requests. The acknowledgements that wait are reported as refused."""
+        """Mark this share session as ended, so that it sends no more requests. The unsent
+        acknowledgements are reported as refused."""
         self.is_over = True
         waiting, self.waiting = self.waiting, {}
         why = f"the session with broker {self.broker_id} has ended, and with it the lock"
@@ -109,8 +110,9 @@ class ShareSession:
         done: Callable[[Any, ResponseParts, int], None],
         now_ms: int,
     ) -> None:
-        """Send this request for these partitions, which must include those in `waiting`. The
-        request names only the changes since the last one, and the acknowledgements."""
+        """Send this ShareFetch request for these partitions, which must include all that have
+        unsent acknowledgements. The request names only the changes since the last one, and the
+        acknowledgements."""
         self.sent, self.waiting = self.waiting, {}
         named = [
             partition
@@ -212,7 +214,8 @@ class ShareSession:
         self.end()
 
     def _report_sent(self, response: Any, parts: ResponseParts) -> None:
-        """Report the results of the acknowledgements in `sent`."""
+        """Report the results of the acknowledgements that were sent with the last request.
+        `response` is None if none arrived."""
         sent, self.sent = self.sent, {}
         for partition, ranges in sent.items():
             data = parts.get(partition)

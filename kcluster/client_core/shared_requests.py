@@ -62,8 +62,9 @@ class _PartitionRequest(Future[Any]):
 
 class SharedRequests(AdminCore):
     def __init__(self, name: str, brokers: list[int], *, gives_up: bool, hint: str = "") -> None:
-        """`name` is the name of the cluster in messages. With `gives_up`, an operation that has
-        waited GIVE_UP_MS for a response gets OperationStopped with this `hint`."""
+        """Create the state machine for the cluster that messages call `name`. With `gives_up`, an
+        operation that has waited GIVE_UP_MS for a response gets OperationStopped with this
+        `hint`."""
         super().__init__(Exchange(brokers, PATIENCE))
         self.name, self.gives_up, self._hint = name, gives_up, hint
         self.exchange.on_metadata = self._on_metadata
@@ -97,7 +98,8 @@ class SharedRequests(AdminCore):
         return entry
 
     def pause(self) -> Pause:
-        """Wait for up to RETRY_MS. All pauses end together, so that partitions share requests."""
+        """Return a `Pause` step of up to RETRY_MS, for an operation to yield before a retry. All
+        pauses end together, so that the retries of many partitions share one request."""
         return Pause(RETRY_MS - self.now_ms % RETRY_MS)
 
     def refresh(self, topics: list[str]) -> Operation[None]:
@@ -240,7 +242,8 @@ class SharedRequests(AdminCore):
     def _send(
         self, broker: int, api: PartitionApi, entries: list[_PartitionRequest]
     ) -> list[_PartitionRequest]:
-        """Send one request, and return the entries that do not fit into it."""
+        """Send one request with as many of these partition entries as fit into it, and return the
+        others."""
         sent: dict[TopicPartition, _PartitionRequest] = {}
         left, size = [], 0
         for entry in entries:

@@ -21,9 +21,9 @@ class TopicPattern:
         pattern: re.Pattern[str],
         on_listed: Callable[[list[str], int], None],
     ) -> None:
-        """`on_listed(topics, now_ms)` is called with the sorted names of the matching topics, at
-        once and then every `Timeouts.pattern_ms`. The exchange tracks the metadata of all of
-        them."""
+        """Prepare to find the topics that match `pattern`. After `list_topics`, `on_listed(topics,
+        now_ms)` is called with their sorted names, at once and then every `Timeouts.pattern_ms`.
+        The exchange tracks the metadata of all of them."""
         self._exchange = exchange
         self._pattern = pattern
         self._on_listed = on_listed
@@ -37,7 +37,8 @@ class TopicPattern:
         )
 
     def forget_deleted(self, in_use: Collection[str] = ()) -> None:
-        """Have the exchange forget the topics that do not exist, except for these."""
+        """Stop requesting Metadata for topics that no longer exist, except for those in
+        `in_use`."""
         for topic in sorted(self._exchange.topics.keys() - (self._existing or set())):
             if topic not in in_use:
                 self._exchange.untrack_topic(topic)

@@ -1,6 +1,6 @@
 """Commits offsets of a consumer group as part of a transaction.
 
-    send --> TxnOffsetCommit to the group coordinator --> `is_idle`
+    send --> TxnOffsetCommit to the group coordinator --> `member` is None
 
 With version 1 of the protocol, the transaction coordinator must have added the group to the
 transaction before. The offsets count when the transaction is committed. Until then, members that
@@ -48,12 +48,14 @@ class TransactionOffsets:
         pump: Callable[[int], None],
         refused: Callable[[type[Message], ErrorCode, str, int], None],
     ) -> None:
-        """`pump(now_ms)` calls `pump` of this object. `refused(request, code, message, now_ms)` is
-        called when the group coordinator refuses the offsets."""
+        """Start without offsets to commit. The callback `pump(now_ms)` must call `pump` of this
+        object. `refused(request, code, message, now_ms)` is called when the group coordinator
+        refuses the offsets."""
         self.member: GroupMember | None = None
         """The member whose offsets have to be committed; None if there are none."""
         self.version = 4
-        """The version of the requests. From 5 on, they add the group to the transaction."""
+        """The version of TxnOffsetCommit to use. From version 5 on, the request itself adds the
+        group to the transaction."""
         self._offsets: Mapping[TopicPartition, int] = {}
         self._exchange = exchange
         self._transactional_id = transactional_id
@@ -64,8 +66,9 @@ class TransactionOffsets:
         self._ask_at_ms = 0
 
     def send(self, member: GroupMember, offsets: Mapping[TopicPartition, int]) -> None:
-        """Commit these offsets: the next one to read of each partition. `member` is None again when
-        the coordinator has them."""
+        """Queue these offsets for the next `pump` to commit in the transaction. Each is the next
+        offset to read in its partition. The attribute `member` is None again when the coordinator
+        has them."""
         assert self.member is None
         self.member, self._offsets = member, offsets
 
@@ -75,7 +78,8 @@ class TransactionOffsets:
             self.member = None
 
     def pump(self, now_ms: int, producer: ProducerId) -> None:
-        """Send the request that is due, if there is one."""
+        """Send TxnOffsetCommit for the queued offsets if it is due, or first look up the group
+        coordinator."""
         member = self.member
         if member is None or self._is_asking or now_ms < self._ask_at_ms:
             return

@@ -42,7 +42,9 @@ class AcksZeroTracker:
         self._is_wanted = True
 
     def pump(self, now_ms: int) -> None:
-        """Send the Metadata requests. No record must be waiting to be sent."""
+        """After `request_confirmation`, send a Metadata request to each broker that was sent
+        records; its response shows that they have arrived. Call this only when no record is waiting
+        to be sent."""
         if not self._brokers or not self._is_wanted:
             return
 

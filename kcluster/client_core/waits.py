@@ -62,8 +62,8 @@ class RetryWaits:
         self.open.pop(subject, None)
 
     def first_longer_than(self, wait_ms: int, now_ms: int) -> tuple[Subject, RetryWait] | None:
-        """Return the first subject for which the client has been waiting for `wait_ms`, and still
-        is."""
+        """Return the first partition or other subject whose requests have been failing for at least
+        `wait_ms` and are still being retried, with its wait. Return None if there is none."""
         for subject, wait in list(self.open.items()):
             if now_ms - wait.last_ms > GAP_MS:
                 del self.open[subject]

@@ -97,8 +97,8 @@ def _wrap_cluster_method(
 def _wrap_cancellable(
     method: Callable[Concatenate[Cluster, P], T],
 ) -> Callable[Concatenate[AsyncCluster, P], Coroutine[Any, Any, T]]:
-    """Like `_wrap_cluster_method`, for a method that reads `IS_CANCELLED`. A cancelled call waits
-    until the method has ended, so that nothing is written afterwards."""
+    """Turn a method of `Cluster` that checks `IS_CANCELLED` into a coroutine method. A cancelled
+    call waits until the method has returned, so that nothing is written afterwards."""
 
     @functools.wraps(method)
     async def call(self: AsyncCluster, /, *args: P.args, **given: P.kwargs) -> T:
@@ -153,7 +153,7 @@ class AsyncCluster:
 
     @functools.cached_property
     def _cluster(self) -> Cluster:
-        """Raise UsageError. Once the cluster has started, the `Cluster` replaces this attribute."""
+        """The wrapped `Cluster`. Reading it before the cluster has started raises UsageError."""
         raise UsageError("this AsyncCluster has not started", "it starts with `async with`")
 
     @classmethod
@@ -202,11 +202,12 @@ class AsyncCluster:
         return AsyncFaults(self._cluster.fault, self._calls)
 
     async def heal(self, *faults: AsyncBegunFault) -> None:
-        """See `Cluster.heal`."""
+        """End these faults, or all faults if none is given. See `Cluster.heal`."""
         await self._calls.run(self._cluster.heal, *(fault.begun for fault in faults))
 
     def client_settings(self, user: str | None = None) -> ClientSettings:
-        """See `Cluster.client_settings`."""
+        """Return the connection settings for clients of other libraries. See
+        `Cluster.client_settings`."""
         return self._cluster.client_settings(user)
 
     def producer(self, **settings: Any) -> AsyncProducer:
@@ -236,7 +237,8 @@ class AsyncCluster:
         *,
         replicas: int | None = None,
     ) -> AsyncTopic:
-        """See `Cluster.topic`."""
+        """Return the topic of this name, and create it if it does not exist. See
+        `Cluster.topic`."""
         topic = await self._calls.run(
             self._cluster.topic, name, partitions, config, replicas=replicas
         )
@@ -293,7 +295,7 @@ class AsyncFaults:
         self._calls = calls
 
     async def active(self) -> list[AsyncBegunFault]:
-        """See `Faults.active`."""
+        """Return the faults that are active, whoever has injected them."""
         faults = await self._calls.run(self._faults.active)
         return [AsyncBegunFault(fault, self._calls) for fault in faults]
 
@@ -313,15 +315,16 @@ class AsyncBegunFault:
         self._calls = calls
 
     async def is_active(self) -> bool:
-        """See `BegunFault.is_active`."""
+        """Return whether the fault has neither ended nor been healed."""
         return await self._calls.run(lambda: self.begun.is_active)
 
     async def struck(self) -> int:
-        """See `BegunFault.struck`."""
+        """Return how many requests have triggered the fault. See `BegunFault.struck`."""
         return await self._calls.run(lambda: self.begun.struck)
 
     async def wait(self, count: int = 1, timeout: float = 30.0) -> list[str]:
-        """See `BegunFault.wait`."""
+        """Wait until `count` requests have triggered the fault, and return their client ids. See
+        `BegunFault.wait`."""
         return await self._calls.run(self.begun.wait, count, timeout)
 
     async def heal(self) -> None:

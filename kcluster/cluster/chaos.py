@@ -128,10 +128,13 @@ class Chaos:
         return count_injected_faults(events, self._begun_ms, time.time_ns() // 1_000_000 - SEEN_MS)
 
     def wait(self) -> dict[str, Any]:
-        """Wait until the duration of the scenario is over. Returns the report, and warns if no
-        fault was triggered. Raises UsageError when the scenario could not run. Unless a record was
-        lost, it also does so when fewer than `min_faults` were triggered, when a step names what
-        does not exist, and when all steps failed."""
+        """Wait until the scenario's duration is over, and return its report. Warns if no fault was
+        triggered.
+
+        Raises UsageError if the scenario could not run. Unless a record was lost, it also raises if
+        fewer than `min_faults` faults were triggered, if a step names something that does not
+        exist, or if all steps failed.
+        """
         report = self._await_report()
         if report["failed_steps"] and report["verdict"] == "incomplete":
             raise Unhealthy("steps of the scenario failed", "\n".join(report["failed_steps"]))

@@ -46,8 +46,8 @@ class ClientMethods(RunningCluster):
         group: str | None = None,
         transactional_id: str | None = None,
     ) -> None:
-        """Create an ACL that allows a user something, such as `allow("alice", "read",
-        topic="orders")`. A name that ends with `*` stands for all with this beginning."""
+        """Create an ACL that allows an operation to a user, such as `allow("alice", "read",
+        topic="orders")`. A name that ends with `*` is a prefix."""
         names = {"topic": topic, "group": group, "transactional_id": transactional_id}
         security.create_acl(self.own_admin, user, operation, Permission.ALLOW, names)
 
@@ -90,9 +90,9 @@ class ClientMethods(RunningCluster):
         return Admin(**self.destination(settings), **settings)
 
     def destination(self, settings: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the arguments that connect a client with these `settings` to this cluster. In a
-        cluster with any security, it may do everything, like kcluster's commands, unless it has a
-        `user`."""
+        """Return the keyword arguments that connect a client with these `settings` to this cluster.
+        If the cluster has TLS, authentication or ACLs, a client without a `user` has full access,
+        like kcluster's commands."""
         if self.security == Security() and "user" not in settings:
             return {"where": self.bootstrap}
         return {"cluster": self.name}

@@ -226,8 +226,8 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         *,
         replicas: int | None = None,
     ) -> Topic:
-        """The topic of this name, which is created if it does not exist. `config` has its configs
-        by Kafka's names; they are also set for a topic that exists.
+        """Return the topic of this name, and create it if it does not exist. `config` has its
+        configs by Kafka's names; they are also set for a topic that exists.
 
         Raises UsageError when it exists with another number of partitions or replicas, and ApiError
         for a config that is not valid."""
@@ -344,10 +344,11 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
 
     @checked
     def clean_up(self, *topics: str, timeout: float = WAIT_S) -> list[CleanedPartition]:
-        """Have the brokers delete old segments of these topics and compact their logs now, as far
-        as that is due; without `topics`, of all. Brokers do this by themselves only now and then.
+        """Make the brokers apply retention and compaction now, to these topics or to all. Otherwise
+        they do so only periodically.
 
-        Returns what was deleted from each partition, or in `text` why nothing was."""
+        Returns for each partition what was deleted, or why nothing was.
+        """
         done = clean_up_logs(self._control, self._servers, topics, int(timeout * 1000))
         if done.unfinished:
             raise self.timed_out(f"brokers {done.unfinished} still delete or compact", timeout)

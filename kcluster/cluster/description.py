@@ -66,7 +66,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     """The caller, such as `up` or Python code. Errors name the options as this caller spells
     them."""
     warn: Callable[[str], Any]
-    """Gets a sentence about each option or table that has no effect."""
+    """The function that is called with a warning about each option or table that has no effect."""
     brokers: int | None = None
     config: Mapping[str, Any] | None = None
     port: int | None = None
@@ -91,7 +91,8 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
     file: str | Path | bool = True
     """True stands for ./kcluster.toml if that exists, and False for no file."""
     is_file_named: bool = True
-    """Whether the file also changes what another project of the same cluster describes."""
+    """Whether the user has named the file explicitly. It then also overrides what another project's
+    file describes for the same cluster."""
     has_users_of_file: bool = True
     """Whether the users, ACLs and quotas of the file are applied."""
     directory: str | Path | None = None
@@ -174,7 +175,8 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             self.schema_registry = True
 
     def _take_first_id(self, config: dict[str, str]) -> None:
-        """Remove `node.id` and `broker.id` from the configs, which apply to all brokers alike."""
+        """Move `node.id` or `broker.id` from the configs to `first_id`, because the configs apply
+        to all brokers alike. Raises InvalidInput for an invalid or conflicting id."""
         for name in ("node.id", "broker.id"):
             if (value := config.pop(name, None)) is None:
                 continue
@@ -216,7 +218,8 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
 
     @property
     def last_start(self) -> ClusterFile:
-        """What the cluster keeps from its last start. It is empty for a new cluster."""
+        """The brokers and settings that the cluster has stored at its last start. They are empty
+        for a new cluster."""
         return (None if self.fresh else read_cluster(self.data_dir)) or ClusterFile(self.name)
 
     def dropped_configs(self) -> dict[str, str]:

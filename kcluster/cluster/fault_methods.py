@@ -111,7 +111,7 @@ class FaultInjectionMethods(RunningCluster):
         self, broker: int | None = None, *more: int, duration: float | None = None,
         **role: Unpack[Role],
     ) -> int:  # fmt: skip
-        """Stop processes with SIGSTOP, until `resume` or for `duration`. They keep their
+        """Suspend processes with SIGSTOP, until `resume` or for `duration`. They keep their
         connections, and do nothing."""
         return self._send_process_command(
             c.Pause([self._resolve_process(broker, role), *more], seconds_to_ms(duration))

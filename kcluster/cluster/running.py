@@ -55,7 +55,8 @@ class RunningCluster(ProcessBound):
     _is_ephemeral: bool
     """Whether the data is deleted at the end."""
     _has_supervisor = False
-    """False for another Kafka, which the pytest plugin uses in place of a cluster."""
+    """Whether this is a kcluster cluster. It is False for an existing Kafka that the pytest plugin
+    uses instead."""
 
     @classmethod
     @contextmanager
@@ -152,9 +153,9 @@ class RunningCluster(ProcessBound):
         return self._connections.admin
 
     def _drop_test_connections(self) -> None:
-        """Close what was opened for the last test: the connections of other threads, and the
-        producer. It knows the partitions of topics that are deleted, and later topics with their
-        names may have other numbers of partitions."""
+        """Close the connections that the last test has opened: those of other threads, and this
+        thread's producer. The producer caches partition counts, which may differ when a deleted
+        topic is created again."""
         current = self._connections
         current.close("producer")
         for other in self._connected:

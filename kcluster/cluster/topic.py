@@ -27,7 +27,7 @@ SHOWN_MAX: Final = 5
 
 
 class ClusterOfTopic(Protocol):
-    """What a topic uses of its `Cluster`."""
+    """The methods of `Cluster` that a `Topic` needs."""
 
     @property
     def own_producer(self) -> Producer: ...

@@ -183,8 +183,8 @@ class WaitingMethods(ClientMethods):
         return result
 
     def sessions_left_s(self) -> dict[int, float]:
-        """Return the brokers that were killed silently and do not run again, by id, each with the
-        time for which its session can still last."""
+        """Return the remaining session time in seconds, by broker id, for each broker that was
+        killed silently and does not run again."""
         processes = self._control.describe().processes if self._has_supervisor else []
         return {p.state.id: p.session_left_ms / 1000 for p in processes if p.state.has_silent_end}
 

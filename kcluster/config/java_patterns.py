@@ -1,7 +1,8 @@
 """Translates regular expressions of Java into those of Python.
 
 Only what has the same meaning afterwards is translated, and the rest is refused. The result is for
-strings without line ends, because Java's `.` and `$` know more of them than Python's.
+strings without line terminators, because Java's `.` and `$` treat more characters as such than
+Python's.
 
 Source: the documentation of `java.util.regex.Pattern`.
 """

@@ -39,9 +39,11 @@ KAFKA_DEFAULTS: Final = {
     "transaction.state.log.segment.bytes": "104857600",
 }
 """Kafka's defaults, in all releases, for the settings whose default differs in kcluster.
-`default.replication.factor` is missing, because production has replicas. So are `max.connections`
-and `queued.max.request.bytes`, because Kafka's defaults leave the memory of a broker without a
-bound."""
+
+`default.replication.factor` is left out, because production clusters replicate their topics.
+`max.connections` and `queued.max.request.bytes` are left out, because Kafka's defaults put no bound
+on a broker's memory.
+"""
 
 _BROKER_DEFAULTS_OF_KAFKA_3: Final = {"log.message.timestamp.after.max.ms": str(LONG_MAX)}
 """The defaults of Kafka 3 for the broker settings whose default Kafka 4.0 has changed

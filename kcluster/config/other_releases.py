@@ -48,7 +48,8 @@ RENAMED: Final = {
         "log.message.timestamp.after.max.ms",
     ),
 }
-"""Settings of Kafka 3, each with the settings that get its value unless they are given, too."""
+"""Maps each renamed setting of Kafka 3 to its new names. These get the old setting's value, unless
+they are set too."""
 
 ONCE_LOOSER: Final = frozenset({
     "controller.quorum.append.linger.ms", "controller.quorum.election.backoff.max.ms",

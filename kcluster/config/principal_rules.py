@@ -5,7 +5,7 @@
 The first rule whose pattern matches the whole subject applies. DEFAULT takes the subject as it is.
 `L` and `U` change the result to lower and upper case.
 
-A certificate names the user that it names in Kafka, or none: patterns and subjects for which Java
+A certificate maps to the same user as in Kafka, or to no user: patterns and subjects for which Java
 might give another result are refused. Source: `SslPrincipalMapper` of Apache Kafka.
 """
 

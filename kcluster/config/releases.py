@@ -14,7 +14,7 @@ LIKE_KAFKA: Final = "like.kafka"
 """The setting by which the supervisor tells the servers the release."""
 
 CAPS_MIN_ISR: Final = (3, 7)
-"""From this release on, a partition needs no more replicas in sync than it has
+"""From this release on, `min.insync.replicas` is capped at the partition's number of replicas
 (`Partition.effectiveMinIsr`)."""
 
 STORES_MIN_ISR: Final = (4, 1)

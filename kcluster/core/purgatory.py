@@ -101,7 +101,7 @@ class Deadlines:
             turn.after(due_ms - turn.now_ms, self._expired(due_ms))
 
     def remove(self, waiter: Waiter) -> None:
-        """Stop the wait. Does nothing when `waiter` does not wait."""
+        """Cancel a waiter's deadline without calling its `expire`. Does nothing if it has none."""
         if not waiter.due_ms:
             return
         bucket = self._buckets.get(waiter.due_ms)
@@ -142,8 +142,9 @@ class Deadlines:
 
 class OffsetWaiter(Protocol):
     def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
-        """Handle the end of the wait for offset number `index`. `error` is NONE if the offset was
-        reached, and otherwise says why it will not be."""
+        """Handle the end of a wait for an offset. `index` is the value given to `OffsetQueue.add`,
+        by which a request tells its waits apart. `error` is NONE if the offset was reached, and
+        otherwise says why it will not be."""
         ...
 
 

@@ -94,7 +94,8 @@ def describe_member_change(trace: t.MemberChanged) -> str:
 
 
 def describe_move(trace: t.PartitionsMoved) -> str:
-    """Describe a move, as in "orders-0..2,5 went from a to b, unread for 12 ms"."""
+    """Describe how partitions moved between group members, as in "orders-0..2,5 went from a to b,
+    unread for 12 ms"."""
     ranges = consecutive_ranges(trace.partitions)[:RANGES_SHOWN]
     numbers = ",".join(format_range(low, high) for low, high in ranges)
     what = f"{trace.of_topic}-{numbers}"

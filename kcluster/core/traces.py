@@ -1,4 +1,5 @@
-"""Traces: state changes that are reported as events. A core adds them to its turn.
+"""Traces: state changes that are reported as events. A broker or the controller emits them with
+`Turn.trace`.
 
 Log files, `kcluster events`, the TUI and the simulator's stories all show the same traces.
 They are stored and sent by the names of their classes and fields, so these must not change.
@@ -273,7 +274,7 @@ class Denied(Trace, frozen=True):
     many, see `core/access_events.py`."""
 
     topic: str
-    """The name, if the resource is a topic."""
+    """The resource's name if it is a topic; otherwise empty."""
     user: str
     operation: str
     """As in Kafka's `AclOperation`, such as READ."""
@@ -352,9 +353,9 @@ class MemberChanged(MemberTrace, frozen=True):
 
 class PartitionsMoved(MemberTrace, frozen=True):
     from_member: str
-    """The name is empty when the group coordinator knows of no member that had the partitions."""
+    """The member that had the partitions; empty if the group coordinator knows of none."""
     to_member: str
-    """The name is empty when no member has got the partitions."""
+    """The member that got the partitions; empty if none did."""
     of_topic: str
     partitions: list[int]
     """If many partitions have moved, the list has only the first ones."""
@@ -367,7 +368,7 @@ class GroupSettled(MemberTrace, frozen=True):
     """A rebalance is over: each member has its partitions."""
 
     generation: int
-    """The group epoch, with the consumer protocol."""
+    """The group's generation or, with the consumer protocol, its group epoch."""
     members: int
     partitions: int
     undisturbed: int

@@ -231,7 +231,9 @@ class Trace(Protocol):
 
 
 class Turn:
-    """The output of a core for one turn. One object is reused for all turns."""
+    """Collects what a broker's or controller's state machine wants done in one pass of its event
+    loop (a *turn*): disk operations, messages, replies, timers and traces. One object is reused for
+    all turns."""
 
     __slots__ = (
         "clock", "closes", "disk", "now_ms", "replies", "sends", "timers", "traces", "wall_ms",
@@ -259,7 +261,7 @@ class Turn:
         return self.wall_ms - self.clock.ahead_ms
 
     def set_clock(self, clock: ClusterClock) -> None:
-        """Follow this clock from now on."""
+        """Use `clock` as the cluster's clock from now on, and update `wall_ms` to what it shows."""
         self.wall_ms, self.clock = self.real_ms + clock.ahead_ms, clock
 
     def append(self, path: str, position: int, owner: AppendOwner, buffer: Buffer) -> Append:
@@ -348,8 +350,9 @@ class Files(Protocol):
 
 
 class World(Protocol):
-    """Everything outside of a core. Real processes use pwritev, ZeroMQ and sendfile; the simulator
-    and the tests keep all in memory."""
+    """The I/O that a broker's or controller's state machine does not do itself: clock, disk,
+    network and timers. Real processes use pwritev, ZeroMQ and sendfile; the simulator and the tests
+    keep everything in memory."""
 
     def clock(self) -> tuple[int, int]:
         """Return (monotonic ms, wall-clock ms)."""
@@ -399,7 +402,8 @@ SETTLE_ROUNDS = 8
 
 
 def run_turn(core: Core, events: Sequence[Event], turn: Turn, world: World) -> None:
-    """Pass all `events` to the core, and let the world carry out its output."""
+    """Run one pass of the event loop: give all `events` to the state machine `core`, and let
+    `world` carry out the disk operations, messages, replies and timers that result."""
     turn.now_ms, real_ms = world.clock()
     turn.wall_ms = real_ms + turn.clock.ahead_ms
     handle = core.handle

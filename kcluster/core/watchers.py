@@ -1,7 +1,7 @@
 """Control connections that watch the state of this process. Each has a lease, which it renews.
 
-    Watch message --> watch()    a new watcher receives the whole state
-    timer         --> due()      all watchers receive what has changed
+    Watch message --> start_or_renew()    a new watcher receives the whole state
+    timer         --> due_watchers()      all watchers receive what has changed
 
 Messages may be lost. They are numbered for each watcher, so a watcher that misses one notices it,
 and subscribes anew to receive the whole state again.

@@ -94,7 +94,8 @@ class PartitionHistory(msgspec.Struct, frozen=True):
 def empty_history(
     events: Sequence[ClusterEvent], tp: TopicPartition, clock: Clock
 ) -> PartitionHistory:
-    """The history of a partition without any of its changes. `events` are in journal order."""
+    """Return a history of `tp` that has no changes, and only says when the journal begins and which
+    processes exited before that. `events` are in journal order."""
     first = first_after_loss(events)
     if first is None:
         return PartitionHistory(*tp, False, events[0].at_ms if events else 0, [], [])
@@ -191,8 +192,8 @@ class _HistoryBuilder:
     """Builds the changes of one partition, event by event."""
 
     def __init__(self, tp: TopicPartition, processes: ProcessHistories) -> None:
-        """The caller applies the process events to `processes`, in time order with the events of
-        this partition."""
+        """`processes` supplies the causes of changes. The caller applies the process events to it,
+        in time order with the events of this partition."""
         self.is_known = False
         self.is_whole = False
         self.changes: list[PartitionChange] = []
@@ -211,7 +212,8 @@ class _HistoryBuilder:
         self._high_watermark = -1
         self._elected: ClusterEvent | None = None
         self._moved = UNKNOWN
-        """Why the last event of a reassignment has removed replicas."""
+        """The explanation that is shown for replicas that the last reassignment event has
+        removed."""
         self._added: dict[int, ClusterEvent] = {}
         self._behind: dict[int, t.FellBehind] = {}
         self._offline: dict[int, ClusterEvent] = {}
@@ -222,8 +224,8 @@ class _HistoryBuilder:
         """{first offset: end} of records that are known to be lost."""
 
     def preload_election(self, event: ClusterEvent) -> None:
-        """Record an election before all other events, because it explains a change of the ISR that
-        the controller traces before it."""
+        """Remember an election before the events are applied in order, because it explains an ISR
+        change that the controller reports before the election itself."""
         if isinstance(trace := trace_of(event), t.Elected):
             self._elections[decision_key(event)] = trace
 
@@ -419,7 +421,8 @@ class _HistoryBuilder:
         self._add_change(event, "isr", f"ISR {format_isr(before)} → {format_isr(isr)}", chain)
 
     def _removal_causes(self, event: ClusterEvent, id: int, cause: str) -> list[str]:
-        """Why the broker lost its leadership or its place in the ISR."""
+        """Return the chain of causes for which broker `id` lost its leadership or its place in the
+        ISR."""
         processes = self._processes
         match cause:
             case _ if cause in FENCINGS:

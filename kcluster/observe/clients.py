@@ -44,8 +44,9 @@ def connected_clients(
 def producer_connections(
     control: ControlClient, servers: BusClient
 ) -> dict[tuple[int, int, int], monitoring.ClientConnection]:
-    """The TCP connections that have sent records, also the last closed ones of each running broker.
-    The keys are the broker's id, and the `number` and `first_write_ms` of the connection."""
+    """Return the TCP connections that have sent records to a running broker, including recently
+    closed ones. The keys are the broker's id, and the `number` and `first_write_ms` of the
+    connection."""
     running = running_brokers(control.states())
     connections: dict[tuple[int, int, int], monitoring.ClientConnection] = {}
     for id, (response, _) in servers.ask(

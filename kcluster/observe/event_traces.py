@@ -115,14 +115,16 @@ def trace_of(event: ClusterEvent) -> Trace | Action | None:
 
 
 def convert_event(event: ClusterEvent, kind: type[T]) -> T:
-    """Convert an event for which `trace_of` has already returned an instance of `kind`."""
+    """Convert a journal event to the typed struct `kind`. The caller must know from `trace_of` that
+    the event has this type."""
     place = {"topic": event.topic, "partition": event.partition}
     return msgspec.convert(_fields_of_earlier_releases(event) | event.fields | place, kind)
 
 
 def _fields_of_earlier_releases(event: ClusterEvent) -> dict[str, bool]:
-    """Return the fields that earlier releases stored only as part of a text. Those journals do not
-    change, so neither do these words. A field that the event has replaces its value here."""
+    """Return the boolean fields that older releases did not store, derived from the text fields of
+    the event. Old journals do not change, so matching their wording is safe. A field that the event
+    does have takes precedence."""
     match event.event, event.fields:
         case "Died", {"how": str(how)}:
             return {"is_commanded": how.endswith(" by command")}

@@ -44,15 +44,16 @@ class Failover:
 
     @cached_property
     def _events(self) -> Iterator[list[ClusterEvent]]:
-        """The events from the first use on. A kill that waits for nothing does not need them."""
+        """The stream of the supervisor's events. It is subscribed at first use, because a kill that
+        does not wait for the failover needs no events."""
         events = self._follower.follow_events(-1, PATIENCE_MS)
         next(events)
         return events
 
     def kill(self, command: c.Kill, until: str, timeout_ms: int) -> Timeline:
-        """Send the signal, and return when the stage `until` is reached or the time is over; the
-        result shows which. With "none" for `until` it does not wait. Raises UsageError when the
-        supervisor refuses the kill."""
+        """Kill the processes that `command` names, and return the timeline of the failover when it
+        reaches the stage `until` or times out; the timeline shows which. With "none" for `until`,
+        do not wait. Raises UsageError when the supervisor refuses the kill."""
         image = None
         if until in STAGES:
             _ = self._events  # The events begin before the image is read.

@@ -89,8 +89,9 @@ class FaultHistory:
 def can_delay_messages(
     fault: LinkFault | DiskFault, one: int, other: int, *, is_slow_disk: bool
 ) -> bool:
-    """Whether the fault is of the link between two processes, or slows the disk of the first one.
-    A process writes with its only thread, so a slow disk delays its messages."""
+    """Return whether the fault can delay messages between the processes `one` and `other`: it
+    affects their link, or slows the disk of `one`. A process writes with its only thread, so a slow
+    disk delays its messages."""
     if isinstance(fault, LinkFault):
         return fault.affects(one, other) or fault.affects(other, one)
     return is_slow_disk and fault.is_for(one)

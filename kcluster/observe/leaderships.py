@@ -29,8 +29,8 @@ class Leadership(msgspec.Struct, frozen=True):
     log_end_offset: int
     """The end of the leader's log when it began. What earlier leaders had from there on is lost."""
     source: str
-    """How the leader was elected, as in the trace `Elected`. It is unclean or lossy if any election
-    since the previous leadership was."""
+    """How the leader was elected, as in `Elected.source`. If any election since the previous
+    leadership was unclean or lossy, this says so."""
     causes: Sequence[str]
     """Why the previous leadership ended, with the nearest cause first."""
 

@@ -91,10 +91,11 @@ def _effect_texts(outage: Outage) -> Iterator[str]:
 
 
 def _describe_write_gap(outage: Outage, write: FirstWrite) -> list[str]:
-    """How long writes have stopped, and what they waited for after the election.
+    """Return phrases that say how long writes stopped, and what they waited for after the election.
 
     No event says what producers do. But a leader with enough replicas in sync commits a record at
-    once, so it has received none if nothing else was broken."""
+    once. So if nothing else was broken, a late commit means that the producers sent late.
+    """
     stopped = f"no writes for up to {format_duration_ns(write.at_ns - outage.begun_ns)}"
     rest_ns = write.at_ns - max([write.elected_ns, *outage.moved_leaders.values()])
     if rest_ns < LATE_NS or write.tp in outage.below_min_isr.partitions:  # a fact of its own

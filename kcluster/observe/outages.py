@@ -34,7 +34,7 @@ TOGETHER_NS: Final = 100 * 10**6
 this time."""
 
 BEFORE_MS: Final = 2_000
-"""A partition counts as written when its log has grown in about this time before the outage."""
+"""A partition counts as being written to if its log grew in about this time before the outage."""
 
 BUSY: Final = 4
 """A partition counts as being written to if it gets at least 1/BUSY of the records of the busiest
@@ -146,8 +146,8 @@ class Outage:
 
     @property
     def moved_leaders(self) -> dict[TopicPartition, int]:
-        """The partitions that got another leader at once, and when that was. Those that had none in
-        between are in `without_leader`."""
+        """The partitions whose leadership moved directly to another broker, each with the time of
+        the move. Those that had no leader in between are in `without_leader`."""
         none = self.without_leader.partitions
         return {
             tp: at
@@ -169,7 +169,8 @@ class Outage:
 
     @property
     def in_sync_ns(self) -> int:
-        """When the last process was back in its last ISR; 0 if none had left one."""
+        """The time at which the last affected broker rejoined its last ISR; 0 if none had left
+        one."""
         return max(
             (at for victim in self.victims.values() for at in victim.back.values()), default=0
         )
@@ -191,7 +192,8 @@ class Outage:
         )
 
     def has_effect_after(self, at_ns: int) -> bool:
-        """Whether it has a later event, or is a fault that is still active."""
+        """Return whether the outage has an event after `at_ns`, or is a fault that is still
+        active."""
         return self.last_ns > at_ns or (self.kind == "fault" and not self.is_over)
 
 
@@ -226,7 +228,8 @@ class OutageTracker:
             self._end_quiet_outages(snapshot)
 
     def _end_quiet_outages(self, snapshot: ClusterSnapshot) -> None:
-        """End outages whose last events were missed."""
+        """End the outages that have had no event for QUIET_MS and have no active fault. The cluster
+        is healthy, so their last events must have been missed."""
         active = {self._faults.get(fault.number) for fault in snapshot.faults}
         for outage in [*self.open]:
             if outage not in active and snapshot.at_ms - outage.events[-1].at_ms > QUIET_MS:
@@ -289,8 +292,8 @@ class OutageTracker:
     def _track_process(
         self, outage: Outage, id: int, incarnation: int, at: int, *, has_ended: bool
     ) -> None:
-        """Follow the steps of a process. A paused or unreachable one counts as ended, because it
-        leads nothing meanwhile."""
+        """Add a process to an outage, and start a timeline of its failover. A paused or unreachable
+        process is treated as if it had exited, because it leads nothing meanwhile."""
         timeline = outage.timelines[id] = Timeline([id], None)
         outage.victims |= timeline.victims
         names = ("signalled", "died") if has_ended else ("signalled",)
@@ -352,7 +355,8 @@ class OutageTracker:
                 self._end_if_recovered(affected)
 
     def _mark_returned(self, outage: Outage, event: ClusterEvent, ids: Iterable[int]) -> None:
-        """Record that nothing keeps these processes from working any more."""
+        """Record that these processes can work again, because they were resumed or unfenced or
+        their fault has ended. They may still have to rejoin their ISRs."""
         outage.add(event)
         for id in ids:
             victim = outage.victims[id]
@@ -506,8 +510,9 @@ class OutageTracker:
         return self._min_isrs.get(tp, 1)
 
     def _busy_partitions(self) -> set[TopicPartition] | None:
-        """The partitions that programs write to most. In others, and in internal topics, the next
-        record may come late although nothing keeps it from being written."""
+        """Return the partitions that producers have recently written to most, or None if that is
+        not known. Only these show how long an outage blocked writes: in others, and in internal
+        topics, the next record may come late for no reason but low traffic."""
         earlier = self._earlier or self._middle
         if earlier is None or self._last is None or earlier is self._last:
             return None

@@ -50,7 +50,8 @@ class ProcessHistories:
         """The first broker that the controller has fenced in each of its decisions."""
 
     def apply(self, event: ClusterEvent) -> None:
-        """Apply the next event that is about no topic."""
+        """Record the next event about a process or a fault. Events about topics are not passed
+        here."""
         if event.broker == NO_BROKER and event.type != "chaos":
             return  # there are many of groups and transactions
         trace = trace_of(event)
@@ -86,7 +87,8 @@ class ProcessHistories:
         return (f"{end.how}, {end.reason}" if end.reason else end.how) + silently or UNKNOWN
 
     def fencing_causes(self, id: int, at: ClusterEvent) -> list[str]:
-        """Why the broker was fenced in the controller's decision that `at` belongs to."""
+        """Return the chain of causes for which broker `id` was fenced. The fencing must be part of
+        the same controller decision as the event `at`; otherwise the cause is UNKNOWN."""
         fenced = self.last_event(id, BrokerFenced)
         if fenced is None or decision_key(fenced) != decision_key(at):
             return [UNKNOWN]
@@ -115,7 +117,8 @@ class ProcessHistories:
         return [f"broker {id} was fenced", trace.cause or UNKNOWN]
 
     def unfencing_causes(self, id: int, at: ClusterEvent) -> list[str]:
-        """Why the broker could lead a partition without a leader at the event `at`."""
+        """Explain an election at the event `at` that ended a time without a leader, usually because
+        broker `id` was unfenced."""
         registered, unfenced = (
             self.last_event(id, BrokerRegistered),
             self.last_event(id, BrokerUnfenced),

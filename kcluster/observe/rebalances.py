@@ -88,7 +88,8 @@ class GroupHistoryEntry(msgspec.Struct):
     steps: list[RebalanceStep] = []
     moves: list[PartitionMove] = []
     reading: dict[str, int] | None = None
-    """The numbers of `GroupSettled`; None when they are not stored."""
+    """The statistics of the `GroupSettled` event on how the rebalance paused consumption; None when
+    they are not stored."""
     summary: list[str] = []
     """For how long nobody has read, in words."""
 
@@ -148,8 +149,8 @@ class _GroupHistoryBuilder:
         self._topic_events = topic_events
         self._clock = clock
         self._open: GroupHistoryEntry | None = None
-        """The last rebalance, until it is settled. It may have an end already, which a second round
-        takes back."""
+        """The last rebalance, until its `GroupSettled` event. It may have an end time already,
+        which the second round of a cooperative rebalance clears."""
         self._has_members = False
         self._settled_ms: int | None = None
         """When the group last settled with members. Partitions that came later are new to it."""

@@ -40,9 +40,9 @@ def request_in_flight(
 
 
 def newest_states(states: Iterable[SharePartitionState]) -> dict[str, InFlight]:
-    """Choose one state for each group and partition: that of the leader, which alone knows the
-    locks, or else the stored one. If two brokers claim to lead, the higher start offset wins,
-    because a deposed leader cannot have it."""
+    """Choose one reported state for each share group and partition: that of the partition's leader,
+    which alone knows the record locks, or else the stored one. If two brokers claim to lead, the
+    higher start offset wins, because a deposed leader cannot have it."""
     groups: dict[str, InFlight] = {}
     for state in sorted(states, key=lambda s: (s.topic, s.partition, s.is_live, s.start_offset)):
         groups.setdefault(state.group, {})[TopicPartition(state.topic, state.partition)] = state

@@ -71,7 +71,8 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_under_replicated(self) -> bool:
-        """As in Kafka, replicas that a reassignment is still adding do not count as missing."""
+        """Whether an assigned replica is missing from the ISR. As in Kafka, replicas that a
+        reassignment is still adding do not count as missing."""
         return len(self.isr) < len(self.replicas) and any(
             replica.broker not in self.isr and replica.broker not in self.adding
             for replica in self.replicas
@@ -79,7 +80,8 @@ class PartitionStatus(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def leader_replica(self) -> ReplicaStatus:
-        """The replica of the leader. Without a leader, it is one of which nothing is known."""
+        """The status of the leader's replica. Without a leader, this is an empty placeholder with
+        the role "down"."""
         leaders = (replica for replica in self.replicas if replica.broker == self.leader)
         return next(leaders, ReplicaStatus(NO_LEADER, "down"))
 
@@ -186,7 +188,8 @@ class ExternalStatus(msgspec.Struct, frozen=True):
     reason."""
 
     def unknown_by_reason(self) -> dict[str, str]:
-        """For each reason in `unknown`, the names of its parts with commas between them."""
+        """Group the parts of the snapshot that could not be fetched by their reason: return
+        {reason: comma-separated names of the parts}."""
         parts: dict[str, list[str]] = {}
         for part, reason in self.unknown.items():
             parts.setdefault(reason, []).append(part)

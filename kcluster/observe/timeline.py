@@ -302,7 +302,7 @@ class Timeline:
         return far
 
     def describe_stage(self) -> str:
-        """The stage in words, with what the next one waits for."""
+        """Describe how far the failover has come, and what it still waits for."""
         stage, victims = self.stage, self.victims.values()
         if stage == "died" and any(victim.is_silent for victim in victims):
             return f"{stage}: the kill was silent, and the broker's session has not ended"

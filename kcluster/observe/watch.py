@@ -151,7 +151,8 @@ class ClusterWatch(ZmqClient):
         return process_table.is_stopped(self._pid) or not process_table.is_alive(self._pid)
 
     def _is_complete(self, now_s: float) -> bool:
-        """Whether all processes have responded once, or have had enough time for it."""
+        """Return whether a snapshot can be built: all processes have responded once, or have had
+        enough time for it."""
         if self._description is None:
             return False
         if self._seen_s or all(source.expected for source in self._sources.values()):

@@ -62,8 +62,8 @@ def check_cluster(name: str) -> Iterator[DoctorFinding]:
 
 
 def _check_certificate(name: str, directory: Path, *, is_running: bool) -> Iterator[DoctorFinding]:
-    """Warn about a broker certificate that is invalid or expires soon. Only a running cluster is
-    checked, because a start replaces such a certificate."""
+    """Warn if the brokers of a running cluster have a certificate that is invalid or expires soon.
+    A stopped cluster is not checked, because its next start replaces such a certificate."""
     certificate = certificates.read_certificate_info(directory)
     if certificate is None or not is_running:
         return

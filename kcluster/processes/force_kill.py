@@ -20,8 +20,8 @@ def kill_cluster(name: str, directory: Path) -> bool:
     which have locked their data. Then record the cluster as stopped. Returns False when there were
     none. Raises UsageError when a process does not exit.
 
-    Servers end with their supervisor. But a paused one may be left when it has lost its guard, too
-    (`zygote.py`)."""
+    Servers end with their supervisor. But a paused one may be left if the zygote, which would kill
+    it, has died too (`zygote.py`)."""
     cluster = read_cluster(directory)
     if cluster is None:
         return False

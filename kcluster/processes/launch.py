@@ -45,7 +45,8 @@ class SupervisorProcess:
         self._exit_code: int | None = None
 
     def write(self, line: bytes) -> None:
-        """Send one line. When the supervisor has exited, the reason is in `lines`."""
+        """Send one line to the supervisor's standard input. If the supervisor has exited, nothing
+        is raised, and `lines` yields the reason."""
         try:
             os.write(self._input, line + b"\n")
         except BrokenPipeError:

@@ -159,7 +159,8 @@ class ProgramRunner:
         self._guard.communicate()
 
     def _signal_targets(self, process: subprocess.Popen[bytes]) -> list[int]:
-        """Return what `os.kill` takes to reach a program."""
+        """Return the pids with which `os.kill` reaches a program: minus the id of its process
+        group, or its own pid if it runs in the foreground."""
         if not self._marks[process].startswith(FOREGROUND):
             return [-process.pid]
         return [process.pid] if process.returncode is None else []
@@ -179,7 +180,8 @@ def shell_exit_code(status: int) -> int:
 
 
 def _map_live_processes(processes: Iterable[P], function: Callable[[P], T]) -> list[T]:
-    """Return the results of the function for the processes that have not ended meanwhile."""
+    """Call `function` for each process and return the results, skipping processes that have exited
+    meanwhile."""
     import psutil  # noqa: PLC0415 - `kcluster run` rarely needs it, and it takes 36 ms
 
     results = []
@@ -190,7 +192,8 @@ def _map_live_processes(processes: Iterable[P], function: Callable[[P], T]) -> l
 
 
 def _find_marked_processes(mark: str) -> list[psutil.Process]:
-    """The running processes whose mark begins with this text."""
+    """Return the running processes whose environment variable KCLUSTER_PROGRAM begins with
+    `mark`."""
     import psutil  # noqa: PLC0415 - see `_map_live_processes`
 
     marks = _map_live_processes(
@@ -201,8 +204,9 @@ def _find_marked_processes(mark: str) -> list[psutil.Process]:
 
 
 def _signal_marked(mark: str, targets: Collection[int], number: int) -> bool:
-    """Signal these processes and groups, and the marked processes besides them. Returns whether a
-    marked process was running."""
+    """Send a signal to the pids and process groups in `targets`, and to all other processes whose
+    variable KCLUSTER_PROGRAM begins with `mark`. Returns whether a process with that mark was
+    running."""
     _map_live_processes(targets, lambda target: os.kill(target, number))
 
     def signal_if_missed(process: psutil.Process) -> None:

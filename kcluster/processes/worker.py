@@ -68,9 +68,9 @@ class Worker(Generic[T]):
         task: object,
         is_needed: Callable[[], object] = bool,
     ) -> None:
-        """Start the process. `name` says what it does, for errors and for `ps`. `function` may be
-        a dotted name, if the caller does not import it. A worker whose parent has exited gets more
-        time to clean up while `is_needed` returns true."""
+        """Start a child process that calls `function` with `task`. `name` says what it does, for
+        errors and for `ps`. `function` may be a dotted name, if the caller does not import it. A
+        worker whose parent has exited gets more time to clean up while `is_needed` returns true."""
         self._name = name
         self._connection, of_child = Pipe()
         with of_child:

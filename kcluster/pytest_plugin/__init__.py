@@ -156,8 +156,9 @@ def _kcluster_repaired(
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Give the repair to each test that uses `kcluster_session`, also through another fixture. In
-    `pytest_generate_tests`, pytest would remove it again from parametrized tests."""
+    """Add the fixture that repairs the cluster to each test that uses `kcluster_session`, also
+    through another fixture. If `pytest_generate_tests` added it, pytest would remove it again from
+    parametrized tests."""
     for item in items:
         names = getattr(item, "fixturenames", [])
         if "kcluster_session" in names and "_kcluster_repaired" not in names:

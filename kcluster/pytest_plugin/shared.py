@@ -28,10 +28,13 @@ class SharedCluster:
         """The connections that were open at the end of the last test."""
 
     def reset(self, test: pytest.Item) -> bool:
-        """Prepare the cluster for this test. If an earlier one has closed it, moved its clock,
-        added or removed a broker, or broken it beyond repair, end it, and return False.
+        """Reset the cluster for this test, and return whether it can be reused. If an earlier test
+        has closed it, moved its clock, added or removed a broker, or broken it beyond repair, close
+        it and return False.
 
-        Only the report of the test says so, when it fails. A warning would blame the wrong test."""
+        A failed reset is only noted in this test's report, because a warning would blame the wrong
+        test.
+        """
         if not self.cluster._is_open:
             return False
         try:

@@ -143,7 +143,8 @@ class RegistryAccessControl:
         raise _authentication_error(f"This registry wants {' or '.join(ways)}.")
 
     def _authentication_failure(self, credentials: Credentials) -> str | None:
-        """Why a broker refuses these credentials. None if it accepts them."""
+        """Try to authenticate at a broker with these credentials. Return why it refuses them, or
+        None if it accepts them."""
         host = local_host(self._cluster.hosts[0])
 
         def authenticate_at(broker: ProcessInfo) -> str | None:
@@ -159,7 +160,8 @@ class RegistryAccessControl:
         return self._first_response(authenticate_at)
 
     def _first_response(self, ask: Callable[[ProcessInfo], T]) -> T:
-        """Ask one running broker after the other. Raises RegistryError when none responds."""
+        """Call `ask` for one running broker after another, and return the first result. Raises
+        RegistryError when no broker responds."""
         why = "no broker runs"
         try:
             processes = self._control.describe().processes
@@ -190,7 +192,8 @@ class RegistryAccessControl:
             )
 
     def _fetch_acls(self, broker: ProcessInfo) -> Acls:
-        """The ACLs that apply to the topic, whether it exists or not."""
+        """Fetch from a broker the ACLs that apply to the topic `_schemas`, whether that exists or
+        not."""
         matching = AclFilter(Resource.TOPIC, Pattern.MATCH, TOPIC)
         with self._admin_lock:
             if self._admin is None:

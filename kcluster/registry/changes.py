@@ -80,7 +80,8 @@ def _has_same_references(new: CandidateSchema, stored: SchemaVersion) -> bool:
 
 
 def has_same_text(subjects: Subjects, new: CandidateSchema, stored: SchemaVersion) -> bool:
-    """Whether a version has the text of this schema, perhaps in the form of another registry."""
+    """Return whether a stored version has the same type, references and text as the new schema. The
+    text may be formatted as another registry stores it."""
     form = _NORMALIZED if new.is_normalized else _CANONICAL
     return (
         stored.type == new.given.type
@@ -107,8 +108,9 @@ def find_matching_version(
     *,
     by_text: bool = False,
 ) -> SchemaVersion | None:
-    """The newest of these versions that has the text of this schema. Without one, and unless
-    `by_text` is set, the newest that is equivalent. So equivalent versions keep their own ids."""
+    """Return the newest of these versions that has the text of the new schema. If there is none and
+    `by_text` is not set, return the newest that defines the same types. Text comes first so that
+    equivalent versions keep their own ids."""
     newest_first = versions[::-1]
     for stored in newest_first:
         if stored.schema in (new.text, new.sorted_text) and has_same_text(subjects, new, stored):
@@ -262,7 +264,8 @@ def _version_to_import(subjects: Subjects, new: CandidateSchema, number: int) ->
 
 
 def _highest_id_records(subjects: Subjects, new_id: int = 0) -> list[RawRecord]:
-    """The record that keeps the highest id after its schema has been deleted for good."""
+    """Return a record that stores the highest schema id, unless that is stored already. It keeps
+    the id from being reused after its schema is permanently deleted."""
     highest = max(subjects.highest_id, new_id)
     return [encode_record(r.HighestId(highest))] if highest > subjects.saved_highest_id else []
 

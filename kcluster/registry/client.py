@@ -46,8 +46,8 @@ from kcluster.wire.security import Security
 TIMEOUT_S: Final = 30.0
 
 SLOW_S: Final = 5.0
-"""A registry that takes so long to refuse its first request counts as down. Ours takes 10 s while
-its brokers are down."""
+"""If the registry takes this long to fail the client's first request, it counts as down, and the
+request is not retried. kcluster's registry takes 10 s while its brokers are down."""
 
 RESPONSE_BYTES_MAX: Final = 64 << 20
 
@@ -122,8 +122,8 @@ class _ResponseTooLarge(OSError):
 
 
 def split_url(text: str) -> tuple[str, str, str]:
-    """The URL without credentials, and the user and the password in it. Of several URLs with commas
-    between them, the first one counts. Raises UsageError for what is no such URL."""
+    """Split a registry URL into (URL without credentials, user, password). Of several
+    comma-separated URLs, only the first is used. Raises UsageError if the URL is not valid."""
     scheme, _, rest = re.split(r",\s*(?=https?://)", text.strip())[0].partition("://")
     # People paste passwords with a slash in them, at which urlsplit would end the host.
     user_info, _, place = rest.rpartition("@")
@@ -331,9 +331,10 @@ class RegistryClient:
             ) from None
 
     def fetch_all_pages(self, kind: type[list[T]], path: str) -> tuple[list[T], bool]:
-        """The items of a list whose responses the registry may cut off, as Confluent's does with
-        `/schemas` after 1,000, and whether they are known to be all. That is unknown if the
-        registry ignores `offset`. `path` has a query, and the items are hashable."""
+        """Fetch a list page by page, since a registry may cut off a response, as Confluent's does
+        with `/schemas` after 1,000 items. Return the items, and whether the list is known to be
+        complete, which it is not if the registry ignores `offset`. `path` must have a query string,
+        and the items must be hashable."""
         items: dict[T, None] = {}
         offset = 0
         for _ in range(PAGES_MAX):

@@ -28,8 +28,9 @@ from kcluster.registry.schema_files import (
 
 class CheckedFiles(SchemaFiles):
     def subjects_sharing_types(self, subject: str) -> dict[str, list[str]]:
-        """The other subjects whose latest version has a type of the file with this subject, each
-        with the names of these types. Those that the user may not read are left out."""
+        """Find the other subjects whose latest version defines a type that the file of `subject`
+        also defines, and return the names of these types by subject. Subjects that the user may not
+        read are left out."""
         schema = self._parse_schema(next(f for f in self._files.values() if f.subject == subject))
         names, subjects = set(schema.type_names()), {}
         with contextlib.suppress(RegistryRefused):

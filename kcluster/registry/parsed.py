@@ -73,7 +73,8 @@ class ParsedSchemas:
             return form(schema)
 
     def has_text(self, version: SchemaVersion, form: Form, text: str) -> bool:
-        """Whether this form of a version is this text. False if the version cannot be parsed."""
+        """Return whether the schema of a version equals `text` when it is printed with `form`, such
+        as normalized. Return False if the version cannot be parsed."""
         try:
             needed = self._referenced_versions(version)
             with self._unlocked():
@@ -88,8 +89,8 @@ class ParsedSchemas:
     def possible_matches(
         self, new: SchemaVersion, versions: Sequence[SchemaVersion]
     ) -> list[SchemaVersion]:
-        """Return those of the versions that can have the same schema as `new`. This needs no
-        protoc."""
+        """Filter `versions` cheaply, without protoc, to those that may have the same schema as
+        `new`."""
         same_type = [v for v in versions if v.type == new.type]
         if new.type != SchemaType.PROTOBUF:
             return same_type
@@ -107,7 +108,8 @@ class ParsedSchemas:
         return digest
 
     def violations(self, level: str, new: SchemaVersion, old: SchemaVersion) -> list[str]:
-        """The reasons why a level does not let `new` follow `old`, which has the same type."""
+        """Return the reasons why the compatibility level does not let `new` follow `old`, which has
+        the same schema type."""
         pair = [(v, self._referenced_versions(v)) for v in (new, old)]
         with self._unlocked():
             key = level, old.version, *(_cache_key(v, _cache_keys(needed)) for v, needed in pair)
@@ -157,13 +159,15 @@ class ParsedSchemas:
         return parse_one(root, total + len(root.schema) + ENTRY_BYTES)
 
     def cache_schema(self, version: SchemaVersion, schema: Schema) -> None:
-        """Keep a schema for a version that has its canonical text, which then needs no parsing."""
+        """Cache an already parsed schema for the version that stores its canonical text, so that
+        this text need not be parsed again."""
         needed = self._referenced_versions(version)
         size = sum(len(v.schema) + ENTRY_BYTES for v in (*needed, version))
         self._schemas.put(_cache_key(version, _cache_keys(needed)), schema, size)
 
     def _referenced_versions(self, root: SchemaVersion) -> list[SchemaVersion]:
-        """All versions that `root` needs, each after those that it needs itself."""
+        """Return all versions to which `root` refers, directly or indirectly, each after those to
+        which it refers itself."""
         needed: list[SchemaVersion] = []
         depths: dict[Place, int] = {}
         path: list[Place] = []

@@ -34,8 +34,8 @@ _is_ended: ContextVar[Callable[[], bool]] = ContextVar("is_ended", default=lambd
 def retry_pause_s(
     retries: int, retry_after_s: float, left_s: float, random: Random
 ) -> float | None:
-    """The pause after a request that has been repeated so many times. None if the request is given
-    up, which it also is if the pause would be longer than `left_s`."""
+    """Return how long to pause before the next retry, after `retries` earlier ones. Return None to
+    give up: after RETRIES_MAX retries, or if the pause would be longer than `left_s`."""
     pause = max(retry_after_s, random.uniform(0, BACKOFF_S * 2**retries))
     return pause if retries < RETRIES_MAX and pause <= left_s else None
 

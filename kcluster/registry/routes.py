@@ -21,7 +21,7 @@ from kcluster.registry.subjects import LATEST, Subjects
 
 
 class TopicAccess(enum.Enum):
-    """The access to the topic `_list_schemas` that a route needs: none, data that is already known,
+    """The access to the topic `_schemas` that a route needs: none, data that is already known,
     current data, or a write."""
 
     NOTHING = enum.auto()

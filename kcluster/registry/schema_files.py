@@ -166,8 +166,9 @@ class SchemaFiles:
         return self._registry
 
     def _add_import_paths(self) -> None:
-        """Give each Protobuf file its import paths as further subjects. A file that nothing here
-        imports gets its path in the directory, for other schemas."""
+        """Give each Protobuf file the paths under which it is imported as further subjects. A file
+        that none of these files imports gets its path relative to its directory, so that other
+        schemas can import it."""
         protos = [file for file in self._files.values() if file.type is SchemaType.PROTOBUF]
         targets: dict[str, set[_SchemaFile]] = {}
         for name, target in (pair for file in protos for pair in file.references.items()):
@@ -460,7 +461,8 @@ def _absolute(path: Path) -> Path:
 
 
 def _to_request_entry(file: _SchemaFile, *, by_import_path: bool = True) -> SchemaEntry | None:
-    """The file as a request has it. None if one of its references is not in the registry."""
+    """Convert a schema file to the body of a registry request. Return None if one of its references
+    is not in the registry yet."""
     references = []
     for name, target in file.references.items():
         if isinstance(target, _SchemaFile):

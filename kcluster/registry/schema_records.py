@@ -72,8 +72,9 @@ def encoding_parser(
     key: bytes | None,
     note: Callable[[str], None],
 ) -> Parse:
-    """A parser that encodes the records of `parse` as `record_encoder` does, and skips empty lines.
-    `key` is that of every record."""
+    """Return a line parser that parses with `parse`, encodes the record with its schemas as
+    `record_encoder` does, and skips empty lines. If `key` is set, it replaces the key of every
+    record."""
     encode = record_encoder(client, topic, schemas, note)
 
     def parse_and_encode(line: bytes, number: int) -> InputRecord | None:
@@ -120,8 +121,9 @@ def record_encoder(
 def topic_encoder(
     client: RegistryClient, topic: str, known: Collection[str] | None = None
 ) -> Callable[[InputRecord], InputRecord]:
-    """A function that encodes the key and the value of a record, each if the registry has the
-    subject TOPIC-key or TOPIC-value. `known` has its subjects, if the caller has asked for them."""
+    """Return a function that encodes the key of a record if the registry has the subject TOPIC-key,
+    and its value if it has TOPIC-value. `known` has the registry's subjects, if the caller has
+    fetched them already."""
     subjects = {part: f"{topic}-{part}" for part in ("key", "value")}
     known = client.subjects() if known is None else known
     schemas = {part: (name, None) for part, name in subjects.items() if name in known}

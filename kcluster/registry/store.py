@@ -35,8 +35,8 @@ STORE_MS: Final = 10_000
 
 KNOWN_MS: Final = 1000
 KNOWN_AGAIN_MS: Final = 50
-"""How long a request waits for the brokers if memory has its response: at first, and while they
-have not responded since."""
+"""How long a request that can be served from memory waits for the brokers: KNOWN_MS normally, and
+KNOWN_AGAIN_MS while the last attempt to reach them has failed."""
 
 RETRY_S: Final = 0.02
 
@@ -135,7 +135,8 @@ class SchemaStore:
                 return decision.response
 
     def _append(self, at: TopicPosition, entries: Sequence[RawRecord], deadline: Deadline) -> bool:
-        """Write the records. Returns False if another batch came first; decide again then."""
+        """Append the records to `_schemas`, and check them by reading them back. Return False if
+        another writer's batch came first; the caller must then decide again."""
         offset = self._run_operation(
             self._topic.append(at, entries, time.time_ns() // 1_000_000), deadline
         )

@@ -113,8 +113,9 @@ class Subjects:
     def tombstones(self, keytype: str, subject: str | None, version: int | None = None) -> list[
         RawRecord
     ]:  # fmt: skip
-        """The records that remove a key in all its spellings. With fewer, compaction would bring
-        the value back."""
+        """Return the tombstones that delete a key of `_schemas`, one for each JSON encoding of it
+        that the topic has. Compaction compares the bytes of keys, so with fewer tombstones the
+        value would come back."""
         ours = r.encode_key(keytype, subject, version)
         return [RawRecord(key, None) for key in (*sorted(self._spellings.get(ours, ())), ours)]
 

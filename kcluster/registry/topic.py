@@ -90,9 +90,9 @@ class SchemasTopic:
     def append(
         self, at: TopicPosition, entries: Sequence[RawRecord], wall_ms: int
     ) -> Operation[int | None]:
-        """Append one batch, and wait for all in-sync replicas. Returns the offset of the batch that
-        has the sequence number of `at`, which can be that of another writer. None if the log has
-        changed in another way since `at`."""
+        """Append one batch to `_schemas` with the sequence number of `at`, and wait for all in-sync
+        replicas. Return the offset of the batch that has this sequence number, which may be another
+        writer's. Return None if the log has changed in another way since `at`."""
         records = [Record(value, key, timestamp=wall_ms) for key, value in entries]
         batch = build_batch(
             records, producer_id=PRODUCER_ID, producer_epoch=0, base_sequence=at.sequence

@@ -93,8 +93,8 @@ class DecodedValue:
             return json_text.write(self.value).encode()
 
     def with_value(self, value: object) -> bytes:
-        """The key or value of a record that has the same headers, schema and message type, but
-        another value. Raises InvalidValue."""
+        """Encode `value` as a replacement for this key or value, with the same schema and message
+        type, for a record that keeps its headers. Raises InvalidValue."""
         data = self.schema.encode(value, like=self._data)
         if self._path:
             # Only the path of the first type has two forms, of which `encode` writes 1 byte.
@@ -103,7 +103,8 @@ class DecodedValue:
 
 
 def encode(schema: Schema, id: int, value: object, message: str = "") -> bytes:
-    """A key or value that begins with the id of its schema. Raises InvalidValue."""
+    """Encode a record's key or value in Confluent's wire format: a zero byte, the id of the schema,
+    and the data. Raises InvalidValue."""
     return b"\0" + id.to_bytes(4) + schema.encode(value, message=message)
 
 
@@ -212,7 +213,8 @@ class ValueDecoder:
 
 
 class SearchDecoder:
-    """Decodes keys and values for a search, and keeps why it could not."""
+    """Decodes keys and values to JSON for a text search, and remembers why one could not be
+    decoded."""
 
     def __init__(self, values: ValueDecoder) -> None:
         self._values = values

@@ -108,7 +108,8 @@ class AdminChanges:
     """The name of the current "brief" topic in the history."""
 
     def start(self, name: str, change: Callable[[SimClient, *Ts], Task], *arguments: *Ts) -> None:
-        """Run one of the changes below, with a new client of this name and the arguments."""
+        """Run `change`, one of the task methods of this class, with the arguments and a new
+        simulated client of this name."""
         client = self._add_client(name)
         client.run_task(change(client, *arguments))
 
@@ -141,8 +142,8 @@ class AdminChanges:
     def _write_and_read_topic(
         self, client: SimClient, tp: TopicPartition, label: TopicPartition
     ) -> Generator[Step, object, bool]:
-        """Write and read the "brief" topic. Returns False when the load ended before it was read to
-        its end."""
+        """Produce records to the short-lived topic "brief" and consume all of them. Returns False
+        when the load ended before the topic was read to its end."""
         writers = []
         for number in range(self.random.choice([1, 2])):
             writer = self._add_client(f"p{number}/{label}")

@@ -241,8 +241,8 @@ class SimCluster:
             self._on_process_exit(process, KILLED)
 
     def kill_at(self, id: int, operations: int) -> None:
-        """Kill a process in the middle of a turn: before its n-th disk operation, message or
-        response from now."""
+        """Schedule a kill in the middle of a process's work: just before its n-th disk operation,
+        message or response from now, where n is `operations`."""
         world = self.processes[id].world
         if world is not None and self.processes[id].is_alive:
             world.kill_at = world.operations + operations

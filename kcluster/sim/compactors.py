@@ -64,7 +64,8 @@ class SimCompactorPool:
             self._schedule_operation(compactor)
 
     def reap(self, id: int) -> None:
-        """Remove the compactor of a broker that has exited, because both exit together."""
+        """Remove the compactor of a broker that has exited, because a compactor exits with its
+        broker."""
         self.running.pop(id, None)
 
     def kill(self, id: int) -> None:

@@ -68,7 +68,8 @@ class PendingSync:
 
 
 class SimDisk:
-    """The disk of one process: `Files` for a state machine, and `perform` for `run_turn`."""
+    """The in-memory disk of one simulated process. A state machine reads it as `Files`, and
+    `run_turn` writes to it with `perform`."""
 
     def __init__(self, capacity_bytes: int = -1) -> None:
         self.files: dict[str, SimFile] = {}
@@ -212,7 +213,8 @@ class SimDisk:
         )
 
     def end_sync(self, syncing: PendingSync) -> None:
-        """End a sync. The content is durable now, and the file's name if it has not changed."""
+        """Complete a sync that `begin_sync` has started: make the content durable, and also the
+        file's name unless that has changed meanwhile."""
         syncing.file.sync(syncing.content)
         for name, file in syncing.gone:
             self.deleted.discard(name)

@@ -84,9 +84,9 @@ class SimFaultInjector:
         anyone_loses_power: bool = False,
         skipped: Container[int] = (),
     ) -> None:
-        """`kinds` contains each kind of fault as often as its weight. `skipped` has the numbers of
-        faults that are drawn and not carried out. Between faults, the network behaves as it does
-        now."""
+        """Prepare to inject faults of `kinds`, which contains each kind as often as its weight.
+        `skipped` has the numbers of faults that are drawn but not injected. Between faults, the
+        network returns to its current conditions."""
         self.cluster = cluster
         self.kinds = tuple(kinds)
         self.anyone_loses_power = anyone_loses_power

@@ -3,9 +3,9 @@
     send --> faults are drawn for the link (source, target) --> inbox of the process at the address
 
 An address belongs to a process id, not to an incarnation, as with ZeroMQ. So a message for a
-process that has exited reaches its next incarnation, which has to ignore it (`wire.bus.accepts`).
-Messages are encoded, so that processes never share an object. Without faults, a link keeps their
-order.
+process that has exited reaches its next incarnation, which has to ignore it
+(`bus.accepts_envelope`). Messages are encoded, so that processes never share an object. Without
+faults, a link keeps their order.
 """
 
 from __future__ import annotations
@@ -156,8 +156,9 @@ class SimNetwork:
         self.scheduler.at(arrival, lambda: self._deliver_or_hold(link, frames))
 
     def _maybe_flip_bit(self, frames: EncodedMessage) -> EncodedMessage:
-        """Change a bit of a `Push`, at the rate of `garble`. The last byte of a frame belongs to
-        the records of a batch, so the batch's CRC covers it."""
+        """Flip one bit in the records of a replication message (`Push`), with the probability
+        `garble`. The last byte of a frame belongs to the records of a batch, so the batch's CRC
+        covers it."""
         if self.noise.random() >= self.weather.garble:
             return frames
         self.counts["garbled"] += 1

@@ -241,7 +241,8 @@ def draw_options(seed: int) -> SimOptions:
 
 
 def _draw_share_group_count(random: Random) -> int:
-    """The number of share groups. A third one has a dead-letter topic."""
+    """Choose at random how many share groups the simulation has, from 0 to 3. The third group has a
+    dead-letter topic."""
     count = random.choice([0, 0, 0, 0, 1, 1, 2])
     return count + (count == 2 and random.random() < 0.5)
 
@@ -289,8 +290,9 @@ def _draw_weighted_kinds(random: Random, allowed: list[str], rate: float) -> dic
 
 
 def _add_role_faults(random: Random, faults: dict[str, int]) -> dict[str, int]:
-    """Add the faults of `role_faults` to the others, replace the others by them, or use none. The
-    draw of the other faults does not depend on this."""
+    """Decide at random whether the faults aimed at leaders and followers (`role_faults`) are added
+    to `faults`, replace them, or are not used, and return the resulting weights. The draw of the
+    other faults does not depend on this."""
     way = random.choice(["none", "none", "beside", "beside", "instead"])
     if way == "none":
         return faults

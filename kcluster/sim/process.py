@@ -50,7 +50,7 @@ Asked = tuple[int, int]
 
 
 def identify_request(connection: int, request: bytes) -> Asked:
-    """Identify the request in a frame without its length prefix."""
+    """Return the (connection, correlation id) of a request frame that has no length prefix."""
     return connection, int.from_bytes(request[4:8], "big")
 
 
@@ -136,7 +136,8 @@ class SimProcess:
         self.scheduler.after(1, partial(self._process_inbox, self.incarnation))
 
     def post(self, arrival: Arrival) -> None:
-        """Add an arrival to the inbox, for the next turn."""
+        """Add an event, message or client request to the inbox, and schedule the process to handle
+        it."""
         if not self.is_alive:
             return
         self.inbox.append(arrival)
@@ -175,8 +176,9 @@ class SimProcess:
         return arrival
 
     def run(self, events: list[Event]) -> None:
-        """Run one turn. A `DiskError` terminates the process, as in reality. Any other exception is
-        a bug and is raised."""
+        """Let the state machine handle one batch of events (a turn), and carry out its output. A
+        `DiskError` terminates the process, as in reality. Any other exception is a bug and is
+        raised."""
         assert self.core is not None and self.world is not None
         self.turns += 1
         self.world.changed.clear()
@@ -214,7 +216,8 @@ class SimProcess:
         self._schedule_turn()
 
     def end_incarnation(self, state: str, restart: str) -> None:
-        """End the incarnation. `restart` says to the next one how this one ended."""
+        """Mark the process as exited with this `state`, and drop its state machine and inbox.
+        `restart` tells its next start how it ended: "clean", "crash" or "lossy"."""
         if self.world is not None:
             self.world.is_alive = False
         self.state = state
@@ -224,7 +227,7 @@ class SimProcess:
 
     @property
     def failed_appends(self) -> list[Any]:
-        """The owners of failed appends of this incarnation."""
+        """The logs to which an append has failed since the process was last started."""
         return self.world.failed_appends if self.world is not None else []
 
     def core_attribute(self, name: str) -> Any:

@@ -233,8 +233,8 @@ class RoleFaults(msgspec.Struct, eq=False):
         elector.call(SimRequest(elector.random_broker(), request, 2, 2000), lambda response: None)
 
     def _replace_leaders(self, random: Random, tp: TopicPartition, *, is_replicated: bool) -> Wait:
-        """Replace the leader of a partition several times. Unless `is_replicated`, some followers
-        do not get the records of each leader."""
+        """Force several leader changes of a partition in a row. Unless `is_replicated`, some
+        followers do not get the records of each leader."""
         losses: list[MessageLoss] = []
         if random.random() < 0.3:
             # One broker gets no new metadata during the sequence.

@@ -43,7 +43,8 @@ class WorkerPool:
     """A pool of worker processes that run simulations."""
 
     def __init__(self, jobs: int, limit_s: float, *, command: Sequence[str] = ()) -> None:
-        """`command` starts a worker, in place of the default one."""
+        """Create a pool of up to `jobs` workers, which may take `limit_s` seconds for each
+        simulation. `command` starts a worker, in place of the default one."""
         self.jobs = jobs
         self.limit_s = limit_s
         self._command = command or interpreter.python_command(

@@ -110,10 +110,10 @@ class Simulation:
         skipped: Container[int] = frozenset(),
         has_silent_kills: bool = True,
     ) -> None:
-        """Arguments that are None are drawn from the seed. If only `groups` or only
-        `consumer_groups` is given, there are no groups of the other protocol. `skipped` has the
-        numbers of faults that are left out. Without `has_silent_kills`, the seed cannot choose
-        any."""
+        """Set up the cluster, clients, faults and checks of a seed. Arguments that are None are
+        drawn from the seed. If only `groups` or only `consumer_groups` is given, there are no
+        groups of the other protocol. `skipped` has the numbers of faults that are left out. Without
+        `has_silent_kills`, the controller is told of every kill at once."""
         self.seed = seed
         self.fault_ms = fault_ms
         self.options = options = drawing.draw_options(seed)
@@ -215,7 +215,7 @@ class Simulation:
 
     def run(self) -> SimulationResult:
         """Run the simulation. Raises InvariantViolated for a violated invariant, and
-        ConditionTimeout when the cluster does not recover in time."""
+        NotReached when the cluster does not recover in time."""
         with self.transactions.limit_producer_epochs():
             return self._run_phases()
 
@@ -314,8 +314,8 @@ class Simulation:
         return client
 
     def _new_unchecked_client(self, name: str) -> SimClient:
-        """Create a client for a group member. It fetches many partitions at once, and
-        `ClusterObserver` does not check such responses."""
+        """Create a client whose responses `ClusterObserver` does not check. It is for clients such
+        as group members, which fetch many partitions at once."""
         client = SimClient(self.cluster, name, self.history)
         self.clients.append(client)
         return client
@@ -369,7 +369,8 @@ class Simulation:
         consumer.client.run_task(consumer.task())
 
     def _consume_in_sessions(self, client: SimClient) -> None:
-        """Start a consumer of all partitions that exist now."""
+        """Start a consumer that reads all currently existing partitions of the permanent topics
+        with fetch sessions."""
         rack = client.random.choice(RACKS) if SELECTOR in self.options.settings else ""
         max_bytes = client.random.choice([500, 1 << 20])
         parts = [
@@ -437,7 +438,8 @@ class Simulation:
             )
 
     def _movable_partitions(self) -> list[TopicPartition]:
-        """The partitions that may be reassigned. Most entries are partitions with producers."""
+        """Return the list from which partitions to reassign are drawn. Partitions with producers
+        are repeated in it, so that they are drawn most often."""
         others = [TopicPartition(BRIEF, 0), TopicPartition(CHURN, 1)]
         offsets = int(self.options.settings["offsets.topic.num.partitions"])
         others += [TopicPartition(OFFSETS_TOPIC, index) for index in range(offsets)]

@@ -32,7 +32,7 @@ class CleanedPartition(msgspec.Struct):
     compacted: tuple[int, int] | None = None
     """The number of records before and after a compaction; None without one."""
     why: str = "it has no leader, which decides what is deleted"
-    """Why its leader keeps the oldest records."""
+    """Why the partition's leader has not deleted the oldest remaining records."""
 
     @property
     def summary(self) -> str:

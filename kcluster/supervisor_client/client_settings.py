@@ -31,8 +31,9 @@ _OPTIONAL_VARIABLES: Final = (
 
 
 def variables_of_other_cluster(environment: Mapping[str, str]) -> list[str]:
-    """Return the optional variables that `kcluster env` or `kcluster run` has set for an earlier
-    cluster. Without a sign of these commands, such variables are the user's own."""
+    """Return the names of the optional environment variables that `kcluster env` or `kcluster run`
+    has set for an earlier cluster. Without KCLUSTER_DIRECTORY or KCLUSTER_RUN, such variables are
+    the user's own, and none is returned."""
     is_ours = "KCLUSTER_DIRECTORY" in environment or "KCLUSTER_RUN" in environment
     return [name for name in _OPTIONAL_VARIABLES if is_ours and name in environment]
 

@@ -38,7 +38,7 @@ CHECK_MS = 250
 """How often a client that waits for a response checks that the supervisor still responds."""
 
 SILENT_S = 10
-"""When the supervisor has sent nothing for this long, it hangs, also if its command may take
+"""A supervisor that has sent nothing for this long counts as hung, even if its command may take
 longer."""
 
 RECONNECT_MS = 20
@@ -117,8 +117,9 @@ class ControlClient(ZmqClient):
         supervisor_pid: int | None = None,
         holder: Callable[[], int | None] | None = None,
     ) -> None:
-        """With `supervisor_pid`, the client notices at once when that process is stopped.
-        `holder` returns None when the supervisor has exited; requests then raise
+        """Create a client for the supervisor at the ZeroMQ address `endpoint`. With
+        `supervisor_pid`, the client notices at once when that process is stopped (SIGSTOP). The
+        function `holder` returns None when the supervisor has exited; requests then raise
         SupervisorEnded."""
         self._holder = holder
         self.name = name
@@ -144,8 +145,8 @@ class ControlClient(ZmqClient):
     def describe(self) -> c.Description:
         """The state of the cluster.
 
-        An older release may have started it. Its coordinator has the id 0 and understands no
-        request of this release, so it is left out."""
+        An older release may have started it. The coordinator of such a cluster has the id 0 and
+        understands no request of this release, so it is left out."""
         response = self._request(c.Describe(), RESPONSE_MS)
         assert isinstance(response, c.Description)
         response.processes[:] = [
@@ -170,7 +171,8 @@ class ControlClient(ZmqClient):
         return response
 
     def advance_clock(self, command: c.AdvanceClock) -> c.ClockAdvanced:
-        """Move the clock. This works as `run_command` does, but the response has another type."""
+        """Have the supervisor move the cluster's clock forward. This works as `run_command` does,
+        but the response has another type."""
         response = self._request(command, command.timeout_ms + SLACK_MS)
         assert isinstance(response, c.ClockAdvanced)
         return response
@@ -310,8 +312,8 @@ class BusClient(ZmqClient):
     def __init__(self) -> None:
         self._context = ClientContext()
         self._sockets: dict[tuple[int, int], zmq.Socket[bytes]] = {}
-        """The socket for each (process id, incarnation), because each incarnation has its own
-        address."""
+        """The socket for each (process id, incarnation). Each start of a process is a new
+        incarnation, with its own address."""
         self._numbers = itertools.count(1)
         watch_for_fork(self)
 

@@ -70,7 +70,8 @@ class ClusterFile(msgspec.Struct):
     transport: str = "ipc"
     is_ephemeral: bool = False
     incarnations_reserved: int = 0
-    """All incarnation numbers in use are below this one."""
+    """An upper bound, exclusive, for the incarnation numbers in use. Each start of a server process
+    gets a new number."""
     supervisor_pid: int = 0
     control_endpoint: str = ""
     sockets: str = ""
@@ -83,7 +84,8 @@ class ClusterFile(msgspec.Struct):
     registry_port: int = 0
     """The port of the schema registry; 0 when the cluster has none."""
     like_kafka: str = ""
-    """The release of Apache Kafka that the cluster is like, such as "3.9"; empty for none."""
+    """The release of Apache Kafka that the cluster imitates (`--like-kafka`), such as "3.9"; empty
+    for none."""
 
     @property
     def settings(self) -> dict[str, str]:

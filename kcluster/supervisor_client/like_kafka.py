@@ -28,8 +28,8 @@ def checked_release(version: str | None) -> str | None:
 
 
 def check_release(cluster: ClusterFile, wanted: str | None) -> None:
-    """Raise UsageError if the cluster exists and was not created like the `wanted` Kafka
-    release."""
+    """Raise UsageError if the cluster exists already and was not created with `--like-kafka` for
+    the `wanted` release."""
     if cluster.brokers and wanted not in (None, cluster.like_kafka):
         like = cluster.like_kafka
         created = f"like Kafka {like}" if like else f"without {option_name('like_kafka')}"

@@ -40,7 +40,8 @@ class OptionSpelling(msgspec.Struct, frozen=True):
 
     @property
     def text(self) -> str:
-        """The spelling for the way in which the cluster is being started now."""
+        """The spelling that applies now: that of `kcluster up`, `kcluster run` or Python, whichever
+        is starting the cluster."""
         return str(getattr(self, _reader.get()))
 
 

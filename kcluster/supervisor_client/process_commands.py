@@ -2,7 +2,7 @@
 
     Pause([2], 5_000)    pause-broker 2 --for 5s
 
-The TUI shows this beside each action, and the supervisor in its hints.
+The TUI shows this command line beside each action, and the supervisor in its hints.
 """
 
 from __future__ import annotations

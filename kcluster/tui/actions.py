@@ -49,11 +49,11 @@ class Action:
     command: str
     """The equivalent command line."""
     broker: int
-    """The process that it is about; -1 for the whole cluster."""
+    """The id of the process that the action affects; -1 for the whole cluster."""
     doing: str
-    """The note while it runs."""
+    """The text that the TUI's last line shows while the action runs."""
     done: str
-    """The note when it has succeeded."""
+    """The text that the TUI's last line shows when the action has succeeded."""
     carry_out: Callable[[], object]
     """Performs the action, and raises an error of kcluster when it fails. If it returns a string,
     that replaces `done`."""

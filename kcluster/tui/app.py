@@ -83,7 +83,8 @@ class Top(App[str]):
         self.view = view
         self._at_end: list[Callable[[], object]] = []
         self._of_bar: dict[type[Page], Page] = {}
-        """The pages of the bar that were open. They keep their cursor and filter."""
+        """The pages of the top bar that have been opened before. They are reused, so that they keep
+        their cursor and filter."""
         self.pages: list[Page] = [self._top_level_page(import_page(first))]
         """The open pages. The first is a page of the bar, and the last one is shown."""
         self.dialog: Dialog | None = None

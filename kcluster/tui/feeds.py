@@ -99,7 +99,8 @@ def run_in_thread(
 
 
 class LoadFeed(threading.Thread):
-    """Runs a checked load in a worker process, so that it does not slow down the TUI."""
+    """Runs a load that writes records and then checks that none was lost. It runs in a worker
+    process, so that it does not slow down the TUI."""
 
     def __init__(
         self,
@@ -110,7 +111,7 @@ class LoadFeed(threading.Thread):
         super().__init__(name="load", daemon=True)
         self.report: LoadReport | None = None
         self.problem = ""
-        """Why there is no report."""
+        """The error message of a load that failed and so has no report."""
         self._on_figures = on_figures
         self._on_problem = on_problem
         self._shown_s = 0.0

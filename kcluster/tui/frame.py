@@ -21,7 +21,7 @@ BROKERS_LINE = 2
 """The index of the line that summarizes the brokers. It is shown above pages that do not list the
 brokers themselves."""
 BROKERS_FROM = 20
-"""Screens of this height have a line about the brokers above each page."""
+"""The minimum terminal height at which a line about the brokers is shown above each page."""
 
 
 class Frame:
@@ -32,7 +32,7 @@ class Frame:
         self._view = view
         self._bar = bar
         self.page_top = 0
-        """The first line of the page."""
+        """The index of the terminal line at which the page begins."""
         self.dialog_at: tuple[int, int, int, int] | None = None
         """The box of the open menu or form: left, top, right, bottom; the last two exclusive."""
 

@@ -16,8 +16,8 @@ class KeyBinding(NamedTuple):
     keys: str
     """Textual's names of the keys, separated by commas."""
     action: str
-    """The method `on_` + action of the page is called, or `action_` + action of the application. It
-    may have one argument: select(0)."""
+    """The name of the handler without its prefix: the key calls `on_<action>` of the page, or
+    `action_<action>` of the application. It may have one argument, as in `select(0)`."""
     shown: str
     """The name of the keys on the help page."""
     brief: str

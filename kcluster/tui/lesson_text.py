@@ -17,19 +17,21 @@ from kcluster.tui.widgets.symbols import Symbols
 
 DONE = "✓"
 PARTITIONS_MAX = 6
-"""The part of the cluster shows at most so many partitions."""
+"""The maximum number of partitions that the table of a lesson shows."""
 
 GAP = "   "
-"""Lines with so many blanks between their words belong to a table."""
+"""A line of command output that contains this many blanks in a row is treated as a row of a
+table."""
 
 TEXT_MAX = 88
-"""Longer lines are hard to read."""
+"""The maximum width of a lesson's text, because longer lines are hard to read."""
 
 CELL_MIN, CELL_MAX = 16, 24
 """The width of the column of a broker."""
 
 ROLE = 8
-"""The width of the role of a replica in it. The rest is for the number of its records."""
+"""The width of a replica's role in the column of a broker. The rest of the column shows the number
+of its records."""
 
 ROLES = {
     "leader": ("leader", "leader"), "in-sync": ("in sync", ""), "behind": ("behind", "warn"),

@@ -34,7 +34,7 @@ class PageHost(Protocol):
         """Open the records of a topic, or of one partition."""
 
     def switch_to(self, kind: type[Page]) -> None:
-        """Show a page of the bar in place of all open ones."""
+        """Close all open pages, and show a page of the top bar."""
 
     def back(self) -> None:
         """Leave the present page."""

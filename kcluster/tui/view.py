@@ -127,7 +127,8 @@ class View:
 
     @property
     def kind(self) -> str:
-        """The kind of the cluster, as in `KeyBinding.only`."""
+        """Either "external" or "local": whether the cluster is known only through Kafka's requests,
+        or is run by kcluster on this machine. `KeyBinding.only` uses the same values."""
         return "external" if self.is_external else "local"
 
     @property
@@ -148,8 +149,9 @@ class View:
 
     @property
     def target(self) -> Target:
-        """What the clients of the TUI connect to. The broker at the bootstrap address of an
-        external cluster may be down, so some that respond are added."""
+        """The address to which the TUI's Kafka clients connect. For an external cluster, some
+        reachable brokers are added to the bootstrap address, because the broker there may be
+        down."""
         from kcluster.client.transport.connect import Target  # noqa: PLC0415 - the start needs no client
 
         to, snapshot = self.external, self.snapshot
@@ -261,7 +263,8 @@ class View:
 
     @property
     def shown_load(self) -> LoadState:
-        """The load of this TUI, unless only another terminal runs one."""
+        """The load whose statistics the Overview shows. It is this TUI's own, unless that is not
+        running and another terminal's is, or only another terminal has started one."""
         other = self.other_loads.newest
         if other is None or self.load.is_on or (self.load.phase != "off" and not other.is_on):
             return self.load

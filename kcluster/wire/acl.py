@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 class Resource(IntEnum):
     ANY = 1
-    """Only in filters: every type."""
+    """Matches every resource type. It is only valid in filters."""
     TOPIC = 2
     GROUP = 3
     CLUSTER = 4
@@ -34,9 +34,11 @@ class Resource(IntEnum):
 
 class Pattern(IntEnum):
     ANY = 1
-    """Only in filters: every pattern with the name of the filter."""
+    """Matches ACLs of any pattern type whose name equals the filter's name. It is only valid in
+    filters."""
     MATCH = 2
-    """Only in filters: every pattern that applies to the resource with the name of the filter."""
+    """Matches all literal, wildcard and prefixed ACLs that apply to the resource that the filter
+    names. It is only valid in filters."""
     LITERAL = 3
     """The ACL is about the resource with its name. The name `*` stands for all resources."""
     PREFIXED = 4
@@ -45,7 +47,7 @@ class Pattern(IntEnum):
 
 class Operation(IntEnum):
     ANY = 1
-    """Only in filters: every operation."""
+    """Matches every operation. It is only valid in filters."""
     ALL = 2
     READ = 3
     WRITE = 4
@@ -64,7 +66,7 @@ class Operation(IntEnum):
 
 class Permission(IntEnum):
     ANY = 1
-    """Only in filters: both."""
+    """Matches both ALLOW and DENY. It is only valid in filters."""
     DENY = 2
     ALLOW = 3
 

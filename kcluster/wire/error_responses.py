@@ -39,7 +39,8 @@ _SAME: Final = {
     "partition_index": "partition", "partition_id": "partition", "index": "partition",
     "name": "topic", "topic_name": "topic", "user": "topic",
 }  # fmt: skip
-"""One name for fields that requests and responses name differently."""
+"""Maps the different names that requests and responses use for the same field to one common
+name."""
 
 _BESIDE_AN_ERROR: Final[dict[str, Any]] = {
     "base_offset": -1, "log_append_time_ms": -1, "log_start_offset": -1, "high_watermark": -1,
@@ -47,11 +48,12 @@ _BESIDE_AN_ERROR: Final[dict[str, Any]] = {
     "node_id": -1, "port": -1, "producer_epoch": -1, "committed_offset": -1, "low_watermark": -1,
     "timestamp": -1, "offset": -1, "leader_epoch": -1, "end_offset": -1, "start_offset": -1,
 }  # fmt: skip
-"""The values of fields that have no result, where they differ from the defaults, or where requests
-have a field of the same name."""
+"""The placeholder values that result fields get in an error response. A field is listed if its
+placeholder differs from its default, or if requests have a field of the same name."""
 
 _ONLY_IN_PARTS: Final = frozenset({FETCH, METADATA, ADD_PARTITIONS_TO_TXN})
-"""APIs whose responses have an error code of their own for other things, such as fetch sessions."""
+"""The APIs whose errors are set only on the entries of the response, such as its partitions. Their
+top-level error code is for other things, such as fetch sessions."""
 
 
 def error_response(

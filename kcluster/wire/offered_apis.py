@@ -1,7 +1,7 @@
-"""The APIs and versions that a broker offers in a cluster that is like a release of Kafka.
+"""The APIs and versions that a broker offers when the cluster imitates a given release of Kafka.
 
-The source is what one broker of each release responds to ApiVersions. Kafka 3 also offers the old
-versions that 4.0 has removed (KIP-896); kcluster does not have them.
+The data comes from the ApiVersions response of one broker of each release. Kafka 3 also offers the
+old versions that 4.0 has removed (KIP-896); kcluster does not have them.
 """
 
 from __future__ import annotations

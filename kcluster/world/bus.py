@@ -217,8 +217,8 @@ class Bus:
     # --- peers ----------------------------------------------------------------------------
 
     def update_peers(self, processes: Sequence[ProcessState]) -> None:
-        """Apply the complete list of processes. Nothing is sent any more to a process that has
-        exited or is not in the list."""
+        """Connect to and disconnect from other processes according to this complete list. Nothing
+        is sent any more to a process that has exited or is not in the list."""
         announced = {process.id: process for process in processes}
         for id, peer in self._peers.items():
             if id not in announced and id != SUPERVISOR:
@@ -365,8 +365,9 @@ class Bus:
     # --- in -------------------------------------------------------------------------------
 
     def poll_for_missed(self) -> None:
-        """Look for received messages, because a send may have consumed the signal of the
-        descriptor. Called after every turn with `may_have_missed`."""
+        """Schedule a read if messages wait on the ROUTER socket. A send may have consumed the
+        edge-triggered signal of its file descriptor, so this is called after each batch of events
+        while `may_have_missed` is set."""
         self.may_have_missed = False
         if not self._is_armed and self._post is not None and zmq_poll(self._watched, 0):
             self._is_armed = True
@@ -377,7 +378,8 @@ class Bus:
         self._drain_router()
 
     def _drain_router(self) -> None:
-        """Receive messages, up to a limit, so that the Kafka connections get their turn as well."""
+        """Receive waiting messages from the ROUTER socket and post them as events. Their number is
+        limited, so that the Kafka connections are served as well."""
         router = self._router
         post = self._post
         if post is None or router.closed:

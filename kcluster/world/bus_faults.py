@@ -29,7 +29,8 @@ class BusFaults:
         send: Callable[[Outgoing], None],
         receive: Callable[[Received], None],
     ) -> None:
-        """`send` and `receive` are the callbacks that pass on a message after its delay."""
+        """Set up fault injection for the bus of process `id`. `send` and `receive` are the
+        callbacks that pass on a message after its delay."""
         self._id = id
         self.outgoing = LinkFaults(loop, send)
         self.incoming = LinkFaults(loop, receive)

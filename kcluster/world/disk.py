@@ -73,7 +73,8 @@ class OpenFile:
 
 
 class RealDisk:
-    """The files below one directory: `Files` for a state machine, and `perform` for `run_turn`."""
+    """The files below one data directory. A state machine reads them as `Files`, and `run_turn`
+    writes to them with `perform`."""
 
     def __init__(
         self,
@@ -248,8 +249,8 @@ class RealDisk:
         return file
 
     def _replace_with_copy(self, path: str, file: OpenFile, size: int) -> OpenFile:
-        """Replace a file by a copy of its first `size` bytes. The copy is synced, because the file
-        may have been."""
+        """Replace a hard-linked file by a copy of its first `size` bytes. The copy is synced,
+        because the original may have been durable already."""
         try:
             self._replace_atomically(
                 path, lambda fd: platform.copy_bytes(file.fd, fd, size), durable=True
@@ -366,7 +367,8 @@ class RealDisk:
         self._index_path(path)
 
     def _index_path(self, path: str) -> None:
-        """Record that this path exists, and with it the directories above it."""
+        """Add this path and the directories above it to the index of known paths, by which a
+        directory's cache entries are found when it is renamed or deleted."""
         while directory := os.path.dirname(path):
             names = self._below.setdefault(directory, set())
             if path in names:

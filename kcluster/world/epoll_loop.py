@@ -71,7 +71,8 @@ class Loop(Protocol):
     def remove_writer(self, fd: int) -> bool: ...
 
     def set_exception_handler(self, handler: Callable[[Any, dict[str, Any]], object]) -> None:
-        """`handler(loop, context)` gets each exception of a callback, as context["exception"]."""
+        """Set the function that is called as `handler(loop, context)` when a callback raises an
+        exception, which is in context["exception"]."""
         ...
 
 

@@ -81,10 +81,12 @@ def load_failpoints(directory: str, perform: Perform) -> Failpoints | None:
 
 
 class Failpoints:
-    """Carries out disk operations, and the rules for them."""
+    """Carries out disk operations, and triggers the failpoints (rules that fail, delay, stop or
+    kill) that match them."""
 
     def __init__(self, directory: str, rules: Sequence[Failpoint], perform: Perform) -> None:
-        """`perform` carries out an operation without any rules."""
+        """Create the failpoints of a data directory. `perform` carries out a disk operation without
+        any of them."""
         self._directory = Path(directory)
         self._rules = rules
         self._hits = [0] * len(rules)
@@ -151,7 +153,8 @@ class Failpoints:
             self._trigger(point, path)
 
     def _matching_rules(self, point: str, path: str) -> list[Failpoint]:
-        """The rules that apply now. Each call counts as passing the point once."""
+        """Return the failpoint rules that are due for this point and path. Each call counts as
+        passing the point once."""
         due = []
         with self._lock:
             for number, rule in enumerate(self._rules):

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 
 
 def apply_faults(world: RealWorld, faults: Mapping[int, Fault]) -> None:
-    """Replace the present faults of this process by `faults`. Those with a number that was there
-    before continue."""
+    """Replace the injected faults of this process by `faults`, and pass them to its bus, its Kafka
+    server and its disk. A fault whose number was there before continues."""
     links = [fault for fault in faults.values() if isinstance(fault, LinkFault)]
     clients = [fault for fault in faults.values() if isinstance(fault, ClientFault)]
     if world.bus is not None:

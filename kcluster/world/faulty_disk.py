@@ -61,8 +61,9 @@ class FaultyDisk(RealDisk):
         self._replace_perform()
 
     def _replace_perform(self) -> None:
-        """Replace the method, so that operations without faults pay nothing for them. The faults of
-        users come before failpoints, which only tests set."""
+        """Route `perform` through the active faults or failpoints, or restore the plain method if
+        there are none, so that operations without faults pay nothing for them. The faults of users
+        come before failpoints, which only tests set."""
         if breaks := self._faults or self._failpoints:
             vars(self)["perform"] = breaks.perform
         else:

@@ -55,7 +55,8 @@ class _FaultyLink(Generic[T]):
 
 class LinkFaults(Generic[T]):
     def __init__(self, loop: Loop, pass_on: Callable[[T], None]) -> None:
-        """`pass_on` is the callback that sends or receives a message when it is due."""
+        """Create the fault injection for one direction of messages, without any faults yet.
+        `pass_on` is the callback that sends or receives a message when it is due."""
         self.counts = LinkCounts()
         self._loop = loop
         self._pass_on = pass_on
@@ -67,8 +68,8 @@ class LinkFaults(Generic[T]):
         self._numbers = itertools.count()
 
     def set(self, faults_of: Callable[[int], Sequence[MessageFault]]) -> None:
-        """Replace all faults by those that `faults_of` returns for each peer. Messages go on
-        waiting where there still is one."""
+        """Replace all faults by those that `faults_of` returns for each peer. Delayed messages keep
+        waiting if their peer still has a fault, and are released otherwise."""
         self._faults_of = faults_of
         for peer, link in list(self._links.items()):
             link.faults = faults_of(peer)
@@ -77,8 +78,9 @@ class LinkFaults(Generic[T]):
                 self._release_due_messages(link, float("inf"))
 
     def intercept_message(self, peer: int, message: T, size: int) -> bool:
-        """Pass the message on as the faults of its link allow. False when there are none, so that
-        the caller has to pass it on."""
+        """Drop, delay or duplicate a message according to the faults of the link with `peer`.
+        Returns False when the link has no faults; the caller then has to pass the message on
+        itself."""
         link = self._links.get(peer)
         if link is None:
             faults = self._faults_of(peer)

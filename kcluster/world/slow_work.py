@@ -23,7 +23,8 @@ class SlowWorkThread:
     work takes at most one processor."""
 
     def __init__(self, loop: Loop, post: Callable[[Event], None]) -> None:
-        """`post` passes an event to the state machine."""
+        """Create the worker thread. `post` passes an event to the state machine when its work is
+        done."""
         self._loop = loop
         self._post = post
         self._thread = ThreadPoolExecutor(1, "slow-work")

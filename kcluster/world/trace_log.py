@@ -17,7 +17,8 @@ LOG_BYTES = 8 << 20
 
 class TraceLog:
     def __init__(self, path: str | Path, *, size_max: int = LOG_BYTES) -> None:
-        """`size_max` is in bytes, for each of at most two files."""
+        """Open the log file for appending. It is rotated at `size_max` bytes, and one older file is
+        kept."""
         self.path = Path(path)
         self._size_max = size_max
         self._fd = -1

@@ -57,7 +57,8 @@ def exit_on_bug(error: BaseException) -> None:
 
 
 class TurnDriver:
-    """Runs one state machine (`core`) in one world, on one loop."""
+    """Collects events on an event loop, and passes them in batches (turns) to the state machine of
+    a broker or controller. `world` carries out the resulting I/O."""
 
     def __init__(
         self,
@@ -69,9 +70,9 @@ class TurnDriver:
         on_bug: Callable[[BaseException], None] = exit_on_bug,
         after_turn: Callable[[], None] | None = None,
     ) -> None:
-        """A pause longer than `stood_still_ms` posts `ProcessStalled`; 0 disables this.
-        `after_turn` is called after every turn, for a process that waits until its state machine is
-        done."""
+        """Set up the driver for the state machine `core`. If the process stands still for longer
+        than `stood_still_ms`, it posts `ProcessStalled`; 0 disables this. `after_turn` is called
+        after every batch of events, for a process that waits until its state machine is done."""
         self._core = core
         self._world = world
         self._loop = loop
@@ -96,14 +97,16 @@ class TurnDriver:
             self._check_stall_periodically()
 
     def post(self, event: Event) -> None:
-        """Handle `event` in the next turn. Must be called in the loop's thread."""
+        """Queue `event` for the next batch that the state machine handles. Must be called in the
+        loop's thread."""
         self._events.append(event)
         if not self._is_armed:
             self._is_armed = True
             self._loop.call_soon(self._run_pending_turns)
 
     def stop(self) -> None:
-        """Run no more turns. The caller stops the loop itself."""
+        """Stop passing events to the state machine, and drop the queued ones. The caller stops the
+        event loop itself."""
         self._events.clear()
         self._is_armed = True
         if self._tick_handle is not None:

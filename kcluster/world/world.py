@@ -18,7 +18,8 @@ from kcluster.world.turn_driver import TimerHeap
 
 
 class RealWorld:
-    """Carries out the turns of a state machine in a real process.
+    """Carries out the disk writes, messages, responses and timers of a state machine in a real
+    process.
 
     It implements `World` for `run_turn`, `Files` for the state machine, and `EventSource` for the
     driver."""
@@ -32,8 +33,8 @@ class RealWorld:
         log: TraceLog | None = None,
         disk_type: type[RealDisk] = RealDisk,
     ) -> None:
-        """`root` is the data directory. The Kafka listener needs the disk, so it is set afterwards:
-        `world.server = KafkaServer(binds, loop, world.disk)`."""
+        """Open the disk at the data directory `root`. The Kafka listener needs the disk, so it is
+        set afterwards: `world.server = KafkaServer(binds, loop, world.disk)`."""
         self.disk = disk_type(
             root,
             call_in_loop=loop.call_soon_threadsafe,

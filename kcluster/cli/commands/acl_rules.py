@@ -69,8 +69,8 @@ class AclOptions(msgspec.Struct):
         return [parse_operation(name) for text in self.operations for name in text.split(",")]
 
     def access_entries(self, any_host: Host) -> list[tuple[str, str | Host, Permission]]:
-        """Return all triples of principal, host and permission. `any_host` is used if no host is
-        named."""
+        """Return a (principal, host, permission) tuple for each allowed or denied principal and
+        each of its hosts. `any_host` is used if the options name no host."""
         sides = (
             (self.allowed, self.allowed_hosts, Permission.ALLOW),
             (self.denied, self.denied_hosts, Permission.DENY),

@@ -151,7 +151,7 @@ def _cluster_to_break(context: typer.Context, cluster: str | None) -> str | None
 
 
 def ls(output_format: OutputFormat = Format.TABLE) -> None:
-    """List the scenarios of kcluster.
+    """List the built-in scenarios.
 
     \b
     kcluster chaos ls

@@ -289,12 +289,12 @@ def _value_line(consumed: ConsumerRecord) -> bytes:
     return (consumed.record.value or b"") + b"\n"
 
 
-def _check_mask(mask: Path | None, strict: bool | None, given: Sequence[object]) -> None:
-    """Raise UsageError for options that conflict with --mask or need it. `given` has the values of
+def _check_mask(mask: Path | None, strict: bool | None, values: Sequence[object]) -> None:
+    """Raise UsageError for options that conflict with --mask or need it. `values` has the values of
     the options in `_NOT_WITH_MASK`, or None."""
     if strict and mask is None:
         raise InvalidInput("--strict needs --mask", "without rules, all records are unmasked")
-    for (name, why), value in zip(_NOT_WITH_MASK.items(), given, strict=True):
+    for (name, why), value in zip(_NOT_WITH_MASK.items(), values, strict=True):
         if mask is not None and value is not None:
             raise InvalidInput(f"--mask and {name} exclude each other", why)
 

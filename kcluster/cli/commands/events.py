@@ -50,7 +50,7 @@ class EventFilter(NamedTuple):
     brokers: frozenset[int]
     """The ids of the processes whose events are printed; empty for all."""
     since_ms: int
-    """Earliest wall time, in ms since 1970."""
+    """The earliest wall time of an event that is printed, in ms since 1970."""
 
     def matches(self, event: ClusterEvent) -> bool:
         return (

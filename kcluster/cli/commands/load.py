@@ -39,9 +39,11 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 PLAIN_TICKS = 20
-"""Ticks of the load between two progress lines without a terminal: 5 seconds."""
+"""The number of progress updates of the load for each line that is printed without a terminal,
+which gives a line every 5 seconds."""
 JSON_TICKS = 2
-"""Ticks between two progress lines as JSON: half a second."""
+"""The number of progress updates of the load for each JSON line, which gives a line every half
+second."""
 
 
 @app.command()

@@ -40,7 +40,8 @@ TIMEOUT_MS_MAX = 0x7FFFFFFF
 """The longest timeout that Kafka's protocol can express, over 24 days."""
 
 REGISTRY_S = 1.0
-"""How long plain records wait for the response of a registry, which is only needed for a note."""
+"""How long to wait for the schema registry when records are written without a schema. Its response
+is only needed to warn that the topic has a subject."""
 
 
 class InputFormat(enum.StrEnum):

@@ -134,7 +134,8 @@ def reassign(
 
 @contextmanager
 def open_reassigner(cluster: str, output_format: Format) -> Iterator[Reassigner]:
-    """Connect a Reassigner that prints its steps."""
+    """Connect to the cluster, and yield a `Reassigner` that prints the plan and the progress of its
+    replica moves."""
     from kcluster.cluster.operations.reassigner import (
         MovesCancelled,
         MovesCompleted,
@@ -239,7 +240,8 @@ def _print_status(reassigner: Reassigner, output_format: Format) -> None:
 
 
 class _CopyProgressBar:
-    """A progress bar on a terminal. Partitions that are complete still count with their size."""
+    """Shows on a terminal how many bytes of a reassignment have been copied. Partitions that are
+    complete still count in the total."""
 
     def __init__(self) -> None:
         self._sizes: dict[TopicPartition, int] = {}

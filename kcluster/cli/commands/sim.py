@@ -35,9 +35,10 @@ app = typer.Typer()
 
 SEEDS_MAX = 10_000_000
 PROGRESS_S = 30.0
-"""Time between two progress lines without a terminal."""
+"""The seconds between two progress lines when there is no terminal."""
 SHOWN_LINES = 12
-"""Lines of a failure's message in the summary of many seeds. `--seed` prints the whole message."""
+"""How many lines of each failure's message the summary of many seeds prints. `--seed` prints the
+whole message."""
 
 
 @app.command()

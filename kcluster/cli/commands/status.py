@@ -58,8 +58,8 @@ WATCH_MS = 250
 HEALTHY_POLL_S, HEALTHY_POLL_MAX_S = 0.05, 1.0
 
 NOTICES_SHOWN = 5
-"""Number of notices about repaired logs that are printed without `-o wide`, and of transactions for
-which consumers wait."""
+"""The maximum number of notices about repaired logs that are printed without `-o wide`. The list of
+transactions that block consumers has the same limit."""
 
 MARKS = {"leader": "L", "in-sync": "F", "behind": "f", "offline": "!", "down": "x"}
 LEGEND = "L leader  F follower in sync  f follower not in sync  ! log failed  x broker down"

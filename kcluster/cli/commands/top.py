@@ -37,7 +37,8 @@ if TYPE_CHECKING:
 app = typer.Typer()
 
 POLL_S = 0.1
-"""Time between two checks for Ctrl-C while a load ends."""
+"""The seconds between two checks for Ctrl-C while the command waits for a load that was started in
+the TUI."""
 
 REFRESH_MS_MIN, REFRESH_MS_MAX = 50, 60_000
 

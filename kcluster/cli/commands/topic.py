@@ -248,7 +248,7 @@ def _local_partitions(cluster: str, name: str) -> _PartitionListing:
 
 
 def _remote_partitions(admin: Admin, topic: Topic) -> _PartitionListing:
-    """Describe a topic's partitions in any Kafka cluster. Those without a leader have no
+    """Describe a topic's partitions in any Kafka cluster. Partitions without a leader have no
     offsets."""
     led = [TopicPartition(topic.name, p.index) for p in topic.partitions if p.leader >= 0]
     starts, ends = admin.offsets(led, EARLIEST), admin.offsets(led, LATEST)

@@ -226,7 +226,8 @@ class _UpCommand(msgspec.Struct):
     _is_up: bool = False
     _was_running: bool = False
     _dropped: dict[str, str] = {}
-    """The broker configs of the last start that a new start does not have."""
+    """The broker configs that were set at the cluster's previous start, and are not set at this
+    one."""
 
     def run(self) -> int:
         name, is_detached = self._description.name, self._description.detached
@@ -370,8 +371,8 @@ class _UpCommand(msgspec.Struct):
                 output.note("stopping the cluster; press Ctrl-C again to kill it")
 
     def _forward_interrupts(self) -> None:
-        """Forward new interrupts to the supervisor. That of a detached cluster does not read its
-        standard input, so it gets a signal instead."""
+        """Forward new interrupts to the supervisor. The supervisor of a detached cluster does not
+        read its standard input, so it gets a signal instead."""
         is_detached = self._description.detached
         while self._passed_on < self._interrupts and (self._is_starting or not is_detached):
             self._passed_on += 1

@@ -189,7 +189,7 @@ def _admin_for_user_change(name: str, cluster: str) -> AbstractContextManager[Ad
 
 
 def _check_user_exists(name: str, users: Collection[str], cluster: str) -> None:
-    """Raises NotFound when there is no such user."""
+    """Raise NotFound if `name` is not among `users`."""
     if name not in users:
         hint = f"kcluster user ls{target_options(cluster, None)}"
         raise NotFound(f"there is no user {name}", similar_names_text(name, users), hint)

@@ -305,7 +305,8 @@ def _explain_not_ready(cluster: str, group: str) -> None:
 
 
 def _refuse_bare_group_name(name: str, cluster: str) -> None:
-    """Raises UsageError when `name`, which names no topic or partition, is that of a group."""
+    """Raise UsageError if `name` is the name of a group that the user has typed without the prefix
+    `group:`."""
     from kcluster.processes.datadir.journal import stored_groups
     from kcluster.supervisor_client.find import locate
 

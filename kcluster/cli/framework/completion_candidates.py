@@ -25,7 +25,8 @@ HIDDEN = frozenset({"groups"})
 """The aliases of other commands, which completion does not offer."""
 
 Candidates = Iterator[tuple[str, str]]
-"""Pairs (word, description). Words that do not begin with the incomplete word are removed later."""
+"""The words that a shell can offer, each with its description. Those that do not begin with the
+incomplete word are removed later."""
 
 
 def print_candidates(words: list[str]) -> int:

@@ -24,7 +24,8 @@ if TYPE_CHECKING:
     from kcluster.registry.client import RegistryClient
 
 _given: dict[str, Any] = {}
-"""The values of the options below that this command line has."""
+"""The values of the TLS and authentication options on the current command line, by parameter
+name."""
 _given_for_registry: dict[str, Any] = {}
 
 
@@ -176,9 +177,12 @@ def parse_save_options(save: str | None, save_read_only: str | None) -> SaveRequ
 def resolve_external(
     cluster: str, bootstrap: str | None, new: SaveRequest | None, url: str | None = None
 ) -> tuple[str, Target | None]:
-    """Return the cluster's display name, and its `broker_target` or None for a local cluster. This
-    is for commands that show a local cluster in more detail than any other. With `new`, the cluster
-    is saved under that name. `url` is the value of --registry."""
+    """Return the cluster's display name and its connection settings, or None in place of the
+    settings for a local cluster. This is for commands that show a local cluster in more detail than
+    any other.
+
+    With `new`, also save the cluster under that name. `url` is the value of --registry.
+    """
     if bootstrap is None and command_hints.is_local_cluster():
         if _given or new is not None:
             saving = "save-read-only" if new and new.is_read_only else "save"
@@ -250,7 +254,8 @@ def _named_registry(given: Mapping[str, Any], file: str) -> RegistryClient | Non
 
 
 def _save_cluster(new: SaveRequest, cluster: str, to: Target, url: str | None) -> None:
-    """Save the address and the options under a name, if they let us connect."""
+    """Check that the cluster is reachable, then save its address and connection options under the
+    name in `new`, for later use with -c."""
     from kcluster.cli.framework import output
     from kcluster.processes.datadir.small_files import replace_file
     from kcluster.supervisor_client import find, saved_clusters

@@ -107,7 +107,8 @@ def default_map(root: Any, command: str, values: Values) -> dict[str, Any]:
 
 
 def _normalize_key(key: str, *config: str) -> str:
-    """Return the same text for all spellings of a key of the table [brokers]."""
+    """Return the canonical spelling of a key in the table [brokers], so that keys can be compared.
+    With `config`, the parts of a broker config's name, return the canonical name of that config."""
     if not config:
         return key.replace("_", "-")
     from kcluster.config.startup_settings import canonical_name
@@ -262,8 +263,8 @@ def has_file_option(command: str, arguments: list[str]) -> bool:
 
 
 def merge_file_configs(context: Any, param: Any, given: list[str] | None) -> list[str] | None:
-    """Callback of -X: configs from the command line are added to those from a file, and override
-    them."""
+    """Return the broker configs of a config file, followed by those of the command line, which
+    override them. This is the callback of -X."""
     from_file = (context.default_map or {}).get(param.name) or []
     if not given or given == from_file:
         return given

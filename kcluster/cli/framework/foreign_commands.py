@@ -42,7 +42,8 @@ WORDS: Final = {
 command in DELETING has to say both what happens and to what kind of thing."""
 
 DELETE: Final = {"delete", "rm", "remove", "drop"}
-"""Words that ask for a deletion, but do not say of what."""
+"""The verbs that a user may type to delete something. They do not say what kind of thing is
+meant."""
 
 VERBS: Final = (
     {"ls", "list"},
@@ -50,7 +51,8 @@ VERBS: Final = (
     DELETE,
     {"describe", "show", "info", "get"},
 )
-"""Words with the same meaning, of which a group may have one: `user new` means `user add`."""
+"""Sets of synonyms for subcommands, from which a suggestion takes the one that exists: `user new`
+means `user add`."""
 
 PREFIXES: Final = ("kafka", "rpk", "security")
 """Words that other tools have before a command, as in `rpk security user create`."""
@@ -85,8 +87,8 @@ OPTIONS: Final = {
     "--command-config": "--client-config", "--producer.config": "--client-config",
     "--consumer.config": "--client-config",
 }  # fmt: skip
-"""Options of other tools, and ours, for commands that do not have an option of that name. "" if the
-option can be left out, because kcluster always behaves like that."""
+"""The kcluster option to suggest for each option of another tool, if the command has no option of
+that name. "" means that the option can be left out, because kcluster always behaves like that."""
 
 POSITIONS: Final = {
     **dict.fromkeys(("produce", "consume", "topic"), ("--topic", "-t")),
@@ -100,7 +102,8 @@ EXAMPLES: Final = {
     "pause-broker": "2", "resume-broker": "2", "reassign": "--balance --dry-run",
     "group reset": "--to earliest --dry-run",
 }  # fmt: skip
-"""What to add to a command that needs more than the user has typed."""
+"""Example arguments for each of these commands. A suggestion adds them if the command is not valid
+with only what the user has typed."""
 
 NEEDED: Final = {
     "kill-broker": ("ids", "random_one", "leader_of", "coordinator"),
@@ -125,4 +128,5 @@ DELETING_OPTIONS: Final = frozenset({"--fresh", "--ephemeral", "--power-loss", "
 """Options with which a command deletes or loses records."""
 
 CONFIRMING: Final = ("-y", "--yes", "-f", "--force")
-"""Options of other tools that answer a question, as `--confirm NAME` does for some commands."""
+"""The options with which other tools skip a confirmation prompt. Some kcluster commands have
+`--confirm NAME` for that."""

@@ -97,8 +97,8 @@ def ignore_missing_topic(topic: str, *, is_wanted: bool) -> Iterator[None]:
 def coordinators_admin(
     cluster: str, bootstrap: str | None = None, subject: str = "consumer groups"
 ) -> Iterator[Admin]:
-    """Open an Admin for consumer groups, or for transactions, which `subject` says. An ApiError
-    in the `with` block becomes a UsageError."""
+    """Open an Admin for requests to group or transaction coordinators. `subject` names what they
+    are about, for error messages. An ApiError in the `with` block becomes a UsageError."""
     with waiting.show_reasons(), _connect_admin(cluster, bootstrap, GROUPS_MS) as admin:
         try:
             yield admin

@@ -33,8 +33,8 @@ MODULES: Final = {
 
 
 def load_commands(name: str = "") -> Any:
-    """Return the root command. It has only the commands in the module of `name`, because
-    importing all modules takes long, or all commands when there is none of that name.
+    """Build and return the root command `kcluster`. If `name` is a command, only its module is
+    imported, because importing all modules takes long. Otherwise the root has all commands.
 
     All commands also have the option --quiet, and those that take addresses have the
     `connection_options`. Before a command runs, `precedence` chooses its cluster, and
@@ -69,8 +69,8 @@ def load_commands(name: str = "") -> Any:
 
 @cache
 def cached_commands(name: str = "") -> Any:
-    """Return the same as `load_commands`, for callers that only look up commands and options. They
-    can share one object, while running a command changes its options."""
+    """Return the root command of `load_commands` from a cache. Use it only to look up commands and
+    options, because running a command changes its options."""
     return load_commands(name)
 
 

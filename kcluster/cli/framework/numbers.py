@@ -32,7 +32,8 @@ SECONDS: Final = "SECONDS"
 
 
 def read(text: str, metavar: str | None, *, is_whole: bool) -> int | float:
-    """Read the value of an option. Raises ValueError or UsageError when it is not valid."""
+    """Parse an option's value as a duration in seconds, a size or a count, depending on its
+    metavar. Raises ValueError or UsageError when it is not valid."""
     if metavar == SECONDS:
         return parse_duration_ms(text) / 1000
     is_size = metavar in SIZES

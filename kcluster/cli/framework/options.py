@@ -27,8 +27,8 @@ Bootstrap = Annotated[
         callback=connection_options.resolve_bootstrap,
     ),
 ]
-"""With a saved name as -c, its value is the address of that cluster. A command has to declare it
-after `ClusterName`."""
+"""The option --bootstrap. If -c names a saved cluster, the value is the address of that cluster, so
+a command has to declare it after `ClusterName`."""
 
 RegistryUrl = Annotated[
     str | None,

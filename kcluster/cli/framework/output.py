@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 size = format_size
 
 WIDE = 10_000
-"""Columns for output that is not a terminal, so that no line is cut off."""
+"""The line width for output that is not a terminal. It is so large that no line is cut off."""
 
 _is_quiet = False
 
@@ -38,7 +38,7 @@ _first_error: KclusterError | None = None
 
 
 def be_quiet_if(is_wanted: bool) -> None:
-    """Print no progress and no hints from now on; errors are still printed."""
+    """If `is_wanted`, print no progress and no hints from now on; errors are still printed."""
     global _is_quiet  # noqa: PLW0603 - one switch for the whole program
     _is_quiet = _is_quiet or is_wanted
 

@@ -185,7 +185,8 @@ def list_in_sections(group: Any, sections: Mapping[str, Sequence[str]]) -> None:
 def ignore_config_values(
     command: Any, choose: Callable[[Any, dict[str, Any]], Container[str]]
 ) -> None:
-    """Let `choose` name the options that keep their default although a file or variable sets them.
+    """Make a command ignore the values that config files and environment variables have for some
+    options. `choose` returns the names of these options, which then keep their defaults.
 
     It is called once, before any value is read, with the context and the values of those options
     whose source is the command line.

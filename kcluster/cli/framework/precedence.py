@@ -112,8 +112,9 @@ def overridden_params(command: str, context: Any, typed: Mapping[str, Any]) -> s
 
 
 def report_choice(context: Any) -> None:
-    """Before a command runs: let its hints name the cluster as Click has read it, and print which
-    files and which values of files and variables it does not use."""
+    """Record which cluster the command line names, so that hints can repeat it. Then print a note
+    about a project file, or values from config files and variables, that the command does not
+    use."""
     target: tuple[str, ...] = ()
     for option, name in (("-c", "cluster"), ("-b", "bootstrap")):
         if source_of(context, name) == TYPED:
@@ -166,7 +167,8 @@ def _lower_precedence(given: Options, name: str, others: tuple[str, ...]) -> set
 
 
 def _unused_params(given: Options, choice: TargetParams) -> set[str]:
-    """Return the parameters of `choice` that the three rules of this module leave unused."""
+    """Return the parameters of `choice` to ignore, because a source with higher precedence names a
+    different cluster or registry. The module's docstring has the rules."""
     options = {n: given[n] for n in (*choice.names, choice.file, *choice.dependents) if n in given}
     if len({option.place for option in options.values()}) < 2:
         return set()

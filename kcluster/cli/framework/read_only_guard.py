@@ -63,7 +63,7 @@ ORIGINS: Final = {"ENVIRONMENT": "a variable", "DEFAULT_MAP": "a config file"}
 def yes_option(
     yes: bool = flag("-y, --yes", "Do not ask first, as a saved name does on a terminal."),
 ) -> None:
-    """Declare --yes for the commands in QUESTIONS."""
+    """Declare the option --yes, which skips the confirmation of commands that delete something."""
 
 
 def only_reads(command: str, values: Mapping[str, Any]) -> bool:

@@ -25,7 +25,8 @@ STUCK_S: Final = 1.0
 POLL_S: Final = 0.2
 
 WAKE: Final = signal.SIGURG
-"""This signal interrupts a write. It does nothing else, also when it has no handler."""
+"""The signal that interrupts a blocked write to a terminal. It has no other effect, even without a
+handler."""
 
 
 @contextmanager

@@ -47,10 +47,11 @@ SIMILARITY_MIN = 0.7
 """Names with at least this `difflib` ratio count as misspellings of each other."""
 
 WORDS_MAX = 2
-"""Number of words in the longest entry of WORDS."""
+"""The maximum number of words in another tool's command, as the table `WORDS` lists them."""
 
 BROKER_COMMANDS = {"up": "start-broker", "down": "stop-broker", "purge": "remove-broker"}
-"""For commands about a cluster, the command that a user means with a broker id, as in `stop 2`."""
+"""The broker command to suggest when the user gives a broker id to a cluster command, as in `stop
+2`."""
 
 Words = list[str]
 

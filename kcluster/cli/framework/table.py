@@ -45,8 +45,8 @@ class TextTable:
         ]
 
     def render(self, width: int, *, has_styles: bool) -> str | None:
-        """Return the table as a string, with ANSI codes if `has_styles`. The result is None if that
-        of `layout_cells` is."""
+        """Return the table as a string, with ANSI codes if `has_styles`. Return None if it is wider
+        than `width`, or has characters of unknown width."""
         cells = self.layout_cells(width)
         if cells is None:
             return None

@@ -25,10 +25,12 @@ from kcluster.tools.copy.task import RecordSelection, TopicCopyTask
 def open_masker(
     source: CopyEndpoint, topics: Sequence[str], start: From, file: Path, *, strict: bool | None
 ) -> Iterator[Callable[[Sequence[ConsumerRecord]], list[ConsumerRecord]]]:
-    """Check the rules as the plan of a copy does, and yield the function that masks records. Both
-    raise UsageError for a refusal.
+    """Check the masking rules in `file` against a sample of each topic, and yield a function that
+    masks records. The check and that function raise UsageError if the rules are refused.
 
-    `strict` is that of a copy. None is like True, but allows tables for other topics."""
+    With `strict`, warnings are refusals too, as in `kcluster copy --strict`. None is like True, but
+    allows rules for topics that are not read.
+    """
     masks, warned = TopicMasker(file, source.registry), set[str]()
 
     def warn_once(texts: Iterable[tuple[str, str]]) -> None:

@@ -33,8 +33,8 @@ IDLE_S = 2.0
 """After this time without records, the command prints that it waits for new ones."""
 
 CATCH_UP_S = 0.1
-"""With --rate, records that were late by up to this time are made up for. After a longer wait for
-new records, the next ones are not printed all at once."""
+"""How many seconds of delay --rate makes up for by printing faster. The limit prevents a burst
+after a long wait for new records."""
 
 ALONE_POLL_MS = 500
 MEMBER_POLL_MS = 100
@@ -149,7 +149,8 @@ class ConsumeSession:
                 output.note(f"records of open transactions follow after their commit: {command}")
 
     def print_count(self) -> None:
-        """Print the number of records when Ctrl-C ends the command. A search reports itself."""
+        """Print the number of records when Ctrl-C ends the command. With --grep, do nothing,
+        because the search prints its own summary."""
         if self.grep is None:
             output.note("")
             output.note(f"{pluralize(self._count, 'record')} read")

@@ -35,7 +35,7 @@ FAILURE_CHECK_S = 0.1
 """While there is no input, the sender checks this often whether its producer has failed."""
 
 RESULT_CHECK_RECORDS = 200
-"""How often the results of sent records are checked for errors, in records."""
+"""The number of records that are sent between two checks for failed deliveries."""
 
 LARGE_BYTES = 32 << 10
 """For records with a value of at least this size, the line number is kept, because a broker may
@@ -48,7 +48,8 @@ GIVE_UP_S = 2.0
 """How long to wait after Ctrl-C for acknowledgements of records in flight."""
 
 LATE_S = 5.0
-"""How much later than its last deadline a record may be reported as failed."""
+"""The seconds that a flush waits beyond the delivery and request timeouts, so that the producer can
+report failed records."""
 
 
 class TransactionOutcome(enum.Enum):
@@ -89,7 +90,7 @@ class Sender:
         """Whether a refused record had a partition, so that its topic is not what is missing."""
         self._has_warned_of_seconds = False
         self._commits = False
-        """The records are in a transaction, and it will be committed."""
+        """Whether the records are in a transaction that is to be committed."""
         self._outcome = TransactionOutcome.ABORTED
         """What has become of the transaction, if the settings have a transactional id."""
 

@@ -19,7 +19,7 @@ from kcluster.tools.copy.task import CopyProgress
 
 LIVE_S: Final = 0.25
 LOGGED_S: Final = 5.0
-"""How often the progress is printed on a terminal, and elsewhere."""
+"""The seconds between two progress lines without a terminal. `LIVE_S` applies on a terminal."""
 
 NAMED_MAX: Final = 8
 """The maximum number of topics or groups that one line names."""
@@ -57,7 +57,8 @@ def show_plan(plan: CopyPlan, source: str, target: str, request: CopyRequest) ->
 
 
 def note_warnings(plan: CopyPlan) -> None:
-    """Print the warnings before the first write, where the plan itself is printed last, as JSON."""
+    """Print only the warnings of the plan, before the copy begins. This is for JSON output, where
+    the plan itself is printed at the end."""
     for problem in _plan_warnings(plan):
         output.note(f"warning: {problem.subject}: {problem.text}")
 

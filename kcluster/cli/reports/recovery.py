@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     from kcluster.wire.bus.control import Working
 
 REPEATED_S = 5.0
-"""Time between two lines when the output is not a terminal, where a line cannot be replaced."""
+"""The seconds between two progress lines when the output is not a terminal, where a line cannot be
+replaced."""
 
 
 class RecoveryLine:
@@ -46,10 +47,8 @@ class RecoveryLine:
             self._printed_s = now
 
     def end(self, broker: int | None = None) -> None:
-        """Remove a broker that has started from the line; None means that the command is done.
-
-        The line is cleared, so that other output can follow.
-        """
+        """Clear the progress line, so that other output can follow. With `broker`, which has
+        started, also leave that broker out of later progress lines."""
         self._brokers.pop(-1 if broker is None else broker, None)
         if self._is_shown:
             output.show_progress("")

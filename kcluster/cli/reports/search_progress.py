@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 LIVE_S = 0.25
 LOGGED_S = 5.0
-"""How often the progress is printed on a terminal, and elsewhere."""
+"""The seconds between two progress lines without a terminal. `LIVE_S` applies on a terminal."""
 
 NAMED_MAX = 8
 """A search that ends early names the positions of at most this number of partitions."""
@@ -38,7 +38,7 @@ class GrepSearch:
     def __init__(self, text: str, decoder: SearchDecoder | None, *, ignores_case: bool) -> None:
         self._decoder = decoder
         self._has_noted = False
-        """Whether it was printed that a key or value was not decoded."""
+        """Whether the user has been told that some keys or values could not be decoded."""
         self._text = text
         self._ignores_case = ignores_case
         self._matches = 0

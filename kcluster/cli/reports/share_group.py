@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from kcluster.observe.redeliveries import DeadLetterEvent
 
 RANGES_SHOWN: Final = 10
-"""How many ranges of each partition are printed, unless the output is wide."""
+"""How many offset ranges of each partition are printed without `-o wide`."""
 
 
 def in_flight(cluster: str, group: str | None = None) -> dict[str, InFlight]:

@@ -33,7 +33,7 @@ VerdictOutput = Annotated[
 ]
 
 NOT_REPEATED = ("output_format", "progress")
-"""Parameters that do not belong to a command that repeats a run."""
+"""The parameters that `rebuild_command_line` leaves out, because they only affect the output."""
 
 
 def store_report(

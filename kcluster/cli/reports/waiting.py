@@ -24,7 +24,8 @@ dropped."""
 
 
 def print_reason(reason: str, more: str = "") -> None:
-    """Print a reason at once, instead of after the two seconds that the client waits."""
+    """Print at once why the command is waiting, and suppress the warning that the client would log
+    about it two seconds later."""
     _printed.add(reason)
     output.note(f"{reason}{more}")
 

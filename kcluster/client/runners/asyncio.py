@@ -98,7 +98,8 @@ class AsyncRunner(Runner):
             self._waiters.discard(waiter)
 
     def _send_soon(self) -> None:
-        """Send what the core wants to send, in the next iteration of the event loop."""
+        """Schedule the state machine's pending requests to be sent in the next iteration of the
+        event loop."""
         if not self._is_step_due:
             self._is_step_due = True
             self._loop.call_soon(self._step)
@@ -143,7 +144,7 @@ class AsyncRunner(Runner):
         return has_changed
 
     def _after_step(self) -> None:
-        """A hook for subclasses, called after each step."""
+        """Do nothing by default. Subclasses override this to act after each pass of network I/O."""
 
     def _schedule_timer(self) -> None:
         if self._timer is not None:

@@ -35,10 +35,12 @@ LOGGER = "kcluster.client"
 same reason. When the program configures no handler, `logging` writes it to standard error."""
 
 REASON_CHECK_MS = 250
-"""How often the driver checks whether there is a reason to log."""
+"""How often the driver checks whether the client has been waiting so long that it should log
+why."""
 
 STEP_MS_MAX = 500
-"""A step waits no longer than this, so that Ctrl-C and deadlines are handled in time."""
+"""The longest time that `Driver.step` waits for a response, so that Ctrl-C and deadlines are
+handled in time."""
 
 RESPONSE_OBJECTS_MAX = 4_000_000
 """Most array elements in a response. Metadata has seven for each partition with three replicas."""
@@ -141,8 +143,8 @@ class Driver:
         on_unsupported: OnUnsupported | None = None,
         logs_waits: bool = True,
     ) -> None:
-        """`on_unsupported` is passed to `VersionNegotiator`. With `logs_waits`, long waits are
-        logged to LOGGER."""
+        """Prepare to run the state machine `core` over `transport`. `on_unsupported` is passed to
+        `VersionNegotiator`. With `logs_waits`, long waits are logged to LOGGER."""
         self._logs_waits = logs_waits
         self.lock = threading.RLock()
         self._core = core
@@ -168,7 +170,7 @@ class Driver:
         return self._core.next_deadline()
 
     def wake(self) -> None:
-        """End the wait of the thread that is in `step`."""
+        """Interrupt the wait for a response, if a thread is blocked in `step`."""
         if self._shared is not None:
             self._shared.wake()
 
@@ -188,7 +190,8 @@ class Driver:
         return bool(self._exchange.in_flight())
 
     def step(self, timeout_ms: int = STEP_MS_MAX) -> bool:
-        """Send what the core wants to send, wait for a response or a deadline, and process it.
+        """Send the state machine's pending requests, wait for a response or a deadline, and process
+        it.
 
         Returns whether anything was received, or sent after waiting. An event loop then has to call
         `step` again: with ZeroMQ, a send can clear the descriptor's signal for a response that has

@@ -1,7 +1,8 @@
 """Defers exceptions of signal handlers, such as KeyboardInterrupt, until they are safe to raise.
 
-Python raises it between any two lines. In the middle of a step, that would lose a request, a
-response or a record. So while a client is open, each handler of ENDING_SIGNALS is wrapped:
+Python raises such an exception between any two lines. During a client's network I/O, that would
+lose a request, a response or a record. So while a client is open, each handler of ENDING_SIGNALS is
+wrapped:
 
     signal --> the handler runs at once --raises--> is the main thread in a shielded function?
                  no:  the exception is raised
@@ -112,8 +113,12 @@ def public(method: F) -> F:
 
 
 def leave_shield(result: T, give_back: Callable[[T], None] | None = None) -> T:
-    """Raise the deferred exception if the caller is the outermost shielded function of the main
-    thread, after passing the result to `give_back`. Otherwise return the result."""
+    """End a function that is `shielded` from Ctrl-C: return its result, or raise the deferred
+    exception.
+
+    The exception is raised only if the caller is the outermost shielded function of the main
+    thread. The result is then first passed to `give_back`, so that it is not lost.
+    """
     if _is_main_thread() and not _is_shielded(sys._getframe(1).f_back):
         if give_back is not None:
             give_back(result)
@@ -122,7 +127,8 @@ def leave_shield(result: T, give_back: Callable[[T], None] | None = None) -> T:
 
 
 def raise_deferred() -> None:
-    """Raise the deferred exception, if there is one and this is the main thread."""
+    """Raise the exception of a signal handler, such as KeyboardInterrupt, if one was deferred and
+    this is the main thread."""
     if HELD and _is_main_thread():
         raise HELD.pop()[0]
 

@@ -58,13 +58,14 @@ class Runner(ProcessBound):
     methods, such as `ConsumerBase`. The second, `BlockingRunner` or `AsyncRunner`, waits."""
 
     _core: Any
-    """The `ClientStateMachine`. If it has a method `unsupported`, that gets the requests which a
-    broker does not support."""
+    """The client's state machine, a `ClientStateMachine`. If it has a method `unsupported`, that
+    method is called with each request that a broker does not support."""
 
     def __init__(
         self, target: Target, make_core: Callable[[list[int]], ClientStateMachine]
     ) -> None:
-        """Connect. `make_core` gets the ids of the brokers that can be reached."""
+        """Connect to the cluster of `target`, and create the state machine with `make_core`, which
+        gets the ids of the brokers that can be reached."""
         self._target, self._make_core = target, make_core
         self._initialize(self._connect())
         watch_for_fork(self)
@@ -77,7 +78,8 @@ class Runner(ProcessBound):
         unsupported = getattr(self._core, "unsupported", None)
         self._driver = Driver(self._core, transport, on_unsupported=unsupported)
         self._lock = self._driver.lock
-        """Held while a thread uses the state machine, and never while it waits for something."""
+        """The lock that a thread holds while it uses the state machine, and never while it waits
+        for something."""
 
     def _connect(self) -> Transport:
         raise NotImplementedError
@@ -114,7 +116,8 @@ class Runner(ProcessBound):
         return running.result  # type: ignore[return-value]
 
     def forked(self) -> None:
-        """kcluster calls this in a forked child process. See `forks.Forkable`."""
+        """Mark this client as a copy in a forked child process, and close its inherited
+        connections. kcluster calls this itself; see `forks.Forkable`."""
         super().forked()
         self._driver.close_after_fork()
 

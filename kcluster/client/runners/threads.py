@@ -33,8 +33,8 @@ from kcluster.errors import InvalidInput, UsageError
 T = TypeVar("T")
 
 QUIET_MS: Final = 20
-"""The background thread drives only when no other thread has done so for this time. It would only
-compete with them for the interpreter."""
+"""The background thread does network I/O only when no other thread has done any for this time.
+Otherwise it would only compete with them for the interpreter."""
 
 NEVER_MS: Final = 1 << 62
 
@@ -55,20 +55,23 @@ class BlockingRunner(Runner):
     def _initialize(self, transport: Transport) -> None:
         super()._initialize(transport)
         self._changed = threading.Condition(self._lock)
-        """Notified after each step of the driving thread, if other threads wait for one."""
+        """The condition on which other threads wait while one thread does the network I/O. It is
+        notified after each `Driver.step`."""
         self._waiting = 0
         """How many threads wait for `_changed`."""
         self._driven_by: int | None = None
-        """The id of the thread that drives, if any, or BACKGROUND."""
+        """The id of the thread that is doing the network I/O, BACKGROUND for the background thread,
+        or None."""
         self._steps = 0
-        """The nesting depth of the driving thread's steps. A signal handler can begin a second
-        one."""
+        """How many calls of `Driver.step` are in progress in the thread that does the I/O. A signal
+        handler can begin a second one."""
         self._stepped_ms = 0
-        """When a thread other than the background thread last drove, or wanted to."""
+        """When a thread other than the background thread last did network I/O, or tried to."""
         self._background_at_ms = NEVER_MS
         """When the background thread next checks the state machine, unless it is woken before."""
         self._alone_until_ms = NEVER_MS
-        """Before this time, a new record has to wake a thread, because none would send it soon."""
+        """Until this time no thread plans to do I/O soon, so `send` has to wake one for a new
+        record."""
         self._background: _BackgroundThread | None = None
         self._failure: BaseException | None = None
         """The background thread stores its error here. The next method that waits raises it."""
@@ -80,7 +83,8 @@ class BlockingRunner(Runner):
     # --- threads that are in a method
 
     def _run(self, waiting: Waiting[T]) -> T:
-        """Run a method to its end in this thread. The caller is shielded from interrupts."""
+        """Run the generator of a waiting client method to its end in this thread, and return its
+        result. The caller defers Ctrl-C meanwhile."""
         if self._is_forked_copy:
             self._reconnect_after_fork()
         wrap_signal_handlers()
@@ -153,7 +157,8 @@ class BlockingRunner(Runner):
                     self._changed.notify_all()
 
     def _poll_io(self) -> None:
-        """Send and receive what is possible without waiting, or have the driving thread do it."""
+        """Send and receive what is possible without waiting. If another thread is doing the I/O,
+        wake that thread instead."""
         wrap_signal_handlers()
         with self._lock:
             drives = self._try_become_driver()
@@ -270,7 +275,8 @@ class BlockingRunner(Runner):
     # --- child processes
 
     def forked(self) -> None:
-        """kcluster calls this in a forked child process. See `forks.Forkable`."""
+        """Mark this client as a copy in a forked child process, close its inherited connections,
+        and replace its lock. kcluster calls this itself; see `forks.Forkable`."""
         super().forked()
         self._is_usable = False
         self._lock = threading.RLock()
@@ -291,7 +297,7 @@ class OneThreadRunner(BlockingRunner):
     def _initialize(self, transport: Transport) -> None:
         super()._initialize(transport)
         self._thread = threading.RLock()
-        """Held by the thread that uses this consumer."""
+        """The lock that a thread holds while it uses this consumer."""
 
     def _run(self, waiting: Waiting[T]) -> T:
         self._claim_for_thread()
@@ -301,8 +307,8 @@ class OneThreadRunner(BlockingRunner):
             self._thread.release()
 
     def _claim_for_thread(self) -> None:
-        """Acquire `_thread`. Raises UsageError while another thread uses this consumer, as Java's
-        consumer does."""
+        """Reserve this consumer for the calling thread, by acquiring the lock `_thread`. Raises
+        UsageError while another thread uses it, as Java's consumer does."""
         if self._is_forked_copy:
             raise used_after_fork_error(self)
         if not self._thread.acquire(blocking=False):
@@ -318,8 +324,8 @@ class _BackgroundThread:
 
     def __init__(self, client: BlockingRunner) -> None:
         self.bell: _Bell = queue.SimpleQueue()
-        """Wakes the thread. The garbage collector may use it at any time, unlike an Event. A client
-        that is in it is not freed before the thread has looked at it."""
+        """The queue that wakes the thread. Unlike an Event, it is safe to use from the garbage
+        collector at any time. A client in the queue is not freed before the thread has taken it."""
         bell = self.bell
         watched = weakref.ref(client, lambda _: bell.put(None))
         name = f"kcluster {type(client).__name__}"

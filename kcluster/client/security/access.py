@@ -115,7 +115,8 @@ class ConnectionSecurity:
     """The TLS context and the SASL settings that all connections of a client share."""
 
     def __init__(self, security: ClientSecurity) -> None:
-        """Raises UsageError when a certificate or key cannot be read."""
+        """Load the TLS context, if `security` uses TLS. Raises UsageError when a certificate or key
+        cannot be read."""
         self._security = security
         self._mechanism = security.mechanism
         self._context = tls_context(security) if security.is_encrypted else None
@@ -208,7 +209,8 @@ _NO_TLS: Final = (
     "WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG",
     "UNEXPECTED_EOF_WHILE_READING",
 )  # fmt: skip
-"""What OpenSSL says of bytes that are not TLS, and of a server that closes the connection."""
+"""The reasons that OpenSSL reports when a server responds with bytes that are not TLS, or closes
+the connection."""
 
 
 # --- certificates -----------------------------------------------------------------------------

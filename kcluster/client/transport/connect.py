@@ -41,12 +41,13 @@ class Target:
     """Whether its clients raise UsageError instead of sending a request that changes something."""
 
     def connect(self) -> Transport:
-        """Connect. Raises UsageError when no broker accepts a connection, or unless there are
-        either addresses or a name."""
+        """Open and return a transport to the cluster. Raises UsageError when no broker accepts a
+        connection, or unless there is exactly one of addresses and a cluster name."""
         return self._open_transport(connect_over_tcp)
 
     def start_connecting(self) -> Transport:
-        """Connect for an event loop: this returns before a TCP connection is open."""
+        """Return a transport to the cluster without waiting until a TCP connection is open, so that
+        an event loop is not blocked."""
         return self._open_transport(_begin_tcp)
 
     def _open_transport(

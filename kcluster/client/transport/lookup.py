@@ -21,7 +21,8 @@ SocketAddress = tuple[int, tuple[object, ...]]
 
 class HostResolver:
     def __init__(self, wakeup: Wakeup) -> None:
-        """`wakeup` is signalled when `take_results` has something to return."""
+        """Create a resolver that signals `wakeup` whenever a lookup has finished and `take_results`
+        can return it."""
         self._wakeup = wakeup
         self._found: deque[tuple[int, list[SocketAddress]]] = deque()
         self._unknown: dict[str, float] = {}

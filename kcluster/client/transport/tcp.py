@@ -40,8 +40,9 @@ RECEIVE_BYTES = 1 << 18
 HEAD_BYTES = 4
 
 REFUSALS_MAX = 3
-"""After this many connections have closed without a useful response, the client looks for the
-cause. Fewer could just be brokers that have failed at this moment."""
+"""After brokers have closed this many connections without serving a request, the client checks
+whether they expect TLS or authentication. Fewer could just be brokers that have failed at this
+moment."""
 
 Address = tuple[str, int]
 """(host, port)"""
@@ -87,7 +88,8 @@ class TcpTransport:
         self._is_served = False
         """Whether a broker has ever responded to anything but ApiVersions."""
         self._refusals = 0
-        """How many connections have ended while `_is_served` was False."""
+        """How many connections were closed before any broker had served a request other than
+        ApiVersions."""
         self._untried = set(self._addresses)
         """Bootstrap addresses to which no connection has failed."""
         self.is_connected = False

@@ -34,7 +34,7 @@ HEAD_BYTES = 4
 @dataclass(slots=True)
 class _BusConnection:
     id: int
-    """The broker id, or the result of `second_connection`."""
+    """The id of this connection: the broker id, or the result of `second_connection`."""
     process: bus.ProcessState
     socket: zmq.Socket[bytes]
     monitor: zmq.Socket[bytes]
@@ -50,7 +50,8 @@ class BusTransport:
         *,
         is_ours: bool = True,
     ) -> None:
-        """`processes` asks the supervisor for the state of each process."""
+        """Create a transport that finds the brokers with `processes`, a function that asks the
+        supervisor for the state of each process."""
         self.is_ours = is_ours
         self._processes = processes
         self._on_close = on_close
@@ -76,7 +77,8 @@ class BusTransport:
         )
 
     def learn(self, broker_id: int, host: str, port: int) -> None:
-        """Does nothing, because the supervisor provides the addresses."""
+        """Ignore this broker address from a response, because the supervisor provides the
+        addresses."""
 
     def send(self, broker_id: int, frame: bytes) -> bool:
         connection = self._open.get(broker_id) or self._connect(broker_id)
@@ -93,7 +95,8 @@ class BusTransport:
         return True
 
     def hang_up(self, broker_id: int) -> None:
-        """Does nothing: over ZeroMQ, a missing response does not hold up the ones after it."""
+        """Keep the connection open, unlike the TCP transport: over ZeroMQ, a missing response does
+        not hold up the ones after it."""
 
     def state_of(self, broker_id: int) -> str:
         """Return the state of a broker in one word, such as "paused", or "" if it is running."""
@@ -203,8 +206,8 @@ class BusTransport:
         return connection
 
     def _close_connection(self, connection: _BusConnection) -> None:
-        """Close the sockets to this incarnation, and forget its endpoint: the broker's next
-        incarnation has another one."""
+        """Close the sockets to this broker process, and forget its endpoint, because the broker
+        gets another one when it restarts."""
         self._endpoints.pop(connection.process.id, None)
         self._open.pop(connection.id, None)
         for watched in (connection.socket, connection.monitor):

@@ -93,7 +93,8 @@ class KillPlan(msgspec.Struct, kw_only=True):
             self.restart_after_ms = RESTART_MS
 
     def detection_delay_ms(self, cluster: ClusterFile) -> int:
-        """Return for how long the controller may not know of a kill; 0 unless that is silent."""
+        """Return how long the controller may need to notice a kill: the broker's session timeout
+        for a silent kill, and otherwise 0."""
         return cluster.session_ms if self.is_silent or cluster.like_kafka else 0
 
 
@@ -103,7 +104,7 @@ class KillResult(msgspec.Struct):
     timelines: list[Timeline] = []
     """The steps of the failover after each kill."""
     ahead: LeaderAheadResult | None = None
-    """What has happened with `pauses_followers`, in place of a timeline."""
+    """The result of a kill with `pauses_followers`, which has no timeline."""
     error: UsageError | None = None
     """Why the kills ended early: one was refused, or did not reach its stage in time."""
     is_interrupted: bool = False
@@ -205,7 +206,8 @@ def is_finished(timeline: Timeline, until: str) -> bool:
 
 
 def steps_of(timeline: Timeline, first_id: int) -> list[FailoverStep]:
-    """Return the steps with the ids that users know. `first_id` is that of the cluster."""
+    """Return the steps of a failover, with the process ids that are shown to users. `first_id` is
+    the id of the cluster's first broker."""
     return [replace(step, id=process_output_id(step.id, first_id)) for step in timeline.steps()]
 
 

@@ -34,8 +34,8 @@ REQUEST_MS: Final = 3_000
 RETRY_S: Final = 30
 """How long failed requests are repeated."""
 LAG_S: Final = 2
-"""How long the metadata may lack a change, because it comes from a broker while the controller is
-down."""
+"""How many seconds the metadata may lag behind a change, because it is read from a broker while the
+controller is down."""
 POLL_S: Final = 0.1
 
 T = TypeVar("T")
@@ -59,9 +59,9 @@ class ReassignmentProgress(msgspec.Struct, frozen=True):
     adding: list[int]
     removing: list[int]
     copied: int
-    """Bytes that the new replicas have together."""
+    """The total bytes that the new replicas have copied so far."""
     size: int
-    """Bytes that the new replicas will have together."""
+    """The total bytes that the new replicas have to copy."""
 
     @property
     def tp(self) -> TopicPartition:
@@ -188,7 +188,8 @@ class Reassigner:
     def alter_reassignments(
         self, targets: Mapping[TopicPartition, list[int] | None]
     ) -> list[ReassignmentError]:
-        """Request these replicas, or cancel a reassignment with None. Returns the refusals."""
+        """Send an AlterPartitionReassignments request with the target replicas of each partition;
+        None cancels its reassignment. Return the errors of the partitions that were refused."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
         alter = replica_operations.try_alter_partition_reassignments
@@ -212,7 +213,8 @@ class Reassigner:
 
         `is_complete` gets the ongoing reassignments, and decides instead when the wait ends. Raises
         ClusterTimeout after `timeout_ms`, and UsageError when one of `moves` was cancelled.
-        Without `moves`, that holds for `started_earlier` and for all reassignments in progress."""
+        The moves in `started_earlier` are checked for cancellation too, and without `moves` so are
+        all reassignments in progress."""
         begun = clock.monotonic()
         awaited = {move.tp: move for move in (*started_earlier, *moves)}
         while True:

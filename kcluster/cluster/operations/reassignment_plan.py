@@ -72,7 +72,7 @@ def diff_assignments(
 
 
 class TooFewBrokers(UsageError):
-    """There are fewer brokers than a partition shall have replicas."""
+    """Raised when a partition needs more replicas than there are brokers."""
 
 
 def to_brokers(
@@ -186,7 +186,9 @@ def _move_candidates(
 
 
 def _balance_leaders(wanted: Mapping[TopicPartition, list[int]], brokers: Collection[int]) -> None:
-    """Reorder replicas, until no broker can pass a partition to one that leads two fewer."""
+    """Spread the preferred leaders over the brokers by reordering the replicas of partitions. A
+    follower becomes the preferred leader if its broker leads at least two partitions fewer than the
+    current one."""
     leads = Counter(ids[0] for ids in wanted.values())
     # A heap of partitions for each (preferred leader, follower). Partitions that have got another
     # leader are removed when they come to the top.

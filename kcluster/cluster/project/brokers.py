@@ -22,8 +22,9 @@ def merge_configs(
 ) -> tuple[dict[str, str], list[str]]:
     """Return the configs for a start, and a sentence about each value of the file that is left out.
 
-    `stored` has the configs of the last start, and is None for a cluster without data. They stay if
-    `given` is None, except that those `of_earlier_file` end when the file no longer has them."""
+    `stored` has the configs of the last start, and is None for a cluster without data. They are
+    kept if `given`, the options -X, is None. But those in `of_earlier_file` came from the file, and
+    are dropped when it no longer has them."""
     of_file = project.brokers.config
     if stored is None:
         return merge_settings(of_file, given or {}), []

@@ -45,8 +45,9 @@ class InitialContent(msgspec.Struct):
         cls, cluster: str, before: ClusterOrigin, file: Path | None,
         topics: Sequence[tuple[str, int, int]], schemas: Path | None, *, is_file_named: bool,
     ) -> InitialContent:  # fmt: skip
-        """Read the file of a start. Unless the user has named it, the tables that another project
-        of the cluster describes differently are left out."""
+        """Return the content for starting a cluster, from the project's `file` and the options
+        --topic and --schemas. Unless the user has named the file explicitly, its tables that
+        conflict with another project of the same cluster are left out."""
         files = [
             other
             for other in before.files_for_reset(file)
@@ -109,8 +110,9 @@ class InitialContent(msgspec.Struct):
     def for_reset(
         cls, origin: ClusterOrigin, added: Path | None, read: Sequence[Project] = ()
     ) -> InitialContent:
-        """Read the files of the origin and the `added` one, except those that are `read` already.
-        If two files describe the same thing differently, the earlier file wins."""
+        """Return the content that a reset applies, from the files in `origin` and the `added` file.
+        The projects in `read` are not read again. If two files describe the same thing differently,
+        the earlier file wins."""
         known = {project.path: project for project in read}
         files = origin.files_for_reset(added) if added or not read else origin.files
         projects = [
@@ -143,13 +145,14 @@ class InitialContent(msgspec.Struct):
                 project.warnings.append(f"{place}: this table takes effect at the next start")
 
     def plan_for_empty(self, recorded: ClusterFile, warn: Note = lambda _: None) -> Plan:
-        """Return the plan for an empty cluster like this one. Raises UsageError for what the
-        cluster would refuse."""
+        """Return the changes that an empty cluster with the brokers and settings of `recorded`
+        would need. Raises UsageError for what the cluster would refuse."""
         return Plan(self.projects, recorded, {}, warn)
 
     @contextmanager
     def open_plan(self, cluster: ClientMethods, warn: Note) -> Iterator[Plan]:
-        """Yield the plan for a running cluster. It can be carried out in the block."""
+        """Yield the changes that a running cluster needs to match this content. They can be applied
+        in the `with` block. Afterwards, raise Unhealthy if a difference remains."""
         recorded = cluster._read_cluster_file()
         fingerprints = dict(self.origin.seeds or {})
         self.origin = replace(self.origin, seeds=fingerprints)

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
     from kcluster.registry.client import RegistryClient
 
 Entry = tuple[str, t.ProjectTable] | str
-"""A heading with its table, or a sentence about something that the file cannot say."""
+"""One item of the exported file: a heading with its table, or a description of something that had
+to be left out."""
 
 
 class AccessDenied(str):

@@ -35,7 +35,8 @@ T = TypeVar("T", bound=t.ProjectTable)
 TOPIC_COMMANDS: Final = frozenset(
     {"create", "ls", "describe", "config", "alter", "delete", "offsets", "trim", "cleanup"}
 )
-"""[topic.NAME] with any other name is a misspelled [topics.NAME]."""
+"""The subcommands of `kcluster topic`. A table [topic.NAME] with any other name is a misspelled
+[topics.NAME]."""
 
 POLICY: Final = "cleanup.policy"
 SCHEMA_TYPES: Final = ("", "avro", "json", "protobuf")
@@ -59,7 +60,8 @@ class Project:
         intended."""
         self.parsed_schemas: dict[str, Schema | None] | None = None
         self.checked_topics: set[str] = set()
-        """The plan stores its checks in these two, so that a reset does not repeat them."""
+        """The topics whose seed records have been validated. `Plan` caches this and
+        `parsed_schemas`, so that a reset does not repeat the checks."""
         self._overridden: set[Keys] = set()
         """The keys whose values come from an option --topic."""
         self._check_names()
@@ -112,7 +114,8 @@ class Project:
 
     def drop_conflicts_with(self, other: Project, *, is_earlier: bool = True) -> list[str]:
         """Drop the tables that another project of the same cluster has with other values. Returns
-        a sentence about each. If the other project `is_earlier`, the brokers are its own."""
+        a sentence about each. If the other project `is_earlier`, it decides about the brokers even
+        without a table [brokers]."""
         theirs = {what: value for what, _, value in other._declarations(is_complete=is_earlier)}
         sentences = []
         for what, keys, value in [*self._declarations()]:

@@ -30,8 +30,8 @@ class ClusterOrigin(msgspec.Struct, frozen=True):
     later_files: list[str] = []
     """The files of other projects that `kcluster up` has applied since."""
     seeds: dict[str, str] | None = None
-    """For each topic, the fingerprint of the records that a file has given it. Earlier releases
-    did not keep these."""
+    """For each topic, a hash of the seed records that a project file has written to it. Earlier
+    releases did not store these."""
     broker_configs: dict[str, str] = {}
     """The broker configs that have come from a file, and not from an option -X."""
 

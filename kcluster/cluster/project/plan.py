@@ -259,8 +259,8 @@ class Plan:
         self._fingerprints |= {name: seeds.fingerprint(project.records[name]) for name in topics}
 
     def _plan_existing_topics(self, project: Project, names: list[str]) -> list[str]:
-        """Compare these topics, which exist, with their tables. Returns those that have never had
-        a record."""
+        """Plan the changes that make these existing topics match their tables in the project file.
+        Return the topics that have never had a record."""
         admin, topics = self._running_cluster.own_admin, self._image.topics
         partitions = [TopicPartition(name, n) for name in names for n in topics[name].partitions]
         written, deleted = Counter[str](), Counter[str]()
@@ -310,7 +310,8 @@ class Plan:
             self._add_change("set", what, at_table(admin.alter_configs), name, changes)
 
     def _compare_records(self, project: Project, name: str, written: int, deleted: int) -> None:
-        """Report it if a topic that already has had records does not have those of the file."""
+        """Report it if a topic that has been written to lacks the seed records of the project
+        file."""
         records = project.records[name]
         if written < len(records):
             had = f"topic {name} has had {pluralize(written, 'record')}, fewer than the file has"

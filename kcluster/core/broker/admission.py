@@ -57,10 +57,11 @@ class RequestAdmission:
         self._early: dict[Connection, None] = {}
         """Connections whose requests arrived before this broker was ready, the oldest first."""
         self._large: dict[Connection, None] = {}
-        """Connections whose first held request is large. The one that has waited longest is first.
+        """Connections whose first waiting request is large. The one that has waited longest is
+        first.
         """
         self._postponed: dict[Connection, None] = {}
-        """Connections whose first held request waits for the end of a fault's delay."""
+        """Connections whose next request is being delayed by an injected fault."""
         self._free_at_ms = 0
         """The time at which the next large request may be served."""
         self._is_armed = False
@@ -87,8 +88,8 @@ class RequestAdmission:
         self.serve(connection, memoryview(bytearray(received.payload[0])), turn)
 
     def serve(self, connection: Connection, frame: memoryview, turn: Turn) -> None:
-        """Serve one frame, now or later. The frame must be writable, and must not change until the
-        turn ends."""
+        """Serve one request frame, now or later. The frame must be writable, and must not change
+        until the broker's current turn (one pass of its event loop) ends."""
         broker = self._broker
         if not connection.held:
             if not broker.state.may_serve:

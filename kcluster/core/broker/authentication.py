@@ -3,7 +3,8 @@
     ApiVersions?  SaslHandshake  SaslAuthenticate ...                     authenticated
                        `---------- tokens without headers, after version 0 ----------^
 
-Any other request closes the connection. In place of a token, it first gets an error.
+Any other request closes the connection. If it arrives where a SASL token is expected, it first gets
+an error response.
 
 A broker imports this module when its cluster has SASL mechanisms. Each connection has an
 `Authentication` then, until its client has authenticated for good. With
@@ -61,7 +62,8 @@ VERSIONS_MAX: Final = 3
 when it is newer than the broker (KIP-511)."""
 
 OBJECTS_MAX: Final = 100
-"""How many array elements and tagged fields a request may have that comes in place of a token."""
+"""The maximum number of array elements and tagged fields in a request that arrives where a SASL
+token is expected."""
 
 AGAIN_MS: Final = 1000
 """The least time between two authentications of a connection, as in `KafkaChannel`."""
@@ -138,7 +140,8 @@ class Authenticator(msgspec.Struct, eq=False):
 
 
 class BareToken:
-    """A token that has arrived without a header. It is an `OpenRequest`."""
+    """A SASL token that a client has sent without a request header, after SaslHandshake version 0.
+    It implements `OpenRequest`, so its response is sent in order with the others."""
 
     when_next = None
     mute_ms = 0
@@ -172,7 +175,8 @@ class PasswordCheckJob(msgspec.Struct, Timer, eq=False):
 
 
 class Authentication(msgspec.Struct, eq=False):
-    """The authentication of one connection. It is a `AuthenticationGate`."""
+    """The state of the SASL authentication of one connection. It implements
+    `AuthenticationGate`."""
 
     shared: Authenticator
     connection: Connection
@@ -222,9 +226,9 @@ class Authentication(msgspec.Struct, eq=False):
         return may_pass
 
     def _refuse_request(self, frame: memoryview, turn: Turn) -> bool:
-        """Respond to a request that has come in place of a token with ILLEGAL_SASL_STATE. KafkaJS
-        and others go on like that when their token for OAUTHBEARER was refused. Returns False,
-        without a response, if the request is malformed."""
+        """Respond with ILLEGAL_SASL_STATE to a request that has arrived where a SASL token was
+        expected. KafkaJS and other clients send one after their OAUTHBEARER token was refused.
+        Return False, without a response, if the request is malformed."""
         connections = self.shared.connections
         try:
             header, position = parse_request_header(frame)
@@ -355,8 +359,9 @@ class Authentication(msgspec.Struct, eq=False):
                 self.shared.work(PasswordCheckJob(self, result, reply, refuse))
 
     def _lifetime_ms(self, accepted: Accepted, turn: Turn) -> int | None:
-        """The length of the session; None when it does not end. It ends with the client's token,
-        even without `connections.max.reauth.ms` (KAFKA-13848)."""
+        """Return how long the authenticated session lasts, in ms, or None if it never expires. It
+        expires with the client's OAuth token, even without `connections.max.reauth.ms`
+        (KAFKA-13848)."""
         limits = []
         if (most_ms := self.shared.state.settings.int("connections.max.reauth.ms")) > 0:
             limits.append(most_ms)
@@ -365,8 +370,8 @@ class Authentication(msgspec.Struct, eq=False):
         return min(limits, default=None)
 
     def _fail(self, turn: Turn, refuse: Refuse, refused: Rejected) -> None:
-        """Report the failure. Send the error and close the connection, but only after a delay,
-        which slows down whoever guesses passwords (KIP-306)."""
+        """Reject the client and report its failed authentication. The error is sent and the
+        connection is closed only after a delay, which slows down password guessing (KIP-306)."""
         self._stage = SaslStage.FAILED
         self._exchange = None
         shared = self.shared

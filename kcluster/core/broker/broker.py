@@ -82,7 +82,8 @@ from kcluster.wire.bus.request_fault import RequestFault
 
 
 class BrokerCore:
-    """One incarnation of a broker: from the start of its process to its end."""
+    """The state machine of a broker, without I/O. One instance lives from the start of the broker's
+    process to its exit."""
 
     def __init__(
         self,
@@ -281,7 +282,8 @@ class BrokerCore:
     # --- events ---------------------------------------------------------------------------
 
     def start(self, turn: Turn) -> None:
-        """Recover the logs and register. The first turn does this when it was not called before."""
+        """Recover the logs and register with the controller. If this was not called before the
+        first event, `handle` or `settle` calls it."""
         if self.has_started:
             return
         self.has_started = True
@@ -374,8 +376,9 @@ class BrokerCore:
             compactions.settle(turn)
 
     def _settle_replica(self, replica: Replica, turn: Turn) -> None:
-        """Process what this turn has written to one replica: move its position and high watermark,
-        and respond to the requests that waited for them."""
+        """Process the completed writes of one replica. A leader advances its high watermark,
+        responds to the requests that waited for it, and queues records for its followers. A
+        follower queues an acknowledgement to its leader. A failed log is taken offline."""
         log = replica.log
         if log.failure:
             self.roles.take_offline(replica, turn, log.failure)
@@ -460,8 +463,8 @@ class BrokerCore:
                     self.channel.register(turn)
 
     def _on_process_died(self, message: bus.Died, received: Received, turn: Turn) -> None:
-        """Handle the exit of one incarnation of a process. A later one may already be running
-        (REP-6)."""
+        """Handle the supervisor's report that another process has exited. The process may already
+        have been restarted (REP-6)."""
         id, incarnation = message.id, message.incarnation
         if id == self.state.broker_id or not self.peers.record_exit(id, incarnation):
             return
@@ -510,8 +513,9 @@ class BrokerCore:
         self.groups.sessions.on_stall(turn)
 
     def _check_readiness(self, turn: Turn) -> None:
-        """Begin to serve clients when this broker is unfenced and has all metadata, and continue
-        when the controller has confirmed that it is still registered."""
+        """Start serving clients once this broker is unfenced and has all metadata. After its
+        process has stalled, resume serving when the controller has confirmed that the broker is
+        still registered."""
         member = self.state.image.brokers.get(self.state.broker_id)
         if (
             not self.state.is_ready

@@ -1,6 +1,6 @@
 """Sends requests to other brokers, over ZeroMQ.
 
-    BusRequests.send --KafkaRequest--> Admission --> handler of the API
+    BusRequests.send --KafkaRequest--> RequestAdmission --> handler of the API
               done <-----KafkaResponse-------------------- response
 
 The transaction coordinator sends WriteTxnMarkers in this way to the leaders of partitions. Dead
@@ -55,7 +55,7 @@ class BusRequests:
         self._peers = peers
         self._deadlines = deadlines
         self._open: dict[int, OpenBusRequest] = {}
-        """By correlation id."""
+        """The requests that wait for a response, by correlation id."""
         self._next_number = state.first_number
 
     def send(
@@ -83,7 +83,9 @@ class BusRequests:
         turn.send(broker_id, bus.KafkaRequest(number), [b"".join(parts)[SIZE.size :]])
 
     def send_commands(self, turn: Turn, broker_id: int, commands: bytes, done: OnPayload) -> None:
-        """Like `send`, for the encoded commands of `wire/bus/share_commands.py`."""
+        """Send encoded commands (`wire/bus/share_commands.py`) to the share coordinator on a
+        broker. `done` is called once, later, with the bytes of the response, or with None if none
+        arrives."""
         _, correlation = self._track_request(turn, broker_id, done, RESPONSE_MS)
         turn.send(broker_id, bus.ShareRequest(correlation), [commands])
 

@@ -147,9 +147,9 @@ class Checkpoints:
         self._lower_checkpoints(turn, log.tp, offset)
 
     def mark_start_moved(self, log: LogState) -> None:
-        """Have `write_moved_starts` write the log start in this turn, because it has moved, or the
-        log has begun another segment. The next start of the broker then knows which segments were
-        deleted and which are missing."""
+        """Record that a log's start offset has moved, or that the log has rolled a new segment, so
+        that `write_moved_starts` checkpoints the log start offset. After a restart, the broker can
+        then tell deleted segments from missing ones."""
         self.moved_starts[log.tp] = log
 
     def write_moved_starts(self, turn: Turn) -> None:
@@ -167,12 +167,14 @@ class Checkpoints:
             delete_files(log, turn)
 
     def forget(self, turn: Turn, tp: TopicPartition) -> None:
-        """Remove the offsets of an earlier log of this name, because a new one is created."""
+        """Reset the checkpointed offsets of a partition to 0, because a new log is being created
+        with the name of an earlier one."""
         self.moved_starts.pop(tp, None)
         self._lower_checkpoints(turn, tp, 0)
 
     def on_write_failed(self, path: str) -> list[TopicPartition]:
-        """A write to `path` failed. Returns the logs that must go offline, sorted."""
+        """Handle a failed write to `path`, and return the partitions whose logs must go offline
+        because they depended on it, sorted."""
         if path in ALL:
             self._unsure.add(path)
         return sorted(self.depending.get(path, ()))

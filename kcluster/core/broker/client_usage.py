@@ -1,7 +1,7 @@
 """Records how the client of a TCP connection produces and fetches, for `ClientConnection`.
 
-The general path calls this before request faults act. The fast path only repeats requests that the
-general path has seen, so it only clears `has_one_record`.
+Each decoded request is recorded before injected faults apply to it. The fast path only serves
+repetitions of decoded requests, so it only clears `has_one_record`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 NOTED_APIS: Final = frozenset({PRODUCE, FETCH, SHARE_FETCH})
 
 TOPICS_MAX: Final = 50
-"""How many topics are noted that a connection writes to, and how many that it reads from."""
+"""The maximum number of written topics, and of read topics, that are recorded for a connection."""
 
 SINGLE_USE_MS: Final = 10_000
 """A connection that ends later than this after its only record may have been closed as idle."""
@@ -66,8 +66,9 @@ def _record_first_batch(connection: Connection, request: ProduceRequest) -> None
 def describe_closed(
     connection: Connection, now_ms: int, *, has_client_fault: bool
 ) -> ClientConnection:
-    """Describe a connection that has just ended. A client that still waits for a response, or that
-    meets a fault, closes a connection in order to try again on another one."""
+    """Describe a connection that has just closed, and whether it was opened for only one record.
+    That is not assumed if the client was still waiting for a response, or if an injected fault
+    breaks connections: such a client closes a connection in order to retry on another one."""
     is_retry = has_client_fault or bool(connection.calls or connection.held)
     is_soon = now_ms - connection.first_write_ms < SINGLE_USE_MS
     return describe_connection(

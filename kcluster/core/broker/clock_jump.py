@@ -49,7 +49,8 @@ class ClockJump(msgspec.Struct, eq=False, dict=True):
         """What is left to do. Each function returns whether it is complete."""
 
     def run_steps(self, turn: Turn) -> bool:
-        """Run the steps that can run now. Returns whether all are done; if not, call again soon."""
+        """Run the remaining expiry, retention and compaction steps until one has to wait. Return
+        whether all are done; if not, call this again soon."""
         while self._steps:
             if not self._steps[0](turn):
                 return False

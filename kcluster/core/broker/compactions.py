@@ -56,7 +56,8 @@ SYNC_MS: Final = 100
 
 class CompactionDue(Timer, msgspec.Struct):
     clock: int = 0
-    """Only the timer with the newest number has an effect; earlier ones are ignored."""
+    """The sequence number of this timer. Only the newest timer has an effect; earlier ones are
+    ignored."""
 
 
 class RunningCompaction(msgspec.Struct):
@@ -261,15 +262,16 @@ class Compactions:
     # --- within a turn ----------------------------------------------------------------------
 
     def on_writes_done(self, turn: Turn) -> None:
-        """The disk has carried out the writes of the turn: if they replaced segments, replace them
-        in memory, too. `settle` of the broker calls this first."""
+        """Replace the old segments in memory with the compacted ones, if the disk writes that have
+        just completed replaced their files. `BrokerCore.settle` calls this first."""
         assert self.swap is not None, "no segments are being replaced"
         if self.swap[1].stage is SwapStage.REPLACING:
             self.swap[1].replace_segments(turn)
 
     def settle(self, turn: Turn) -> None:
-        """Begin or finish replacing segments. `settle` of the broker calls this last, so that
-        nothing reads the log until the disk has carried it out."""
+        """Begin or finish replacing a log's old segments with the compacted ones.
+        `BrokerCore.settle` calls this last, so that nothing reads the log until the files have been
+        replaced."""
         assert self.swap is not None, "no segments are being replaced"
         replica, swap = self.swap
         if (

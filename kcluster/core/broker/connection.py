@@ -38,7 +38,8 @@ class OpenRequest(Protocol):
 
     @property
     def mute_ms(self) -> int:
-        """For how long the connection is not read after the response."""
+        """How long the broker stops reading from the connection after the response, to throttle the
+        client."""
 
 
 class AuthenticationGate(Protocol):
@@ -74,9 +75,10 @@ class Connection(msgspec.Struct, eq=False):
     has_fetched: bool = False
     """Whether the client has sent a Fetch request."""
     held: list[memoryview] = []
-    """The frames that `RequestAdmission` holds back: all later ones wait behind the first."""
+    """The request frames that `RequestAdmission` has not served yet. All later ones wait behind the
+    first."""
     postponed: int = 0
-    """The number of the fault that holds back the first request in `held`; 0 for none."""
+    """The number of the injected fault that delays the first request in `held`; 0 for none."""
     client_id: str | None = None
     """The client id in the first request. Clients send the same one in all others."""
     user: str = ""
@@ -94,7 +96,8 @@ class Connection(msgspec.Struct, eq=False):
     is_transactional: bool = False
     first_write_ms: int = 0
     has_one_record: bool = False
-    """Whether it has sent only the first record of a producer, and the broker has not closed it."""
+    """Whether the client has sent only one record, the first of its producer, and the broker has
+    not closed the connection."""
     isolation_level: str = ""
     writes_to: dict[str, None] = {}
     reads_from: dict[str, None] = {}

@@ -8,8 +8,8 @@ Fetch reads only when `Call.is_next`.
 A connection is either a TCP connection, with a positive number, or one on the bus, with a negative
 number. The same handlers serve both. On the bus, a response is one frame without a length prefix,
 and contains the bytes of files instead of spans. A response without a frame tells the client that
-its connection is closed. Nobody reports the end of a connection on the bus,
-so its state is dropped when all its requests have their responses.
+its connection is closed. Nobody reports the end of a connection on the bus, so the connection's
+state is dropped when all its requests have their responses.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ BUS_CLIENTS_MAX: Final = 1_000
 is forgotten."""
 
 CLOSED_MAX: Final = 200
-"""How many connections of producers are remembered after their end: the last ones."""
+"""How many of the most recently closed producer connections are remembered."""
 
 _LENGTH_PREFIX_BYTES: Final = 4
 NO_BODY: Final = memoryview(b"")
@@ -67,7 +67,8 @@ class Call(msgspec.Struct, eq=False):
     session_id: int = 0
     """The fetch session that the request continues. A response without the records names it."""
     mute_ms: int = 0
-    """For how long the connection is not read after the response."""
+    """How long the broker stops reading from the connection after the response, to throttle the
+    client."""
     faulty_response: FaultyResponse | None = None
     """The injected fault that will change its response."""
     restriction: ResponseModifier | None = None
@@ -197,7 +198,7 @@ class ClientConnections:
         return connection
 
     def create_call(self, connection: Connection, header: RequestHeader) -> Call:
-        """A `Call` for a request that was served without one."""
+        """Create a `Call` for a request that was served on the fast path, which has none."""
         return Call(self, connection, header, NO_BODY)
 
     def send_ready_responses(self, turn: Turn, call: OpenRequest) -> None:
@@ -239,8 +240,8 @@ class ClientConnections:
             turn.send(connection.bus_id, bus.KafkaResponse())  # a response without a frame
 
     def forget_templates(self) -> None:
-        """Let all connections forget the requests that they may repeat. The next ones are checked
-        anew."""
+        """Drop the fast path's request templates of all connections, so that their next requests
+        are decoded and authorized again."""
         for connection in self.by_number.values():
             connection.produce_templates.clear()
             connection.fetch_templates.clear()
@@ -254,7 +255,8 @@ class ClientConnections:
             del clients[next(iter(clients))]
 
     def on_the_bus(self, now_ms: int) -> int:
-        """How many clients on ZeroMQ count as connected."""
+        """Return how many clients on ZeroMQ count as connected: those that have sent a request
+        within the last `BUS_CLIENT_MS`."""
         clients = self._bus_clients
         while clients and now_ms - clients[first := next(iter(clients))] > BUS_CLIENT_MS:
             del clients[first]

@@ -59,7 +59,7 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
     authorization: Authorization | None = None
     """None when the cluster has no ACLs."""
     request_faults: RequestFaults | None = None
-    """None while no request has to fail."""
+    """The injected faults that make requests fail; None while there are none."""
     used_shares: SharePartitions | None = None
     """None until this broker has something to do for a share group: see `shares`."""
 

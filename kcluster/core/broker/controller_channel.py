@@ -133,8 +133,8 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
         )
 
     def on_process_stall(self, turn: Turn) -> None:
-        """The process stood still for longer than its session: stop serving clients until the
-        controller has responded to a new heartbeat (INV-19)."""
+        """Stop serving clients until the controller has responded to a new heartbeat, because this
+        process was stalled for longer than its session timeout (INV-19)."""
         self._state.awaits_confirmation = True
         self._asked_nonce = self._nonce + 1
         self.send_heartbeat(turn)
@@ -186,7 +186,8 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
             del self._proposals[next(iter(self._proposals))]
 
     def on_partition_altered(self, message: PartitionAltered, turn: Turn) -> list[Replica]:
-        """Apply the controller's decision. Returns the replicas whose committed ISR has changed."""
+        """Apply the controller's response to proposed ISR changes. Return the replicas whose
+        committed ISR has changed."""
         asked = self._proposals.pop(message.request, [])
         if message.error:
             # The proposals are sent again when their response is overdue. The broker may be

@@ -1,10 +1,10 @@
-"""Opens and closes the shards of a coordinator when this broker's role for its topic changes.
+"""Loads and drops a coordinator's state when the leaders of its internal topic change.
 
     a replica's role changes --> open or close its shard --> LoadShard: read a part of its log
     requests for an id       --> `serve` --> the id's shard, which writes to `ReplicaShardLog`
 
-The broker coordinates the ids of those partitions that it leads. Each of these partitions has a
-*shard* (`core/coordinators/shard.py`).
+The broker coordinates the group ids or transactional ids of those partitions that it leads. Each of
+these partitions has a *shard* (`core/coordinators/shard.py`).
 """
 
 from __future__ import annotations
@@ -180,7 +180,8 @@ class CoordinatorTopic(ABC, Generic[S]):
         )
 
     def create(self, turn: Turn) -> None:
-        """Let the controller create the topic, unless a request for that has been sent."""
+        """Ask the controller to create this internal topic, unless such a request is still waiting
+        for its response."""
         if self.creation == "":
             return
         self.creation = ""
@@ -215,14 +216,16 @@ class CoordinatorTopic(ABC, Generic[S]):
         return len(topic.partitions) if topic is not None else 0
 
     def partition_of(self, id: str) -> int | None:
-        """The partition that an id belongs to; None while the topic does not exist."""
+        """Return the partition of this internal topic that a group id or transactional id belongs
+        to; None while the topic does not exist."""
         topic = self._state.image.topics.get(self.name)
         if topic is None or not topic.partitions:
             return None
         return partition_of(id, len(topic.partitions), topic.group_placement)
 
     def shard_of(self, id: str) -> S | None:
-        """The shard of an id; None when this broker does not coordinate it."""
+        """Return the coordinator shard that holds a group id or transactional id; None when this
+        broker does not coordinate it."""
         partition = self.partition_of(id)
         return self.shards.get(partition) if partition is not None else None
 

@@ -29,7 +29,8 @@ class DelayedResponse(Waiter):
 
 
 class DelayedResponses:
-    """All responses of a broker that wait for such a condition."""
+    """The responses of a broker that each wait until a condition is true, such as a topic having
+    been created, or until a timeout."""
 
     def __init__(self, deadlines: Deadlines) -> None:
         self._deadlines = deadlines
@@ -59,7 +60,8 @@ class DelayedResponses:
 
 
 class DelayedResults(Waiter):
-    """A response with a result for each partition, which waits in their `OffsetQueue`s."""
+    """A response with one result for each partition. It is sent when each partition has reached the
+    offset that it waits for (see `OffsetQueue`), or after a timeout."""
 
     deadlines: Deadlines
     call: Call
@@ -68,7 +70,8 @@ class DelayedResults(Waiter):
     """The results whose `error_code` is not known yet, by their index in the queues."""
 
     def add(self, result: Any) -> int:
-        """Wait for a further partition, and return its index. Call this before `wait`."""
+        """Add the result of another partition that the response has to wait for, and return its
+        index. Call this before `wait`."""
         index = len(self.open)
         self.open[index] = result
         return index

@@ -64,7 +64,8 @@ class CachedPartition(msgspec.Struct, eq=False):
     """The log whose next change wakes this partition."""
 
     def watch(self, log: LogState | None) -> None:
-        """Wait for the next change of this log, and no longer for that of another."""
+        """Make the next change of `log` wake this partition, and stop watching the previous log.
+        With None, only stop watching."""
         if self.watched is not None:
             self.watched.watchers.pop(self, None)
         self.watched = log
@@ -72,7 +73,8 @@ class CachedPartition(msgspec.Struct, eq=False):
             log.watchers[self] = None
 
     def wake(self) -> None:
-        """Let the waiting fetch of the session, or its next one, read this partition."""
+        """Mark this partition as changed, so that the session's waiting fetch, or its next one,
+        reads it."""
         self.session.changed[self] = None
         if self.session.fetch is not None:
             self.session.fetch.wake()
@@ -116,7 +118,7 @@ class FetchSession(msgspec.Struct, eq=False):
     partitions: dict[tuple[str, bytes, int], CachedPartition] = {}
     """By (topic name, topic id, partition) as in a request, which has either the name or the id."""
     changed: dict[CachedPartition, None] = {}
-    """The partitions that are not idle."""
+    """The partitions that the next fetch has to read, because they may have something new."""
     size_bytes: int = 0
     view: tuple[int, str] | None = None
     """(isolation level, rack) of the last request. With other values, any partition may have
@@ -127,7 +129,8 @@ class FetchSession(msgspec.Struct, eq=False):
     places: Iterator[int] = msgspec.field(default_factory=count)
 
     def advance_epoch(self, now_ms: int) -> None:
-        """Accept a request with the expected epoch."""
+        """Advance the session to the epoch that its next request must have, and record that it was
+        used now."""
         self.epoch = self.epoch % INT32_MAX + 1
         self.used_ms = now_ms
 
@@ -158,7 +161,7 @@ class FetchSession(msgspec.Struct, eq=False):
 
 
 class FetchSessions:
-    """The sessions of one broker. They end with its process."""
+    """The cache of a broker's fetch sessions (KIP-227). They are lost when its process exits."""
 
     def __init__(self, state: BrokerState, random: Random) -> None:
         self._state = state

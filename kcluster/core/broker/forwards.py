@@ -44,12 +44,13 @@ LONGEST_MS: Final = 300_000
 """Longer timeouts of clients are reduced to this."""
 
 OVERDUE_MS: Final = 2000
-"""When a request is sent again to the same incarnation of the controller. The response may take 1 s
-until the brokers have applied a change (REP-10)."""
+"""How long the broker waits for a response before it resends a request to the same controller
+process. The response may take 1 s, until the brokers have applied a change (REP-10)."""
 
 
 def forward(forwards: RequestForwarder, call: Call, request: Message, turn: Turn) -> None:
-    """Have the controller respond to the request of a client."""
+    """Forward a client's request to the controller, and pass the controller's response on to the
+    client."""
 
     def on_controller_response(later: Turn, error: int, body: memoryview | None) -> None:
         if body is None:
@@ -136,9 +137,9 @@ class RequestForwarder:
         turn.send(COORDINATOR, message, [pending.body])
 
     def resend_pending(self, turn: Turn, incarnation: int) -> None:
-        """Resend the requests that the controller may not have received. Call this when this
-        incarnation of the controller has responded to a heartbeat, which shows that it is
-        reachable."""
+        """Resend the forwarded requests that the controller may not have received: all of them if
+        it has restarted, otherwise the overdue ones. Call this when the controller has responded to
+        a heartbeat, which shows that it is reachable. `incarnation` identifies its process."""
         is_new = incarnation != self._controller
         self._controller = incarnation
         for pending in self._pending.values():

@@ -103,7 +103,8 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
         act: Callable[[Turn, GroupShard], None],
         refuse: Respond[ErrorCode],
     ) -> None:
-        """Like `serve`, for the APIs that refuse an empty group id with INVALID_GROUP_ID."""
+        """Call `act` with the coordinator shard of a group, like `serve`, but refuse an empty group
+        id with INVALID_GROUP_ID."""
         if id:
             self.serve(turn, id, act, refuse)
         else:

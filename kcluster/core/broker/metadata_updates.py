@@ -162,7 +162,8 @@ class MetadataUpdates(msgspec.Struct, eq=False):
         self._channel.report_failures(turn, self._roles.is_leader_or_in_isr)
 
     def _update_incarnations(self, brokers: Iterable[int]) -> None:
-        """Close the streams to earlier incarnations of these brokers."""
+        """Record which process of each of these brokers is the current one, and close the
+        replication streams to their processes from before a restart."""
         for id in sorted(brokers):
             broker = self._state.image.brokers.get(id)
             if broker is None:

@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 
 
 class Peers:
-    """The running processes. This class implements `BrokerMembership`, which leaders use."""
+    """Tracks which other processes of the cluster are running. It implements `BrokerMembership`,
+    which partition leaders use."""
 
     def __init__(self, state: BrokerState, controller_restarted: Callable[[Turn], None]) -> None:
         """Track the processes of the cluster. `controller_restarted` is called when a message shows
@@ -32,8 +33,8 @@ class Peers:
         """The highest incarnation that is known to have exited, by process id."""
 
     def is_dead(self, broker_id: int) -> bool:
-        """Whether the incarnation of this broker that the metadata names is known to have
-        exited."""
+        """Return whether the process that is registered for this broker id is known to have exited,
+        even if the controller has not fenced the broker yet."""
         broker = self._state.image.brokers.get(broker_id)
         return broker is not None and self._dead.get(broker_id, -1) >= broker.incarnation
 
@@ -43,7 +44,9 @@ class Peers:
     # --- for leaders ----------------------------------------------------------------------
 
     def eligible_epoch(self, broker_id: int, incarnation: int) -> int:
-        """The epoch of this incarnation of a broker, or -1 when it may not join an ISR."""
+        """Return the broker epoch of a broker that may join an ISR, or -1 if it may not.
+        `incarnation` identifies its process, which must be the registered one, running, unfenced
+        and not shutting down."""
         broker = self._state.image.brokers.get(broker_id)
         if (
             broker is None
@@ -93,5 +96,6 @@ class Peers:
         return is_new
 
     def has_successor(self, id: int, incarnation: int) -> bool:
-        """Whether a later incarnation of this process is known."""
+        """Return whether the process with this id is known to have been restarted since the start
+        with the number `incarnation`."""
         return self._incarnations.get(id, 0) > incarnation

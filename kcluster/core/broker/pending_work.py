@@ -1,4 +1,5 @@
-"""What this turn has changed, and `BrokerCore.settle` still has to process."""
+"""Collects the replicas and waiting requests that the current event has affected, so that
+`BrokerCore.settle` processes them after the disk writes."""
 
 from __future__ import annotations
 

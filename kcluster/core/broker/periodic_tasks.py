@@ -37,7 +37,7 @@ EXPIRY_PAUSE_MS: Final = 20
 """Expired offsets and segments are deleted in portions, with this pause in between."""
 
 CLOCK_JUMP_PAUSE_MS: Final = 5
-"""How soon a broker goes on with what is due, or waits for other brokers, after the clock was
+"""The pause between two attempts to finish the work that became due when the cluster's clock was
 moved."""
 
 TRIMMED_LOGS_MAX: Final = 4
@@ -154,7 +154,8 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         turn.after(self._checkpoint_interval_ms(RECOVERY_POINTS_INTERVAL), RecoveryPointsDue())
 
     def roll_for_snapshot(self, message: Seal, received: Received, turn: Turn) -> None:
-        """Begin new segments, because a snapshot will be saved."""
+        """Roll each log whose active segment has at least `message.size` bytes, because a snapshot
+        of the cluster is about to be saved, and confirm that to the sender."""
         if self._state.is_closing:
             return
         for replica in self._state.replicas.values():
@@ -205,8 +206,9 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         turn.send(received.source, response)
 
     def on_clock_moved(self, message: MoveClock, received: Received, turn: Turn) -> None:
-        """Do at once what is due at the new time, and then respond. The supervisor repeats its
-        message until it has the response."""
+        """Run the expiry, retention and compaction that are due because the cluster's clock was
+        moved forward, and then respond to the supervisor. It repeats its message until it has the
+        response."""
         if self._state.is_closing or turn.clock.ahead_ms < message.ahead_ms:
             return
         if self._due is None or self._due.message != message:
@@ -240,7 +242,8 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         _reschedule(turn, RetentionDue(rest), interval_ms, has_more=bool(rest))
 
     def _delete_old_segments(self, logs: list[TopicPartition], turn: Turn) -> list[TopicPartition]:
-        """Delete old segments of these logs, of a few in each turn. Returns the others.
+        """Apply retention to these logs, but stop when `TRIMMED_LOGS_MAX` of them have had segments
+        deleted. Return the logs that are still to be checked.
 
         Only the leader decides which segments are old. Its followers take over its log start
         (`Replica.update_watermarks`). In Kafka each replica decides for itself. When its segments
@@ -302,8 +305,9 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         self._checkpoints.write_recovery_points(turn, self._state.replicas.values())
 
     def _checkpoint_interval_ms(self, setting: str) -> int:
-        """The interval of this setting. With 0 or less, Kafka writes the checkpoint only once
-        (`KafkaScheduler.schedule`). Here the default is used, so that a recovery stays short."""
+        """Return the checkpoint interval that `setting` configures. With 0 or less, Kafka writes
+        the checkpoint only once (`KafkaScheduler.schedule`). Here the default is used instead, so
+        that a recovery stays short."""
         interval_ms = self._state.settings.int(setting)
         return interval_ms if interval_ms > 0 else Settings().int(setting)
 

@@ -52,7 +52,8 @@ class ProducerIds:
         self._asked_ms = -(1 << 62)
 
     def allocate(self, turn: Turn, done: OnProducerId) -> None:
-        """Call `done` once with a new id: now, if the current block has ids left."""
+        """Call `done` once with a new producer id or an error: at once if the current block has ids
+        left, otherwise when the controller has sent another block or the wait has failed."""
         if self._next < self._end:
             self._next += 1
             done(turn, ErrorCode.NONE, self._next - 1)
@@ -74,8 +75,9 @@ class ProducerIds:
             self._request_block(turn)
 
     def _request_block(self, turn: Turn) -> None:
-        """Request a block if the last request was `ASK_AGAIN_MS` ago. If two blocks arrive because
-        the first response was late, the second one is not used."""
+        """Request a block of producer ids from the controller, unless the last request was less
+        than `ASK_AGAIN_MS` ago. If two blocks arrive because the first response was late, the
+        second one is not used."""
         if turn.now_ms - self._asked_ms >= ASK_AGAIN_MS:
             self._asked_ms = turn.now_ms
             self._request += 1

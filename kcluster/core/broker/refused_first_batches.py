@@ -62,7 +62,9 @@ class RefusedFirstBatches:
             self.remember(topic, data, now_ms)
 
     def remember(self, topic: TopicProduceData, data: PartitionProduceData, now_ms: int) -> None:
-        """Remember a batch that the producer will send again, if it may be its first one."""
+        """Remember a refused batch that its idempotent producer will send again, so that
+        `check_order` can refuse the batches that follow it. Only the first refused batch of each
+        producer and partition is kept."""
         if len(data.records or b"") < HEADER_BYTES:
             return
         self._drop_expired(now_ms)

@@ -255,8 +255,9 @@ class LocalReplicas(msgspec.Struct, eq=False):
         return next((name for name in names if name.lower() == directory.lower()), directory)
 
     def _free_directory_name(self, turn: Turn, directory: str) -> None:
-        """Rename an old directory, because a new replica needs its name. That of another replica
-        stays, although a file system that ignores case gives both the same name."""
+        """Rename an old directory, because a new replica needs its name. A directory that another
+        replica still uses is left alone, even if a file system that ignores case gives both the
+        same name."""
         if directory in self._leaving:
             self._rename_removed(turn, directory)
         elif directory not in self.moved and directory not in self._by_directory:
@@ -282,8 +283,9 @@ class LocalReplicas(msgspec.Struct, eq=False):
         self._leaving[replica.log.directory] = ""
 
     def clear_directories(self, turn: Turn, most: int) -> int:
-        """Rename the directories of removed replicas, then delete them, at most `most`. Returns how
-        many. All are renamed first, because a rename waits for deletions in the same directory."""
+        """Rename the directories of removed replicas, and then delete them, with at most `most`
+        operations in this call. Return the number of operations. All are renamed first, because a
+        rename waits for deletions in the same directory."""
         directories = list(islice(self._leaving, most))
         for directory in directories:
             self._rename_removed(turn, directory)
@@ -296,7 +298,8 @@ class LocalReplicas(msgspec.Struct, eq=False):
 
     @property
     def has_leftovers(self) -> bool:
-        """Whether `clear_directories` has to be called again."""
+        """Whether directories of removed replicas still have to be renamed or deleted by
+        `clear_directories`."""
         return bool(self._leaving or self._discarded)
 
     def _rename_removed(self, turn: Turn, directory: str) -> None:

@@ -65,7 +65,8 @@ _OF_SESSIONS: Final = frozenset({
 
 
 class FaultDelay(Waiter):
-    """A request or a response that waits until its delay is over, or until its fault is healed."""
+    """A request or response that an injected fault delays, until the delay is over or the fault is
+    removed."""
 
     faults: RequestFaults
     number: int
@@ -130,7 +131,7 @@ class RequestFaults(msgspec.Struct, eq=False):
     _seen: dict[int, int] = {}
     """How many requests have matched each fault."""
     _struck: dict[int, int] = {}
-    """How many of them have failed."""
+    """How many requests each fault has made fail."""
     _unreported: dict[int, FaultStruck] = {}
     """For each fault, the requests that it has hit in this turn, which are not yet reported to the
     supervisor."""
@@ -183,7 +184,8 @@ class RequestFaults(msgspec.Struct, eq=False):
     def _refuse_request(
         self, call: Call, request: Message, fault: RequestFault, turn: Turn
     ) -> Message | None:
-        """Let a request fail before it takes effect. Returns the part of it that does not fail."""
+        """Make a request fail before it takes effect, as the fault prescribes. Return the part of
+        the request that the fault does not affect, or None if nothing is left for the handler."""
         if not fault.error and not fault.no_answer and not fault.close:
             return request
         rest = None
@@ -222,14 +224,16 @@ class RequestFaults(msgspec.Struct, eq=False):
             hits.client_ids.append(client_id)
 
     def count_finished(self, number: int) -> None:
-        """Count a request towards the `times` of its fault. A late one counts when its delay is
-        over, because the end of the fault would end the delay."""
+        """Count a request towards the number of requests (`times`) after which its fault ends. A
+        delayed request counts only when its delay is over, because the end of the fault would cut
+        the delay short."""
         fault = self._faults.get(number)
         if fault is not None and fault.times:
             self._unreported.setdefault(number, FaultStruck(number)).finished += 1
 
     def report_hits(self, turn: Turn) -> None:
-        """Send the supervisor one message for each fault that requests have met in this turn."""
+        """Tell the supervisor which requests have triggered each injected fault since the last
+        report, in one message per fault."""
         for hits in self._unreported.values():
             turn.send(SUPERVISOR, hits)
         self._unreported.clear()
@@ -256,7 +260,8 @@ class RequestFaults(msgspec.Struct, eq=False):
         response.node_endpoints = build_endpoints(call.connection.origin, brokers, endpoint)
 
     def delay(self, turn: Turn, number: int, wait_ms: int, then: Callable[[Turn], None]) -> None:
-        """Call `then` after this time, or when the fault is healed."""
+        """Call `then` after `wait_ms`, or earlier if the injected fault with this number is
+        removed."""
         late = FaultDelay(self, number, then)
         self.late[late] = None
         self._deadlines.add(turn, wait_ms, late)
@@ -302,7 +307,7 @@ class RequestFaults(msgspec.Struct, eq=False):
         )
 
     def _fetch_session(self, call: Call, request: fetch.FetchRequest) -> FetchSession | None:
-        """The session that a request continues."""
+        """Return the fetch session that an incremental fetch continues, or None."""
         id = request.session_id if request.is_incremental else 0
         return self._sessions.find(id, call.connection.user)
 

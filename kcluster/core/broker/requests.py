@@ -36,9 +36,9 @@ def serve_on_fast_path(
     """Serve a request on the fast path if it repeats an earlier one of its connection. Returns
     whether it was served.
 
-    The fast path is closed while anything in `serve` looks at each request before its handler does.
-    So what is added there belongs in this condition, too. Authorization does not: see
-    `authorization/authorizer.py`.
+    The fast path is not used while quotas or injected faults are active, because `serve` has to
+    apply them to each request. Any further check of that kind belongs in this condition, too.
+    Authorization is an exception: see `authorization/authorizer.py`.
     """
     if broker.quotas.is_active or broker.request_faults is not None:
         return False

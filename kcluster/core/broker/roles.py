@@ -7,11 +7,11 @@
 
 A change may concern thousands of partitions, for example when a broker fails. It is then applied in
 many turns, `PARTITIONS_PER_TURN` in each, so that requests and heartbeats are served in between.
-The metadata (`BrokerState.image`) has the whole change at once. Until a partition's turn has come,
-the broker behaves as if the change had not arrived yet: it responds to requests for a new partition
-with NOT_LEADER_OR_FOLLOWER, and keeps its role in an old one in the old leader epoch, which other
-brokers fence. When all partitions are done, it reports to the controller that the metadata is
-applied (`BrokerState.applied_offset`).
+The metadata (`BrokerState.image`) has the whole change at once. Until the change is applied to a
+partition, the broker behaves as if the change had not arrived yet: it responds to requests for a
+new partition with NOT_LEADER_OR_FOLLOWER, and keeps its role in an old one in the old leader epoch,
+which other brokers fence. When all partitions are done, it reports to the controller that the
+metadata is applied (`BrokerState.applied_offset`).
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ PARTITIONS_PER_TURN: Final = 20
 mostly for its directory and files."""
 
 EARLY_OPENS: Final = 10_000
-"""How many partitions may have an `EarlyOpen`."""
+"""The maximum number of partitions for which early requests of followers (`EarlyOpen`) are kept."""
 
 EARLY_OPEN_MS: Final = 2000
 """How long an `EarlyOpen` is kept. The follower repeats its request anyway."""
@@ -98,7 +98,8 @@ class ReplicaRoles(msgspec.Struct, eq=False):
     # --- metadata -------------------------------------------------------------------------
 
     def queue_changes(self, changes: ImageDelta, turn: Turn) -> None:
-        """Remove the replicas of deleted topics. Changed partitions wait for `apply`."""
+        """Take in a metadata change: remove the replicas of deleted topics at once, and queue the
+        changed partitions for `apply`."""
         deleted = {topic_id for _, topic_id in changes.topics_deleted}
         if deleted:
             for replica in [r for r in self._state.replicas.values() if r.topic_id in deleted]:
@@ -109,7 +110,8 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         self._changed = dict.fromkeys([*newest, *self._changed])
 
     def apply(self, turn: Turn) -> None:
-        """Apply the first changed partitions now, and the others in later turns."""
+        """Apply the queued metadata changes of up to `PARTITIONS_PER_TURN` partitions now, and
+        schedule the rest, so that requests are served in between."""
         self._expire_early_opens(turn)
         self._apply_next_partitions(turn)
 
@@ -132,8 +134,8 @@ class ReplicaRoles(msgspec.Struct, eq=False):
             self._channel.send_heartbeat(turn)
 
     def apply_all(self, turn: Turn) -> None:
-        """Apply all partitions now. This is done before the logs are closed, because the controller
-        expects these replicas to exist after the next start."""
+        """Apply the queued metadata changes of all partitions now. This is done before the logs are
+        closed, because the controller expects these replicas to exist after the next start."""
         while self._changed or self._replica_set.has_leftovers:
             self._room = PARTITIONS_PER_TURN
             self._apply_next_partitions(turn)
@@ -226,8 +228,9 @@ class ReplicaRoles(msgspec.Struct, eq=False):
     def _open_stream(
         self, source: int, incarnation: int, entry: bus.OpenEntry, turn: Turn
     ) -> ErrorCode:
-        """Open one stream, or return the error. When the follower knows a newer leader epoch than
-        this broker, its request is kept until the metadata arrives here."""
+        """Open one replication stream for a follower, and return the error code. When the follower
+        knows a newer leader epoch than this broker, its request is kept until the metadata arrives
+        here."""
         name = self._state.image.topic_names.get(entry.topic_id)
         replica = (
             self._state.replicas.get(TopicPartition(name, entry.partition))
@@ -267,7 +270,8 @@ class ReplicaRoles(msgspec.Struct, eq=False):
                 self._early[key][source] = open
 
     def _expire_early_opens(self, turn: Turn) -> None:
-        """Remove requests that have waited for longer than `EARLY_OPEN_MS`."""
+        """Drop the followers' requests to open a stream that have waited for this broker's metadata
+        for longer than `EARLY_OPEN_MS`."""
         for key, opens in list(self._early.items()):
             if all(turn.now_ms >= open.until_ms for open in opens.values()):
                 del self._early[key]
@@ -275,7 +279,7 @@ class ReplicaRoles(msgspec.Struct, eq=False):
     # --- the ISR --------------------------------------------------------------------------
 
     def expand_isr(self, replica: Replica, turn: Turn) -> None:
-        """Propose to add a follower to the ISR that has caught up."""
+        """Propose adding a follower that has caught up to the ISR, if there is one."""
         leader = replica.leader
         assert leader is not None
         if self._state.is_frozen or leader.proposal is not None:
@@ -291,7 +295,8 @@ class ReplicaRoles(msgspec.Struct, eq=False):
                 return
 
     def shrink_isrs(self, turn: Turn) -> None:
-        """Propose to remove followers from the ISR that lag behind."""
+        """Propose removing the followers that lag behind from the ISRs of the partitions that this
+        broker leads."""
         for replica in self._state.replicas.values():
             leader = replica.leader
             if leader is None:

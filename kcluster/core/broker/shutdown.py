@@ -120,8 +120,9 @@ class Shutdown(msgspec.Struct, eq=False):
             self._is_clean = False
 
     def settle(self, turn: Turn) -> None:
-        """Go on to the next stage when all syncs or writes are done. `settle` of the broker calls
-        this each time the disk has carried out the turn's operations."""
+        """Advance the shutdown to its next stage when the syncs or writes of the current one are
+        done. `BrokerCore.settle` calls this each time the pending disk operations have
+        completed."""
         if self.stage is ShutdownStage.CLOSING:
             self._track_syncs(turn)
             if not self._syncs:

@@ -25,9 +25,10 @@ class BrokerState:
         self.broker_id = broker_id
         self.incarnation = incarnation
         self.first_number = incarnation << 32
-        """The first number for requests to the controller and to other brokers, and for the streams
-        that this broker opens to leaders. Each incarnation has a range of its own. Otherwise a late
-        response to the previous incarnation could be taken for one to this incarnation."""
+        """The first id for requests to the controller and to other brokers, and for the streams
+        that this broker opens to leaders. Each start of the broker's process has its own range of
+        ids. Otherwise a late response to the previous process could be mistaken for a response to
+        this one."""
         self.settings = settings
         self.apis = offered_apis(settings.like_kafka)
         """The APIs that clients may use, by key."""

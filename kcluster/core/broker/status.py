@@ -36,8 +36,8 @@ TRANSACTIONS_MAX: Final = 100
 
 MS_PER_REPLICA: Final = 1
 REPLICAS_MS_MAX: Final = 2_000
-"""Watchers learn of changed replicas at most once in MS_PER_REPLICA for each replica, but at least
-this often, so that a broker with a thousand of them spends less than 1 % of its time on that."""
+"""Watchers are sent changed replicas at an interval of MS_PER_REPLICA for each replica, but never
+longer than this. So a broker with a thousand replicas spends less than 1 % of its time on that."""
 
 
 def _no_measurements() -> tuple[list[monitoring.RequestTimes], int]:

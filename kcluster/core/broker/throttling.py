@@ -21,7 +21,8 @@ FOLLOWER_REPLICAS: Final = "follower.replication.throttled.replicas"
 
 
 def configure_throttles(throttles: Throttles, image: ClusterImage, settings: Settings) -> None:
-    """Set the limits anew. Call this when settings, leaders or ISRs have changed."""
+    """Recompute the replication rate limits of this broker and its followers. Call this when
+    settings, leaders or ISRs have changed."""
     limited = {
         id: rate
         for id in image.brokers

@@ -59,8 +59,8 @@ class TransactionVerifier(msgspec.Struct, eq=False):
     _bus_requests: BusRequests
 
     def is_needed(self, tp: TopicPartition, producer: ProducerIdAndEpoch, *, adds: bool) -> bool:
-        """Whether the coordinator must be asked before the producer's next batch is appended here.
-        For `adds`, see `verify`."""
+        """Return whether the transaction coordinator must confirm that the partition is in the
+        producer's transaction before its next batch is appended. For `adds`, see `verify`."""
         replica = self._state.replicas.get(tp)
         return (
             replica is not None
@@ -130,7 +130,9 @@ class TransactionVerifier(msgspec.Struct, eq=False):
     def _resolve_guard(
         self, tp: TopicPartition, producer_id: int, guard: VerificationGuard, error: ErrorCode
     ) -> ErrorCode:
-        """The result for a partition, from the coordinator's response and the guard."""
+        """Apply the transaction coordinator's result for one partition to its verification guard,
+        and return the final error code. It is CONCURRENT_TRANSACTIONS if the coordinator agreed,
+        but the guard has been removed meanwhile."""
         replica = self._state.replicas.get(tp)
         guards = replica.log.producers.transactions.guards if replica is not None else {}
         stands = guards.get(producer_id) is guard

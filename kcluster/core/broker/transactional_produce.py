@@ -60,7 +60,8 @@ class PendingProduce(msgspec.Struct, eq=False):
     """The first sequence number in each partition with a transactional batch."""
     adds: bool
     errors: dict[TopicPartition, ErrorCode] = {}
-    """See `verification.Verified`."""
+    """The errors of the partitions that could not be verified. See
+    `transaction_verification.Verified`."""
     size: int = 0
 
     def copy_batches(self) -> None:
@@ -83,8 +84,9 @@ class TransactionalProduce:
         self._bytes = 0
 
     def serve(self, call: Call, request: ProduceRequest, append: Append, turn: Turn) -> None:
-        """Call `append` when the coordinator knows the partitions, now or later. The connection is
-        closed instead if the broker may no longer serve clients then."""
+        """Call `append`, now or later, once the request's partitions have been checked to be in the
+        producer's transaction. The connection is closed instead if the broker may no longer serve
+        clients by then."""
         assert request.transactional_id is not None
         producers, sequences = self._scan_batches(request)
         producer = next(iter(producers), ProducerIdAndEpoch(-1, -1))
@@ -131,7 +133,8 @@ class TransactionalProduce:
         return producers, sequences
 
     def _unverified_partitions(self, key: Key, waiting: PendingProduce) -> list[TopicPartition]:
-        """The partitions about which the coordinator must be asked."""
+        """Return the partitions of a request for which the transaction coordinator still has to
+        confirm that they are in the transaction."""
         _, producer = key
         return [
             tp
@@ -141,7 +144,8 @@ class TransactionalProduce:
         ]
 
     def _serve_queue(self, turn: Turn, key: Key) -> None:
-        """Append what waits, up to the next request about which the coordinator must be asked."""
+        """Append a producer's waiting Produce requests in order. Stop at the first one with
+        unverified partitions, and ask the transaction coordinator about them."""
         queue = self._waiting[key]
         while queue:
             waiting = queue[0]
@@ -175,13 +179,15 @@ class TransactionalProduce:
         self._verification.verify(turn, id, producer, partitions, on_verified, adds=adds)
 
     def _set_errors(self, key: Key, errors: dict[TopicPartition, ErrorCode]) -> None:
-        """Note the errors for all requests that wait now. Later ones lead to a new request."""
+        """Add verification errors to all Produce requests of this producer that are waiting now.
+        Requests that arrive later are verified again."""
         for waiting in self._waiting[key]:
             waiting.errors |= errors
 
     def _check_sequences(self, waiting: PendingProduce) -> None:
-        """With version 2 of the protocol, the first batch of a producer in a log has sequence 0.
-        Another one must not overtake it (KAFKA-18202)."""
+        """Set OUT_OF_ORDER_SEQUENCE_NUMBER for each partition in which a new producer's first batch
+        does not have sequence 0. Version 2 of the transaction protocol requires that, so that no
+        later batch overtakes the first (KAFKA-18202)."""
         for tp, sequence in waiting.sequences.items():
             replica = self._state.replicas.get(tp)
             if replica is None or replica.leader is None:
@@ -204,7 +210,8 @@ class TransactionalProduce:
 
 
 def _verification_error(error: ErrorCode, call: Call) -> ApiError:
-    """The error for the client, as in Kafka's AddPartitionsToTxnManager and ReplicaManager."""
+    """Convert an error of a transaction's verification to the error for the Produce response, as in
+    Kafka's AddPartitionsToTxnManager and ReplicaManager."""
     if error in UNCERTAIN:
         # Clients repeat the request after this error, and do not look for another leader.
         return ApiError(

@@ -42,8 +42,8 @@ result. It may raise ApiError instead."""
 
 
 class TransactionalRetryDue(Timer, msgspec.Struct):
-    """The transactional id of this request is not busy any more, or the request has become the
-    first one of its id."""
+    """The timer that retries a waiting request, because its transactional id is no longer busy, or
+    because the earlier requests for that id are done."""
 
     request: TransactionalRequest
 
@@ -70,7 +70,8 @@ class TransactionalRequest(Waiter):
             self._all.deadlines.add(turn, BUSY_MS, self)
 
     def serve(self, turn: Turn) -> None:
-        """Try to carry out the request, which is the first one of its id."""
+        """Try to carry out this request, which is now first in the queue of its transactional
+        id."""
         if self._has_responded:
             return
         self._all.deadlines.remove(self)
@@ -111,7 +112,8 @@ class TransactionalRequest(Waiter):
 
 
 class TransactionalRequests:
-    """All such requests of a broker that have no response yet."""
+    """The requests of transactional producers that this broker has not responded to yet, queued by
+    transactional id."""
 
     def __init__(self, transactions: TransactionCoordinator, deadlines: Deadlines) -> None:
         self.transactions = transactions

@@ -34,8 +34,9 @@ ABORTED_PER_TURN: Final = 100
 
 
 class TransactionEndReporter:
-    """Reports the transactions that producers end. Programs may end hundreds in a second, and the
-    journal would soon have nothing else. So if there are many, it has only their number."""
+    """Records an event for each transaction that a producer commits or aborts. Programs may end
+    hundreds in a second, which would flood the event journal. So beyond a rate limit, only their
+    number is reported."""
 
     def __init__(self) -> None:
         self._rate_limit = EventRateLimit()
@@ -111,8 +112,8 @@ class TransactionCoordinator(CoordinatorTopic["TransactionShard"]):
         )
 
     def find(self, id: str) -> TransactionMetadata | None:
-        """The state of an id. Raises ApiError when this broker does not coordinate it, or is still
-        loading it."""
+        """Return the state of a transactional id, or None if it is unknown. Raise ApiError when
+        this broker does not coordinate it, or is still loading it."""
         shard = self.shard_of(id)
         if shard is None:
             raise ApiError(ErrorCode.NOT_COORDINATOR)
@@ -120,8 +121,8 @@ class TransactionCoordinator(CoordinatorTopic["TransactionShard"]):
         return shard.describe(id)
 
     def all_transactions(self) -> Iterator[tuple[str, TransactionMetadata]]:
-        """All ids with their states. Raises ApiError while a shard is being loaded, because the
-        list would be incomplete."""
+        """Yield all transactional ids that this broker coordinates, with their states. Raise
+        ApiError while some are still being loaded, because the list would be incomplete."""
         for _, shard in sorted(self.shards.items()):
             shard.check_active()
             for id, entry in sorted(shard.entries.items()):
@@ -136,7 +137,8 @@ class TransactionCoordinator(CoordinatorTopic["TransactionShard"]):
         return not left
 
     def expire(self, turn: Turn) -> bool:
-        """Delete some ids that were not used for long. Returns whether there may be more."""
+        """Delete some of the transactional ids that have been unused for
+        `transactional.id.expiration.ms`. Return whether there may be more."""
         has_more = False
         for shard in self.shards.values():
             has_more |= shard.expire_ids(turn)

@@ -13,8 +13,8 @@ session (REP-6).
 
 The broker epoch is the offset of the registration record (KIP-631), so it rises with every
 incarnation. A notice that a process has ended names its incarnation, and does not affect later
-ones. After a silent end there is no notice: the session expires, and only then may the next
-incarnation register.
+ones. When a process exits without such a notice (a *silent end*), the session expires, and only
+then may the next incarnation register.
 
 Based on KIP-631 (broker lifecycle), KIP-841 (fencing and ISR) and KIP-966 (lossy restarts).
 """
@@ -56,12 +56,13 @@ class BrokerSession(msgspec.Struct):
     """How much metadata was sent to the broker; -1 until it has received the complete metadata."""
     sent_ms: int = 0
     is_confirmed: bool = False
-    """Whether this controller has heard from the broker, or from the supervisor that it runs."""
+    """Whether this controller knows that the broker is running, from the broker itself or from the
+    supervisor."""
     is_silent: bool = False
     """Whether the session has expired. Nothing is sent to the broker until it sends a message."""
     shutdown_offset: int = -1
-    """The end of the decision that moved its leaderships away; -1 when the broker has not asked to
-    shut down."""
+    """The end offset of the metadata records that moved the broker's leaderships away; -1 if the
+    broker has not asked to shut down."""
     was_told_to_stop: bool = False
     nonce: int = 0
     """The number of its last heartbeat."""
@@ -94,7 +95,8 @@ class BrokerSessions:
         """The state of each process, as the supervisor last reported it."""
         self._loaded_ms = 0
         self._fenced_ms: dict[int, int] = {}
-        """When each broker was last fenced; after a silent end, when its last heartbeat came."""
+        """When each broker was last fenced; if its process exited without a notice, when its last
+        heartbeat came."""
         self._outages_ms: dict[int, int] = {}
         """The duration of each broker's last outage."""
         partitions.is_expected = self._is_expected
@@ -272,8 +274,8 @@ class BrokerSessions:
         return session.deadline_ms - self.session_timeout_ms
 
     def remove_broker(self, broker_id: int) -> None:
-        """Remove a broker that is unregistered. Its messages are ignored until it registers again,
-        and a start no longer waits for it."""
+        """Forget a broker that was unregistered. Its messages are ignored until it registers again,
+        and the cluster's startup no longer waits for it."""
         self.sessions.pop(broker_id, None)
         self.expected = tuple(id for id in self.expected if id != broker_id)
 
@@ -354,7 +356,8 @@ class BrokerSessions:
         self, decision: MetadataDecision, processes: Collection[ProcessState]
     ) -> None:
         """Fence the brokers whose processes have exited, according to the supervisor's list of all
-        processes. A broker keeps its session if it is not in the list, or has ended silently."""
+        processes. A broker keeps its session if it is not in the list, or if its exit is marked as
+        one that only its session timeout may reveal."""
         self._announced = {process.id: process for process in processes}
         ended = []
         for process in sorted(processes, key=lambda process: process.id):

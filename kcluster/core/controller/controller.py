@@ -81,8 +81,8 @@ class StartTimer(Timer):
 
 
 class RebalanceTimer(Timer, msgspec.Struct, eq=False):
-    """Fires when preferred leaders should become the leaders again. A periodic timer starts the
-    next one."""
+    """Fires when preferred leaders should become the leaders again. If `is_periodic`, the next
+    periodic timer is started when this one fires."""
 
     is_periodic: bool
 
@@ -450,7 +450,7 @@ class ControllerCore:
 
     def _advance_startup(self, turn: Turn) -> None:
         """Finish the cluster's startup if all expected brokers have registered. Otherwise start the
-        time limit for that, which begins with the first broker."""
+        timer that limits the wait for them, unless it is running already."""
         if not self.partitions.is_starting:
             return
         if self.brokers.are_all_back():

@@ -52,8 +52,8 @@ class ElectionRules(msgspec.Struct, frozen=True):
     """Chooses the leader when ISR and ELR are empty, or returns NO_LEADER. The argument has the
     replicas that were in them and have lost data."""
     elects: bool = True
-    """Whether leaders are elected. It is False at the start of the cluster, until the brokers have
-    registered. A lost leader is not replaced until then."""
+    """Whether leaders may be elected now. False while the cluster starts and waits for its brokers
+    to register: a partition that loses its leader then gets no new one yet."""
 
 
 class ElectionResult(msgspec.Struct, frozen=True):

@@ -72,16 +72,17 @@ class ControllerOutbox:
         to have the loaded metadata; their heartbeats show if they do not."""
 
     def respond(self, target: int, message: bus.Message, payload: Sequence[Buffer] = ()) -> None:
-        """Send a message when everything that has been decided so far is committed.
+        """Queue a message, to be sent when all metadata records appended so far are committed.
 
         If the disk does not respond and too many messages wait, this one is dropped. Senders repeat
-        their requests when they receive no response."""
+        their requests when they receive no response.
+        """
         if len(self.pending) < LIMITS.purgatory_requests:
             self.pending.append(PendingResponse(self.log.end_offset, target, message, payload))
 
     def publish(self, turn: Turn) -> bool:
-        """Send everything that may be sent now. Returns whether more records are committed than at
-        the last call."""
+        """Send newly committed metadata to the brokers, and then the responses that need not wait
+        any longer. Returns whether more records are committed than at the last call."""
         committed = self.log.committed_offset
         is_more = committed > self._published_offset
         if is_more:

@@ -71,7 +71,8 @@ class PartitionControl:
         }
         """Partitions that need unclean recovery. Some of them may have a leader again."""
         self.returned: set[int] = set()
-        """Preferred leaders that are in sync again, and whose return is not scheduled yet."""
+        """The preferred leaders that have rejoined an ISR, and for which no leader rebalance is
+        scheduled yet."""
 
     # --- state of brokers and topics ------------------------------------------------------
 
@@ -169,7 +170,8 @@ class PartitionControl:
                 )
 
     def finish_startup(self, decision: MetadataDecision) -> None:
-        """End the start: remove brokers that have not returned from the ISRs, and elect leaders."""
+        """Finish the cluster's startup: remove brokers that have not returned from the ISRs, and
+        elect leaders."""
         self.is_starting = False
         for topic, state in self._partition_states():
             isr = [id for id in state.isr if self.image.is_alive(id)]

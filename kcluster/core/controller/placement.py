@@ -188,9 +188,9 @@ class _ReplicaPlacer:
         return False
 
     def _find_moves(self, placed: list[list[int]], source: int) -> dict[int, _ReplicaMove]:
-        """Return, for each broker that can get a replica while `source` loses one, the last move of
-        the shortest chain that does so. Each broker in between gets one replica and loses
-        another."""
+        """Find the brokers to which a follower replica can be shifted from broker `source`,
+        directly or through a chain of moves in which each broker in between gains one replica and
+        loses another. Returns the last move of the shortest chain to each of them."""
         moves: dict[int, _ReplicaMove] = {}
         reached = [source]
         unreached = [id for id in self.live if id != source]

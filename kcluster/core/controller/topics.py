@@ -50,8 +50,8 @@ class DecisionContext(msgspec.Struct, dict=True):
 
     @functools.cached_property
     def load(self) -> BrokerLoad:
-        """The current load of all brokers. It is counted once for each request, which may create
-        thousands of topics."""
+        """The number of replicas and preferred leaderships of each broker. They are counted once
+        for each request, which may create thousands of topics."""
         return BrokerLoad.of_cluster(self.image)
 
     @functools.cached_property

@@ -44,16 +44,19 @@ class ShardLoader:
         self._replay = replay
         self._offset = log.log_start_offset
         self.end_offset = log.log_end_offset
-        """Where loading ends (exclusive). Later records are decisions of this broker."""
+        """The offset at which loading ends (exclusive). Later records were written by this
+        broker."""
         self._latest = LatestRecords()
         self._replaying: Iterator[tuple[bytes, bytes, int, int]] | None = None
         """The records that are still to be applied; None until the whole log is read."""
 
     def load_next_part(self) -> bool:
-        """Read or apply the next part. Returns whether there is more.
+        """Read the next part of the log or, once all of it is read, apply the next records to the
+        coordinator's state. Returns whether there is more to do.
 
         Raises CorruptLogError when the log is damaged, and RemoteProtocolError when it is intact,
-        but has a record that cannot be decoded."""
+        but has a record that cannot be decoded.
+        """
         log = self._log
         # The start of the log may have been deleted meanwhile.
         self._offset = max(self._offset, log.log_start_offset)

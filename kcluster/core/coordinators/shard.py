@@ -157,8 +157,8 @@ class Shard(ABC):
     # --- loading and closing --------------------------------------------------------------
 
     def load(self, turn: Turn) -> bool:
-        """Load the next part. Returns whether there is more. Raises CorruptLogError when the log is
-        damaged."""
+        """Load the next part of the coordinator's state from its log. Returns whether there is
+        more. Raises CorruptLogError when the log is damaged."""
         if self.phase is not ShardPhase.LOADING or self._loading is None:
             return False
         if self._started_ms < 0:
@@ -209,8 +209,9 @@ class Shard(ABC):
         act: Callable[[Turn, Self], None],
         refuse: Callable[[Turn, ErrorCode], None],
     ) -> None:
-        """Call `act` when the shard is loaded, which may be now. `refuse` is called with the error
-        instead when the shard cannot serve, or when `act` raises ApiError."""
+        """Run the request handler `act` once the coordinator's state is loaded, which may be now.
+        `refuse` is called with the error instead if the state is not available in time, or if `act`
+        raises ApiError."""
 
         def act_or_refuse(later: Turn) -> None:
             try:

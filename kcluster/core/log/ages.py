@@ -59,8 +59,9 @@ def first_write_ms(log: LogState, turn: Turn, segment: Segment) -> int:
 
 
 def _time_of_batch(log: LogState, turn: Turn, segment: Segment, offset: int, timestamp: int) -> int:
-    """Return when the batch with this offset and largest timestamp was written. The batch itself
-    says who has set its timestamp, because `message.timestamp.type` may have changed since."""
+    """Return when the batch with this offset and largest timestamp was written. The batch's
+    attributes say whether a broker or the producer set its timestamp, because
+    `message.timestamp.type` may have changed since."""
     if timestamp < 0:
         return turn.clock.cluster_ms(segment.created_ms)
     if not turn.clock.ahead_ms or log.tp.topic in INTERNAL:

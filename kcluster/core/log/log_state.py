@@ -32,7 +32,8 @@ from kcluster.wire.records.markers import read_marker
 
 
 class StagedAppend(msgspec.Struct):
-    """An append of the current turn, and where the log ends after it."""
+    """A write to a segment that is queued but has not returned yet, and where the log ends after
+    it."""
 
     append: Append
     segment: Segment
@@ -41,7 +42,8 @@ class StagedAppend(msgspec.Struct):
 
 
 class UnfinishedSwap(Protocol):
-    """The result of a compaction, while it is put in place: see `compaction/swap.py`."""
+    """The replacement of segments by compacted ones, while it is in progress: see
+    `compaction/swap.py`."""
 
     def cancel(self, turn: Turn) -> None: ...
 
@@ -69,11 +71,11 @@ class LogState:
         is_like_kafka: bool = False,
     ) -> None:
         """Create the state of an empty log. ¶ `lower_recovery_point(turn, log, offset)` is called
-        before the log is truncated below its checkpoints. They must have `offset` first, or a crash
-        in between would look like damage. `note_log_start(log)` is called when the log start or the
-        first segment may have changed. `sync_tokens` must be shared by all logs that may ever have
-        the same path. With `is_like_kafka`, each record of a produced batch is validated
-        (`validation.py`)."""
+        before the log is truncated below its checkpoints. It must lower the checkpoints to `offset`
+        first, or a crash in between would look like damage. `note_log_start(log)` is called when
+        the log start or the first segment may have changed. `sync_tokens` must be shared by all
+        logs that may ever have the same path. With `is_like_kafka`, each record of a produced batch
+        is validated (`validation.py`)."""
         self.tp = tp
         self.directory = directory
         self.files = files
@@ -145,7 +147,8 @@ class LogState:
         self.syncs.ignore_running_syncs()
 
     def truncate_staged(self, segment: Segment, *, is_emptied: bool = False) -> None:
-        """Let the unfinished appends of this turn end where the log was truncated, in `segment`."""
+        """After the log was truncated in `segment`, lower the end offsets and positions of the
+        writes that are still queued to the new log end."""
         for staged in self._staged:
             if staged.end_offset > self.log_end_offset or is_emptied:
                 staged.end_offset = self.log_end_offset

@@ -198,7 +198,8 @@ class PartitionLog(LogState):
     def _stage_batch(
         self, turn: Turn, batch: Buffer, last_offset: int, max_timestamp: int, leader_epoch: int
     ) -> None:
-        """Add one checked batch to the end of the log and to the turn."""
+        """Add a validated batch to the end of the log in memory, and queue its write to disk. A new
+        segment is rolled first if necessary."""
         size = len(batch)
         segment = self.chain.active
         if segment.should_roll(size, last_offset, max_timestamp, turn, self.config) or (
@@ -339,6 +340,7 @@ class PartitionLog(LogState):
         retaining.advance_log_start(self, turn, offset)
 
     def apply_retention(self, turn: Turn, *, decides: bool = True) -> list[int]:
-        """If this replica `decides`, move the log start past old records (`retention.ms` and
-        `retention.bytes`). Delete segments below it, and return their base offsets."""
+        """Delete the segments below the log start offset, and return their base offsets. With
+        `decides`, first move the log start past the records that exceed `retention.ms` or
+        `retention.bytes`."""
         return retaining.apply_retention(self, turn, decides=decides)

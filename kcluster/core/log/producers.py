@@ -127,8 +127,9 @@ class ProducerStates:
         return known is not None and not known.may_skip
 
     def accept_gaps(self) -> None:
-        """Let each idempotent producer skip sequences once, because records were lost in a restore.
-        Only transactional ones have a coordinator."""
+        """Let each idempotent producer skip sequence numbers once, because records were lost when
+        the cluster was restored from a snapshot. Transactional producers, which have a coordinator
+        epoch, may not."""
         for producer in self._producers.values():
             producer.may_skip = producer.coordinator_epoch < 0
 
@@ -323,8 +324,9 @@ class ProducerStates:
     # --- snapshots ------------------------------------------------------------------------
 
     def state_below(self, offset: int) -> ProducerStates:
-        """Return the state of the batches that end before `offset`. A log that begins there and
-        appends the batches after it comes to the same state as this one."""
+        """Return the producer state as far as it comes from batches that end before `offset`. A log
+        that starts with it at `offset`, and appends the later batches, reaches the same state as
+        this one."""
         kept: list[tuple[int, ProducerStateEntry]] = []
         open = {id: first for id, first in self.transactions.open.items() if first < offset}
         for producer_id, known in self._producers.items():

@@ -65,9 +65,9 @@ def accept_log_start(log: LogState) -> None:
 
 
 def apply_retention(log: LogState, turn: Turn, *, decides: bool = True) -> list[int]:
-    """If this replica `decides` where the log starts, move the log start past records that are too
-    old or exceed the size limit. Then delete the segments below the log start, and return their
-    base offsets."""
+    """Delete the segments below the log start offset, and return their base offsets. With
+    `decides`, first move the log start past the records that are too old or exceed the size
+    limit."""
     if log.failure:
         return []
     causes = _retention_causes(log, turn) if decides and log.config.applies_retention else []

@@ -109,7 +109,8 @@ class Segment:
     # --- appending ------------------------------------------------------------------------
 
     def add(self, last_offset: int, size: int, max_timestamp: int) -> None:
-        """Add a batch of `size` bytes at the end."""
+        """Update the segment's size, end offset and indexes for a new batch of `size` bytes. The
+        caller writes the batch to the file."""
         position = self.size
         self.indexes.add(position, last_offset, size, max_timestamp)
         if position == self.written_size:
@@ -234,8 +235,9 @@ class Segment:
         return end, self.end_offset
 
     def find_boundary(self, start: int, end: int) -> tuple[int, int]:
-        """Return the last batch boundary in (`start`, `end`], as (position, offset); both arguments
-        are positions in the file. If the first batch is longer than that, its end."""
+        """Return (position, offset) of the last batch boundary between the file positions `start`
+        (exclusive) and `end` (inclusive). If the first batch reaches beyond `end`, return the end
+        of that batch."""
         walk = self.indexes.position_before(end, start)
         for position, header in self.headers(walk, self.written_size):
             if position + size_of(header) > end:
@@ -267,7 +269,8 @@ class Segment:
     # --- checking -------------------------------------------------------------------------
 
     def is_checked(self, start: int, end: int) -> bool:
-        """Whether the bytes [start, end) were checked, or need no check."""
+        """Whether the batches in the bytes [start, end) have been checked for damage, or need no
+        such check."""
         end = min(end, self.unchecked_size)
         if start >= end:
             return True

@@ -264,9 +264,9 @@ class SegmentIndexes:
         self._update_is_full(self.offsets, self.times)
 
     def restore_append_state(self, from_end: int) -> None:
-        """Compute what `add` needs from the indexes, and from the batches after their last entries:
-        the bytes since then, and the timestamps. Batches from position `from_end` on are not read.
-        """
+        """Recompute the segment's first and largest timestamp, and the bytes since its last index
+        entry, which `add` needs. They come from the indexes and the batches after their last
+        entries. Batches from position `from_end` on are not read."""
         segment = self._segment
         self._update_is_full(self.offsets, self.times)
         offsets, times = self.offsets, self.times

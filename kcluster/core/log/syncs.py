@@ -45,8 +45,8 @@ class LogSyncs:
     )
 
     def __init__(self, log: LogState, tokens: Iterator[int]) -> None:
-        """Create the tracker for `log`. `tokens` must be shared by all logs that may ever have the
-        same path."""
+        """Create the tracker for `log`. `tokens` yields the ids by which a `Synced` event is
+        matched with its sync. It must be shared by all logs that may ever have the same path."""
         self._log = log
         self._tokens = tokens
         self._first_token = next(tokens)
@@ -105,7 +105,8 @@ class LogSyncs:
         self.of_truncation = self.sync_file(turn, self._log.chain.active.path)
 
     def sync_file(self, turn: Turn, path: str) -> int:
-        """Start to sync a file. Returns the token of the `Synced` event that will follow."""
+        """Start an fsync of a file. Returns the id (`token`) that the `Synced` event will have when
+        it ends."""
         token = next(self._tokens)
         self.under_way[token] = path
         turn.disk.append(Sync(path, token, self.unsynced_path))
@@ -131,7 +132,8 @@ class LogSyncs:
             self.update_flushed_end(self.flushed_end)
 
     def update_flushed_end(self, offset: int) -> None:
-        """Compute `flushed_end`, if all records below `offset` are durable or deleted."""
+        """Recompute `flushed_end`, the end of the durable records. The caller knows that all
+        records below `offset` are durable or deleted."""
         self.flushed_end = self._log.chain.durable_end(offset)
 
     def on_truncated(self, flushed_end: int) -> None:

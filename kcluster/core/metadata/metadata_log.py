@@ -88,7 +88,8 @@ class MetadataLog(msgspec.Struct, eq=False):
     # --- append and commit ----------------------------------------------------------------
 
     def append(self, turn: Turn, records: list[r.Record]) -> None:
-        """Add the records of one decision to the turn. The first gets the offset `end_offset`."""
+        """Append the records of one controller decision to the metadata log, as one batch. The
+        first gets the offset `end_offset`. They are committed by a later sync."""
         assert records, "a decision without records makes no batch"
         if not self._segments or (self._rolls and self.committed_offset == self.end_offset):
             self._segments.append(self.end_offset)

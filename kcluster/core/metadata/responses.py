@@ -40,8 +40,8 @@ class ResponseCache(msgspec.Struct):
         return self.responses.get(number) if incarnation == self.incarnation else None
 
     def add_response(self, incarnation: int, number: int, first_open: int, response: bytes) -> None:
-        """Add a response. The broker has said that it waits for none to a request below
-        `first_open`."""
+        """Store the response to a broker's forwarded request with this `number`. Responses to its
+        requests below `first_open` are dropped, because it no longer waits for them."""
         if self.has_ended(incarnation, number):
             return
         if incarnation > self.incarnation:

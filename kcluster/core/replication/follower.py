@@ -98,8 +98,8 @@ class IncomingStreams:
         self.to_open[replica] = None
 
     def abandon(self, replica: Replica, turn: Turn) -> None:
-        """The replica's log has failed. Tell the leader, which would otherwise wait for this
-        follower as long as it counts as caught up."""
+        """Tell the leader that this follower stops replicating a partition because its log has
+        failed. The leader would otherwise wait for it as long as it counts as caught up."""
         state = replica.follower
         if state is not None and state.stream:
             turn.send(state.leader, Ack([AckEntry(state.stream, ABANDONED, -1, -1)]))
@@ -317,7 +317,8 @@ class IncomingStreams:
             self._start_retry_timer(turn)
 
     def acknowledge_idle_streams(self, turn: Turn) -> None:
-        """Send the position again on streams without pushes, in case the leader has closed them."""
+        """Acknowledge the follower's log end offset again on replication streams that have received
+        nothing for a while, to find out whether the leader has closed them."""
         if turn.now_ms < self._idle_due_ms:
             return
         idle = [

@@ -60,12 +60,14 @@ class BrokerMembership(Protocol):
     """What a leader needs to know about other brokers. All values come from one image."""
 
     def eligible_epoch(self, broker_id: int, incarnation: int) -> int:
-        """The broker epoch, if this incarnation is registered, unfenced and not shutting down;
-        otherwise -1 (KIP-841, KIP-903)."""
+        """Return the broker epoch if the broker may join an ISR, otherwise -1. It may if its
+        process with the number `incarnation` is registered, unfenced and not shutting down
+        (KIP-841, KIP-903)."""
         ...
 
     def registered_epoch(self, broker_id: int) -> int:
-        """The broker epoch of the registered incarnation, whichever it is; -1 for none."""
+        """Return the epoch with which a broker is currently registered, or -1 if it is not
+        registered."""
         ...
 
 
@@ -168,7 +170,8 @@ class LeaderState:
         self.tail.append((end_offset, batch))
 
     def written_tail(self) -> list[tuple[int, Buffer]]:
-        """The batches of this turn, with small ones joined; empty until all are stored (REP-1)."""
+        """Return the batches that the leader has just appended and still has in memory, with small
+        ones joined. The list is empty until all of them are stored (REP-1)."""
         tail = self.tail
         if not tail or tail[-1][0] > self.position:
             return []
@@ -178,7 +181,8 @@ class LeaderState:
         return tail
 
     def forget_tail(self) -> None:
-        """Drop the batches at the end of the turn, because their buffers will be reused."""
+        """Drop the just-appended batches that were kept in memory for the followers, because their
+        buffers will be reused."""
         self.tail.clear()
         self.tail_base = -1
         self._is_tail_joined = False
@@ -186,8 +190,8 @@ class LeaderState:
     # --- positions and the high watermark -------------------------------------------------
 
     def update_position(self, position: int, now_ms: int) -> None:
-        """Set the leader's own position after it has risen. Followers at the old position count as
-        caught up until now."""
+        """Set the leader's own position, the end offset of the records that it has stored, after it
+        has risen. Followers at the old position count as caught up until now."""
         before = self.position
         if position == before:
             return
@@ -224,8 +228,9 @@ class LeaderState:
         return True
 
     def is_held_back_by_others(self, acknowledged: FollowerProgress) -> bool:
-        """Whether another member of the ISR lacks the next records too, so that the position that a
-        follower has acknowledged changes nothing else."""
+        """Return whether another follower holds the high watermark back, so that the
+        acknowledgement of the follower `acknowledged` needs no further processing. It is False
+        while DeleteRecords requests wait, or a replica is outside the ISR."""
         if self.deletions.entries or len(self.maximal_isr) < len(self.replicas):
             return False
         high_watermark = self.log.high_watermark
@@ -291,7 +296,8 @@ class LeaderState:
         return True
 
     def isr_change_to_send(self, now_ms: int) -> IsrChange | None:
-        """The request for the proposed ISR, if it is new or its response is overdue."""
+        """Return the proposed ISR change for an AlterPartition request if it is new or its response
+        is overdue, otherwise None."""
         proposal = self.proposal
         if proposal is None or now_ms < proposal.due_ms:
             return None

@@ -59,8 +59,8 @@ PROBE_MS: Final = 500
 
 
 class PushWatermarks(Timer, msgspec.Struct):
-    """Timer event: somebody waits for high watermarks or log start offsets that no records have
-    carried."""
+    """The timer for pushing changed high watermarks or log start offsets to followers when there
+    were no new records to send them with."""
 
 
 class ThrottleDue(Timer, msgspec.Struct):
@@ -190,7 +190,8 @@ class OutgoingStreams:
     def on_ack(
         self, source: int, incarnation: int, entries: Iterable[AckEntry], turn: Turn
     ) -> list[Replica]:
-        """Process a follower's positions. Returns the replicas that must be settled as a result."""
+        """Process the log end offsets that a follower has acknowledged. Return the replicas whose
+        high watermark or ISR may change as a result."""
         peer = self.peers.get(source)
         moved: list[Replica] = []
         unknown: list[RefuseEntry] = []
@@ -258,8 +259,9 @@ class OutgoingStreams:
         self._unsent_watermarks.clear()
 
     def send_probes(self, now_ms: int) -> None:
-        """Send watermarks that no records have carried, and a probe to followers that have not
-        acknowledged their last push."""
+        """Queue pushes without records: for followers that lack the current high watermark or log
+        start offset, and as a probe for those that have not acknowledged their last push within
+        `PROBE_MS`."""
         self._push_watermarks()
         for peer in self.peers.values():
             for stream in peer.streams.values():
@@ -273,8 +275,9 @@ class OutgoingStreams:
             stream.peer.queue.append(stream)
 
     def push(self, peer: FollowerBroker, turn: Turn) -> None:
-        """Send a follower broker what is due, in at most one message. Called at the end of each
-        turn for each peer with a queue."""
+        """Send a follower broker the batches and watermarks of its queued streams, in at most one
+        message and within the flow control and throttling limits. `BrokerCore.settle` calls this
+        for each follower broker with queued streams."""
         entries: list[PushEntry] = []
         frames: list[Buffer] = []
         size = 0
@@ -327,7 +330,8 @@ class OutgoingStreams:
             turn.after(wait_ms, ThrottleDue())
 
     def on_throttle_due(self) -> None:
-        """Allow the next timer. Pushing is left to the end of this turn, as in every turn."""
+        """Record that the throttle timer has fired, so that a new one can be started. The throttled
+        streams are pushed afterwards by `BrokerCore.settle`, as usual."""
         self._is_throttle_armed = False
 
     def _push_entry(self, stream: PushStream, base_offset: int, size: int) -> PushEntry:
@@ -382,7 +386,8 @@ class OutgoingStreams:
 
 
 def _restart_at_log_start(stream: int, log: PartitionLog) -> DivergeEntry:
-    """Tell a follower to begin at this log's start. It also gets the state of the producers, which
-    it cannot derive from the batches before that."""
+    """Build the entry that tells a follower to discard its log and start again at this log's start
+    offset. It includes the state of the producers, which the follower cannot derive from the
+    earlier batches."""
     start_offset = log.log_start_offset
     return DivergeEntry(stream, -1, start_offset, log.producers.state_below(start_offset).encode())

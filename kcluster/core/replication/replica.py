@@ -81,7 +81,8 @@ class Replica(msgspec.Struct, eq=False):
         return self.state is not None and self.me in self.state.isr
 
     def may_acknowledge_all(self, turn: Turn) -> bool:
-        """Whether the whole log may be acknowledged. If not, a flush is started."""
+        """Return whether all records of the log are stored safely enough to be acknowledged to the
+        leader. If not, start a flush."""
         if self.log.acknowledgeable_end == self.log.log_end_offset:
             return True
         self.log.syncs.flush(turn)
@@ -97,7 +98,9 @@ class Replica(msgspec.Struct, eq=False):
         incoming: IncomingStreamControl,
         outgoing: OutgoingStreamControl,
     ) -> bool:
-        """Take the role that the metadata assigns. Returns whether the replica must be settled."""
+        """Apply the partition's new metadata: become its leader or follower in a new leader epoch,
+        or update the leader's ISR. Return whether the role or the ISR has changed, so that
+        `BrokerCore.settle` has to process the replica."""
         self.state = state
         self.me = me
         self.log.wake_watchers()  # A follower that is out of sync sends its consumers back.
@@ -183,7 +186,8 @@ class Replica(msgspec.Struct, eq=False):
         outgoing: OutgoingStreamControl,
         error: ErrorCode,
     ) -> None:
-        """Give up the current role. Its waiting requests end with `error`."""
+        """Stop being the partition's leader or follower. Waiting Produce and DeleteRecords requests
+        fail with `error`, and waiting fetches are woken."""
         self.log.wake_watchers()
         if self.follower is not None:
             incoming.forget(self)
@@ -207,7 +211,8 @@ class Replica(msgspec.Struct, eq=False):
         outgoing: OutgoingStreamControl,
         cause: str,
     ) -> None:
-        """After a disk error: append and serve nothing, until the broker restarts (INV-15)."""
+        """Take the replica offline after a disk error. It appends and serves nothing until the
+        broker restarts (INV-15)."""
         if self.offline:
             return
         self.offline = cause
@@ -280,9 +285,10 @@ class Replica(msgspec.Struct, eq=False):
             log.set_high_watermark(base_offset)
 
     def update_watermarks(self, turn: Turn) -> int:
-        """Adopt the leader's high watermark and log start offset, as far as this log reaches.
+        """Adopt the leader's high watermark and log start offset, as far as this follower's log
+        reaches.
 
-        Returns the position to acknowledge."""
+        Returns the end offset to acknowledge to the leader."""
         state, log = self.follower, self.log
         assert state is not None
         position = log.acknowledgeable_end

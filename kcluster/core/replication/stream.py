@@ -71,8 +71,8 @@ class PushStream:
 
     @property
     def log_start_offset(self) -> int:
-        """The follower's log start offset is at least this. It adopts the leader's, but never goes
-        beyond its own high watermark and log end (`Replica.update_watermarks`)."""
+        """A lower bound of the follower's log start offset. The follower adopts the leader's, but
+        never goes beyond its own high watermark and log end (`Replica.update_watermarks`)."""
         return min(self.acked_log_start, self.acked_high_watermark, self.progress.log_end)
 
     @property
@@ -86,7 +86,8 @@ class PushStream:
 
 
 class FollowerBroker:
-    """One incarnation of a follower broker."""
+    """The leader's replication streams to one follower broker, and their unacknowledged bytes. It
+    is replaced when that broker restarts."""
 
     __slots__ = ("broker_id", "incarnation", "queue", "streams", "unacknowledged_bytes")
 

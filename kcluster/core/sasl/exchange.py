@@ -8,7 +8,8 @@ import msgspec
 
 
 class Challenge(msgspec.Struct, frozen=True):
-    """The client gets this token, and responds with another one."""
+    """The result of a SASL step that is not the last: the client gets this token, and responds with
+    another one."""
 
     token: bytes
 
@@ -40,7 +41,8 @@ class SlowCheck(Protocol):
     loop."""
 
     def run(self) -> Accepted | Rejected:
-        """Returns the result. It may be called in any thread."""
+        """Check the credentials, and return whether they are accepted. It may be called in any
+        thread."""
 
 
 StepResult = Challenge | Accepted | Rejected | SlowCheck

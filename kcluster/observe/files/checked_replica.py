@@ -51,8 +51,8 @@ class StoredBatch(NamedTuple):
 
 
 class ReadOnlyFiles:
-    """Implements `core.turn.Files` for reading, below the directory of another process. A missing
-    file is empty, and has the size -1."""
+    """Reads the files in the data directory of another process, with the interface of
+    `core.turn.Files`. A missing file reads as empty, and has the size -1."""
 
     def __init__(self, root: Path) -> None:
         self._root = root

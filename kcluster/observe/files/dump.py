@@ -1,8 +1,7 @@
 """Reads any file of a replica or of the coordinator, for `kcluster dump-segment`.
 
     dump_file()  yields the entries of the file in order, a Flaw for each damaged part, and a Remark
-                 for
-            something unusual that is not damage
+                 for anything unusual that is not damage
 
 The name of a file shows what kind it is. It may have the suffix that a deletion or a compaction
 adds. The decoders are those that a broker uses at its start. If one refuses a text file because of

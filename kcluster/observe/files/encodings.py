@@ -45,7 +45,8 @@ _CONTROL: Final = re.compile(rb"[\x00-\x08\x0b\x0e-\x1a\x1c-\x1f\x7f]")
 
 
 def normalize_encoding(name: str) -> str:
-    """Python's name of an encoding, or "auto" or "binary". UsageError for an unknown one."""
+    """Return Python's canonical name of an encoding; "auto" and "binary" are accepted too. Raises
+    UsageError for an unknown name."""
     wanted = name.strip().lower()
     if wanted in (AUTO, BINARY):
         return wanted
@@ -170,8 +171,9 @@ class LineReader:
         self._ends_with_cr = False
 
     def feed(self, chunk: bytes, *, is_last: bool = False) -> list[bytes]:
-        """The lines that are complete with this chunk. With `is_last`, also the rest without a line
-        end. Sets `problem` when a line cannot be decoded, or is longer than LINE_BYTES_MAX."""
+        """Add the next chunk of input, and return the lines that it completes. With `is_last`, also
+        return a final line without a line end. Sets `problem` when a line cannot be decoded, or is
+        longer than LINE_BYTES_MAX."""
         if not self._has_begun:
             chunk = self._head + chunk
             if not is_last and _may_be_partial_bom(chunk, is_json=self._is_json):

@@ -24,8 +24,9 @@ _HEADER: Final = rb'(?:"?[^\d\s",;][^",;\t]*"?(?:[,;\t] ?|$))+'
 
 
 def read_records(path: Path, least: int, hint: str = "") -> list[jsonl.InputRecord]:
-    """Read lines as `consume -o jsonl` prints them. Unless the first line or most lines are of that
-    kind, each line is a value. Raises InvalidInput, also for fewer than `least` records."""
+    """Read a file with one record per line. If the first line or at least half of the lines look
+    like the output of `consume -o jsonl`, all are parsed that way; otherwise each line is a record
+    value. Raises InvalidInput, also for fewer than `least` records."""
     try:
         with path.open("rb") as stream:
             content = stream.read(FILE_BYTES_MAX + 1)

@@ -73,7 +73,8 @@ def data_dir(directory: Path, broker: int) -> Path:
 
 
 def read_clock(directory: Path) -> ClusterClock:
-    """The clock of a cluster. If the metadata cannot be read, this is the real time."""
+    """Read from the metadata log how far the cluster's clock was moved ahead, and return that
+    clock. Return the real-time clock if the metadata cannot be read."""
     try:
         return MetadataLog(ReadOnlyFiles(data_dir(directory, COORDINATOR)), 0).load(Turn()).clock
     except CorruptLogError:

@@ -163,7 +163,8 @@ def _replicas_to_check(
     stored: Checkpoints,
     reported: ReplicaStates,
 ) -> tuple[list[CheckedReplica], int]:
-    """The replicas that can be checked, and the offset below which they must be identical."""
+    """Return the replicas of a partition that are not offline, and the offset below which they must
+    be identical."""
     tp = TopicPartition(topic.name, state.partition)
     replicas, high_watermarks = [], []
     for broker in state.replicas:

@@ -30,7 +30,8 @@ to be added to the text."""
 
 
 class CompactedLog:
-    """Reads the records of one replica that must also be in the others."""
+    """Reads one replica of a compacted partition, and yields the records that can be compared with
+    those of the other replicas."""
 
     def __init__(self, replica: CheckedReplica, high_watermark: int) -> None:
         self.replica = replica

@@ -40,7 +40,8 @@ FORGET_MS: Final = 300_000
 """A group that no broker lists is kept for this long, since it may move to another broker."""
 
 NAMED_MAX: Final = 3
-"""The text of an event names so many members or partitions, and counts the others."""
+"""The largest number of members or partitions that the text of an event lists by name. The others
+are only counted."""
 
 EMPTY: Final = frozenset({"Empty", "Dead"})
 SETTLED: Final = EMPTY | {"Stable"}

@@ -1,7 +1,8 @@
 """The queries about offsets, the lag of followers, rates and open transactions.
 
-Each round requests the visible partitions, and the next slice of all others. All brokers get
-their requests for the same partitions at the same time, so that log end offsets can be compared.
+Offsets are polled in rounds, one every ROUND_MS. Each round covers the partitions that the user
+sees, and the next slice of all others. All brokers get their requests for the same partitions at
+the same time, so that log end offsets can be compared.
 """
 
 from __future__ import annotations
@@ -38,7 +39,8 @@ it stays 0 for a follower that is behind."""
 
 
 def slice_count(state: ClusterState) -> int:
-    """The number of rounds in which each partition is requested once."""
+    """Return how many polling rounds it takes to request the offsets of all partitions, with SLICE
+    partitions in each round."""
     return max(1, -(-len(state.partitions) // SLICE))
 
 

@@ -25,8 +25,9 @@ QUICK_MS, SLOW_MS, TIMEOUT_MS_MAX = 3_000, 6_000, 30_000
 """The timeouts on the first and on the second connection. They double with each failure."""
 
 DOUBTED_POLLS: Final = 3
-"""When brokers have denied their leaderships before so many polls, the broker that returns the
-metadata may be cut off from the controller, and another one is asked."""
+"""When brokers have responded with NOT_LEADER_OR_FOLLOWER before this many polls of the metadata,
+the broker that supplies the metadata may be cut off from the controller, and another one is
+asked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,8 +80,8 @@ class _PollJob:
 
 class _PollerExchange(Exchange):
     def refresh_soon(self, now_ms: int, pause_ms: int = 0) -> None:
-        """Send no Metadata request after a lost connection: `PollScheduler` decides about each
-        one."""
+        """Do nothing. The base class would refresh the metadata after a lost connection, but here
+        `PollScheduler` decides about each Metadata request."""
 
 
 class PollScheduler:
@@ -111,15 +112,16 @@ class PollScheduler:
 
     @property
     def is_complete(self) -> bool:
-        """Whether each part that is wanted has been requested, at the brokers that respond."""
+        """Whether the state is complete: every query that is needed for it has finished, except at
+        brokers that do not respond."""
         return not any(
             (job.is_wanted or job.is_awaited) and self._broker_for(job) is not None
             for job in self._jobs.values()
         )
 
     def refresh_all(self) -> None:
-        """Request everything at once, except for what was refused. A broker that does not
-        respond is not waited for again."""
+        """Make all queries due now, except those that the cluster has refused. A broker that does
+        not respond is not waited for again."""
         for job in self._jobs.values():
             if not (job.part is PRESENCE and job.failures):
                 self._schedule_now(job)
@@ -130,7 +132,8 @@ class PollScheduler:
                 topic.settings_due_ms = 0
 
     def unknown_parts(self) -> dict[str, str]:
-        """The parts that are missing, with the reason."""
+        """Return the parts of the cluster state that could not be fetched, such as "sizes", each
+        with the reason."""
         failed = {
             job.part.name: job.why
             for job in self._jobs.values()
@@ -164,7 +167,8 @@ class PollScheduler:
             job.due_ms, job.is_wanted = 0, True
 
     def _broker_for(self, job: _PollJob) -> int | None:
-        """The broker that a job asks now; None while no suitable broker responds."""
+        """Return the id of the broker to which a job should send its requests now; None while no
+        suitable broker responds."""
         state = self.state
         if job is self._metadata:
             return self._informant

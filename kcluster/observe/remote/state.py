@@ -42,7 +42,8 @@ class PolledPartition:
     """Whether the last stable offset is below the high watermark, and was not seen to rise."""
     held_back: HeldBack | None = None
     status: PartitionStatus | None = None
-    """What `build_status` has made of the above. Each change sets it to None."""
+    """The cached status that `build_status` has computed from the other fields. Each change resets
+    it to None."""
 
 
 @dataclass(slots=True)
@@ -101,7 +102,8 @@ class ClusterState:
         self.is_doubted = False
         """Whether a broker has denied that it leads a partition, since the last Metadata."""
         self.wanted: set[str] = set()
-        """Parts that a response has made worth requesting at once."""
+        """The names of the queries that should run at once, because a response has shown a change
+        that concerns them."""
         self.events: deque[ClusterEvent] = deque(maxlen=EVENTS_MAX)
         self.counts: Counter[str] = Counter()
 
@@ -119,8 +121,8 @@ class ClusterState:
         return None if stored is None else stored.partitions.get(number)
 
     def partition_entries(self, topics: list[Any]) -> Iterator[tuple[PolledPartition, Any]]:
-        """The entries for partitions in the topics of a response, each with its partition. Those of
-        partitions that are not known are left out."""
+        """Yield (polled partition, response entry) for each partition in the `topics` of a
+        response. Unknown partitions are left out."""
         for topic in topics:
             for entry in topic.partitions:
                 if partition := self.partition(topic.name, entry.partition_index):

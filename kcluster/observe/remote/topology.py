@@ -91,8 +91,9 @@ def poll_metadata(state: ClusterState, channel: QueryChannel) -> Operation[None]
 def _confirm_missing_topics(
     state: ClusterState, channel: QueryChannel, listed: set[str | None]
 ) -> Operation[dict[str, int]]:
-    """The known topics that are not `listed` and that other brokers miss, too, with the error code.
-    Only a request with names tells a deleted topic from one that the user may not see."""
+    """Ask up to two brokers by name for the known topics that a Metadata response has not `listed`.
+    Return those that they lack too, each with its error code. Only a request by name tells a
+    deleted topic from one that the user may not see."""
     missing = dict.fromkeys(sorted(state.topics.keys() - listed), 0)
     responding = [id for id, b in state.brokers.items() if b.responds] or [channel.broker]
     # Brokers take turns, since one may lag behind for long. Of two, one is not the channel's

@@ -77,13 +77,16 @@ class ExternalWatch:
         self._transport.close()
 
     def set_visible_partitions(self, partitions: Collection[Key]) -> None:
-        """Name the partitions that the user sees. Their offsets are requested in each round."""
+        """Set the partitions that the user currently sees. Their offsets are requested in every
+        polling round, and not only in turn with all others."""
         self._rounds.state.visible = frozenset(itertools.islice(partitions, VISIBLE_MAX))
 
     def look(self) -> Update:
-        """The newest state, and the events since the last call. It waits for at most a second.
+        """Poll the cluster for at most a second, and return its newest snapshot with the events
+        since the last call.
 
-        Raises UsageError while no broker responds, and can be called again."""
+        Raises UsageError while no broker responds, and can be called again.
+        """
         rounds = self._rounds
         self._poll_until(lambda: False, SOON_MS)
         self._poll_until(
@@ -95,17 +98,20 @@ class ExternalWatch:
         return Update(snapshot, events)
 
     def snapshot(self) -> ClusterSnapshot:
-        """Request every part that was not refused, and wait for the responses or their timeouts.
+        """Return a fresh snapshot: run every query that the cluster has not refused, and wait for
+        the responses or their timeouts.
 
-        Raises UsageError when no broker responds."""
+        Raises UsageError when no broker responds.
+        """
         if self._reported:
             self._rounds.refresh_all()
         self._poll_until(lambda: self._rounds.is_complete)
         return self._build_snapshot()
 
     def snapshots(self, interval_ms: int) -> Iterator[ClusterSnapshot]:
-        """A complete snapshot, and then the newest one after each interval. While no broker
-        responds, these are unavailable, and have neither brokers nor partitions."""
+        """Yield a complete snapshot, and then the newest one after each interval. While no broker
+        responds, the snapshots have the health "unavailable", and neither brokers nor
+        partitions."""
         yield self.snapshot()
         while True:
             self._poll_until(lambda: False, max(interval_ms, SOON_MS))

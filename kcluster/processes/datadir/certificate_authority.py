@@ -55,9 +55,9 @@ Issued = tuple[x509.Certificate, ec.EllipticCurvePrivateKey]
 def issue_for_brokers(
     directory: Path, hosts: Sequence[str], kind: str = "good", *, addresses: Sequence[str] = ()
 ) -> None:
-    """Replace the certificate of the brokers by one of this kind (`certificates.KINDS`). Also makes
-    the CA if there is none. The name of this machine is added to `hosts` if it leads to one of the
-    `addresses` on which brokers listen."""
+    """Replace the certificate of the brokers by one of this kind (`certificates.KINDS`), and create
+    the CA if there is none. The name of this machine is added to `hosts` if it resolves to one of
+    the `addresses` on which brokers listen."""
     end = _now() + _REMAINING
     if kind == "expired":
         end = _now() - _DAY

@@ -57,8 +57,9 @@ text before a certificate (RFC 7468, section 2)."""
 
 
 class BrokerCertificate(msgspec.Struct, frozen=True):
-    """Describes broker.pem, because reading a certificate needs `cryptography`. A certificate of
-    the user has no description, and is never replaced."""
+    """The kind, hosts and expiry time of the brokers' certificate. They are stored as JSON in
+    broker.pem, because parsing the certificate itself needs `cryptography`. A certificate that the
+    user has supplied has no such description, and is never replaced."""
 
     kind: str
     """One of `KINDS`."""
@@ -76,8 +77,8 @@ class BrokerCertificate(msgspec.Struct, frozen=True):
 
 
 def read_certificate_info(directory: Path) -> BrokerCertificate | None:
-    """The description of the present certificate. None when there is none, or when the certificate
-    is the user's own."""
+    """Return the kind, hosts and expiry time of the brokers' certificate. None when there is no
+    certificate, or when the user has supplied it."""
     try:
         first, _, _ = (directory / "broker.pem").read_bytes().partition(b"\n")
         return msgspec.json.decode(first.removeprefix(DESCRIPTION), type=BrokerCertificate)

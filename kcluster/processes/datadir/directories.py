@@ -40,9 +40,10 @@ COPIES_NAMED = 1000
 def choose_directory(
     name: str, wanted: Path | None, *, is_ephemeral: bool = False, in_memory: bool = False
 ) -> Path:
-    """The directory of the cluster: `wanted`, the recorded one, or a new temporary one, preferably
-    `in_memory`. Raises UsageError when another one is recorded, or when its data is missing. But if
-    the recorded directory was deleted, and is `wanted` again, a new cluster begins there."""
+    """Return the directory in which the cluster will run: `wanted`, the one that is recorded for
+    its name, or a new temporary one, preferably `in_memory`. Raises UsageError when another
+    directory is recorded, or when the cluster's data is missing. But if the recorded directory was
+    deleted, and is `wanted` again, a new cluster begins there."""
     recorded = locate(name)
     is_recorded = wanted is not None and is_same_directory(wanted, recorded)
     if is_data_missing(name) and not (is_recorded and was_deleted(name)):
@@ -78,8 +79,9 @@ def check_owner(name: str, directory: Path, stored: ClusterFile) -> None:
 def adopt_cluster(
     name: str, directory: Path, stored: ClusterFile
 ) -> tuple[ClusterFile, Path | None]:
-    """Returns (the content of cluster.json, adjusted to this name and directory; the directory that
-    this one is a copy of, or None)."""
+    """Adjust the stored cluster.json to this name and directory, after the directory may have been
+    renamed, moved or copied. A copy gets a new cluster id. Returns the adjusted content, and the
+    directory of the original if this is a copy, otherwise None."""
     # A cluster is deleted at its end only when this start creates it with --ephemeral.
     cluster = copy.deepcopy(stored)
     cluster.name, cluster.is_ephemeral = name, False
@@ -94,8 +96,8 @@ def adopt_cluster(
 
 
 def check_directory_usable(name: str, directory: Path) -> None:
-    """Raises UsageError unless a new cluster can use the directory. It must not exist, be empty, or
-    contain only files that a start has left which was killed, or which an older version refused."""
+    """Raise UsageError unless a new cluster can use the directory. It must be missing or empty, or
+    contain only the leftovers of a start that was killed, or that an older version refused."""
     if not directory.exists():
         return
     if not directory.is_dir():

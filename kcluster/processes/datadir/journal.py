@@ -43,7 +43,8 @@ class Journal:
     them."""
 
     def __init__(self, directory: Path, first_id: int, *, file_bytes: int = FILE_BYTES) -> None:
-        """`first_id` is the number at which the broker ids of the cluster begin."""
+        """Open the journal files in `directory` for appending. `first_id` is the number at which
+        the broker ids of the cluster begin."""
         self._first_id = first_id
         self.next_seq = 1 + max((event.seq for event in last_events(directory, 1)), default=0)
         self._all = _RotatingFile(directory, FILES, file_bytes)
@@ -131,7 +132,8 @@ def read_events(directory: Path) -> Iterator[ClusterEvent]:
 
 
 def stored_groups(directory: Path) -> set[str]:
-    """The names of the groups that events are about. Other events are not decoded."""
+    """Return the ids of the consumer groups that appear in the journal. Events of other types are
+    not decoded."""
     groups = (
         event.fields.get("group")
         for event in _read_event_files(directory, FILES, b'"type":"group"')

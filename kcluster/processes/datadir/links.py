@@ -61,15 +61,17 @@ def _create_link(home: Path, name: str, directory: Path) -> None:
 
 
 def remember_disk(name: str) -> None:
-    """Store which disk has the directory, if the cluster has a link. `was_deleted` needs it."""
+    """Store beside the cluster's link, if it has one, which mounted disk holds its directory.
+    `was_deleted` needs that to tell a deleted directory from an unmounted disk."""
     for link in _existing_links(name):
         with contextlib.suppress(OSError):
             _disk_file(link).write_bytes(msgspec.json.encode(disk_of(link)))
 
 
 def was_deleted(name: str) -> bool:
-    """Whether the missing directory of a cluster with a link was deleted or moved. False when its
-    disk is not mounted, and when that is not known."""
+    """Return whether the missing directory that a cluster's link points to was deleted or moved.
+    That is assumed if its disk is still mounted. False when the disk is not mounted, or not
+    known."""
     for link in _existing_links(name):
         with contextlib.suppress(OSError, msgspec.DecodeError):
             return msgspec.json.decode(_disk_file(link).read_bytes(), type=MountedDisk).is_mounted

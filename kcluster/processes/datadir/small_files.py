@@ -63,7 +63,8 @@ def open_log(path: Path) -> int:
 
 
 def make_private(directory: Path) -> None:
-    """Let only its owner enter a directory of the coordinator, whose metadata log has the keys of
-    SCRAM users. A file system without modes does not keep the cluster from starting."""
+    """Restrict a directory to its owner (mode 0700). This is used for the coordinator, whose
+    metadata log has the keys of SCRAM users. Errors are ignored, so that a cluster also starts on a
+    file system without modes."""
     with contextlib.suppress(OSError):
         directory.chmod(0o700)

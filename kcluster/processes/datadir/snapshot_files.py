@@ -246,9 +246,9 @@ def prepare_restore(cluster: Path, snapshot: Snapshot, boot_id: str) -> None:
 
 
 def _renew_boot_id(path: Path, saved_under: str, boot_id: str) -> None:
-    """Replace the boot id under which the snapshot was saved by the current one. The snapshot has
-    survived all reboots since then, so they do not count as a power failure
-    (`shutdown_marker.detect_restart_kind`)."""
+    """Replace the machine's boot id in a restored broker directory by the current one, if it is the
+    id under which the snapshot was saved. Otherwise the broker would take a reboot since then for a
+    power failure (`shutdown_marker.detect_restart_kind`), although the snapshot has survived it."""
     with contextlib.suppress(FileNotFoundError):
         text = path.read_text()
         if text.startswith(saved_under):

@@ -18,8 +18,8 @@ class TokenKeys:
     it has changed, so that keys can be replaced."""
 
     def __init__(self, url: str, warn: Callable[[str], None]) -> None:
-        """`url` is empty when there is no file. `warn` gets lines for the log. Raises UsageError
-        when the file cannot be read."""
+        """Read the keys from the file at `url`, which is empty when there is no file. `warn` is
+        called with warnings for the log. Raises UsageError when the file cannot be read."""
         self._warn = warn
         self._path = _parse_file_url(url) if url else None
         self._changed_ns = 0

@@ -109,7 +109,7 @@ class Workdir:
         self.registry_port = RegistryPort()
         self._next_incarnation = cluster.incarnations_reserved
 
-    # --- locking and unlock ---------------------------------------------------------------
+    # --- lock and unlock ---------------------------------------------------------------
 
     @classmethod
     def claim(
@@ -185,8 +185,9 @@ class Workdir:
             clock.wait_until(lambda: is_registry_port_free(stored, port), REGISTRY_END_S)
 
     def commit_start(self) -> None:
-        """Write the cluster to disk, because its start goes ahead. Before this call, nothing in the
-        directory has changed, except certificates."""
+        """Write cluster.json and the link to the directory, once all checks of the start have
+        passed. A fresh start deletes the old data first. Before this call, nothing in the directory
+        has changed, except certificates."""
         self.cluster.directory = str(self.directory)
         recover_snapshots(self.directory)
         if self._is_fresh:

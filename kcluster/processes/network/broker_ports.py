@@ -29,7 +29,8 @@ PORT_BLOCK = 10
 
 
 class BrokerPorts:
-    """The brokers of one cluster. Their ports are reserved until `close`."""
+    """Assigns ids, ports and racks to the brokers of one cluster, and keeps their ports reserved
+    until `close`."""
 
     def __init__(self) -> None:
         self._kept_ports = PortReservations()
@@ -183,7 +184,8 @@ class BrokerPorts:
         )
 
     def _move_other_listeners(self, cluster: ClusterFile, count: int, taken: set[int]) -> None:
-        """Move each other listener to the next `count` consecutive ports that are free."""
+        """Move each additional listener (`--listen`) to the next `count` consecutive ports that are
+        free."""
         for other in cluster.listeners:
             for start in range(other.port, 65536 - count, PORT_BLOCK):
                 block = range(start, start + count)

@@ -106,8 +106,9 @@ def reset_port_mapping(cluster: ClusterFile) -> None:
 
 
 def map_listener_ports(cluster: ClusterFile, first_port: int) -> None:
-    """Set the ports of new listeners, and of all after `reset_port_mapping`. The broker whose first
-    listener has `first_port` gets the port that the user gave; other ports follow in order."""
+    """Tie the ports of each additional listener to those of the first listener, if it is new or
+    `reset_port_mapping` has detached it. The broker whose first listener has `first_port` gets the
+    port that the user gave; other ports follow in order."""
     for other in cluster.listeners:
         other.first_port = other.first_port or first_port
 
@@ -148,8 +149,9 @@ def _suggest_listener(other: OtherListener, ports: Sequence[int]) -> str:
 
 
 def normalize_listeners(up: Up) -> Up:
-    """The request with `host`, `advertise` and `listen` as cluster.json stores them. Raises
-    UsageError when one is not valid. An empty string in `listen` stands for no listener."""
+    """Return the start request with `host`, `advertise` and `listen` in the form in which
+    cluster.json stores them. Raises UsageError when one is not valid. An empty string in `listen`
+    stands for no listener."""
     return msgspec.structs.replace(
         up,
         host=None if up.host is None else ",".join(split_hosts(up.host)),

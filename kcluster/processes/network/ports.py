@@ -53,7 +53,8 @@ def port_lock_name(port: int) -> str:
 
 
 def _acquire_named_lock(name: str) -> socket.socket | BinaryIO:
-    """Take this name until the result is closed. Raises OSError when another process has it."""
+    """Take a lock with this name, which is shared between processes and held until the result is
+    closed. Raises OSError when another process holds it."""
     if platform.IS_LINUX:
         claim = socket.socket(socket.AF_UNIX)
         try:
@@ -92,7 +93,8 @@ def port_problem(host: str, port: int, *, names_holder: bool = True) -> str | No
 
 
 def _overlapping_address(host: str) -> str:
-    """The loopback address for a wildcard, and the wildcard for any other address."""
+    """Return an address whose ports conflict with those of `host`: the loopback address for a
+    wildcard, and the wildcard for any other address."""
     wildcard, loopback = ("::", "::1") if ":" in host else ("0.0.0.0", "127.0.0.1")
     return loopback if host == wildcard else wildcard
 

@@ -96,8 +96,9 @@ def remove_old_sockets(path: str, supervisor_pid: int) -> None:
 
 
 def find_legacy_sockets() -> list[Path]:
-    """Directories of older versions in which no process of this network namespace listens. They are
-    not removed automatically, because a process in a container may use them."""
+    """Return the socket directories that older versions of kcluster have left, and in which no
+    process of this network namespace listens. They are not removed automatically, because a process
+    in a container may use them."""
     try:
         lines = Path("/proc/net/unix").read_text("utf-8", "replace").splitlines()
     except OSError:
@@ -111,7 +112,8 @@ def find_legacy_sockets() -> list[Path]:
 
 
 def socket_parent_dirs() -> list[str]:
-    """Possible parents of the directory, the preferred one first."""
+    """Return the directories in which the socket directory may be created, the preferred one
+    first."""
     places = (os.environ.get("KCLUSTER_SOCKETS"), tempfile.gettempdir(), "/tmp")
     return list(dict.fromkeys(place for place in places if place))
 

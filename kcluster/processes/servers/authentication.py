@@ -34,8 +34,8 @@ def require_authentication(core: BrokerCore, runtime: ServerRuntime, security_di
 
 
 def load_salt_secret(security_dir: Path) -> bytes:
-    """The secret from which all brokers of a cluster make up the salts of unknown users. The first
-    broker that needs it writes it to a file. Raises OSError."""
+    """Return the secret from which all brokers of a cluster derive fake SCRAM salts for unknown
+    users. The first broker that needs it writes it to a file. Raises OSError."""
     security_dir.mkdir(0o700, exist_ok=True)
     fd = os.open(security_dir / "salts.key", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:

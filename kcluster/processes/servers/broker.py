@@ -126,7 +126,8 @@ def _use_tls(server: KafkaServer, arguments: ServerArguments, settings: Settings
 
 
 def negative_as_unlimited(value: int) -> int:
-    """Convert a Kafka setting in which a negative number means no limit."""
+    """Return the value of a Kafka setting, or `LONG_MAX` if it is negative, which means no
+    limit."""
     return value if value >= 0 else LONG_MAX
 
 

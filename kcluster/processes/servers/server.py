@@ -107,7 +107,8 @@ class StoppableCore(Core, Protocol):
 
 
 class ServerRuntime:
-    """Creates the `RealWorld` of a server process and runs its core."""
+    """The event loop, message bus, disk and log file of a server process. It runs the state machine
+    of the broker or controller (the core) on them."""
 
     def __init__(self, arguments: ServerArguments) -> None:
         self.arguments = arguments
@@ -146,7 +147,7 @@ class ServerRuntime:
         return self.bus.endpoint
 
     def post(self, event: Event) -> None:
-        """Pass an event to the core, which must be running."""
+        """Pass an event to the server's state machine, which must be running."""
         assert self._driver is not None, "an event came before the core was started"
         self._driver.post(event)
 
@@ -160,8 +161,8 @@ class ServerRuntime:
         begin: Callable[[Turn], None] | None,
         stood_still_ms: int,
     ) -> int:
-        """Run the core until it has stopped, close the files and sockets, and return the exit code.
-        A failure of the core exits the process at once."""
+        """Run the server's state machine until it has stopped, close the files and sockets, and
+        return the exit code. An unexpected error in the state machine exits the process at once."""
         arguments = self.arguments
         self.send_to_supervisor(Bound(arguments.id, arguments.incarnation, self.endpoint))
 
@@ -206,12 +207,13 @@ class ServerRuntime:
         self.bus.send([Send(SUPERVISOR, message, [traces.encode(emitted)])])
 
     def _request_stop(self) -> None:
-        """SIGTERM causes a controlled shutdown, as the message `Stop` of the supervisor does."""
+        """Begin a controlled shutdown after SIGTERM or SIGINT, as if the supervisor had sent
+        `Stop`."""
         self.post(Received(SUPERVISOR, self.arguments.supervisor.incarnation, Stop(True)))
 
     def _exit_on_fatal_error(self, error: BaseException) -> None:
-        """Report an unexpected error and exit at once. Acknowledged records are on disk
-        already, and nothing that the failed turn has computed may be sent."""
+        """Report an unexpected error and exit at once. Acknowledged records are on disk already,
+        and no output of the failed step may be sent."""
         is_refused = isinstance(error, UsageError)
         reason = str(error) if is_refused else f"{type(error).__name__}: {error}"
         self.write_log(f"fatal: {reason}")
@@ -244,8 +246,8 @@ def run_server(run: Callable[[ServerArguments], int], arguments: ServerArguments
 
 
 def server_main(run: Callable[[ServerArguments], int]) -> None:
-    """`python -m kcluster.processes.<server> <arguments as JSON>` starts a server without a
-    zygote."""
+    """Run a server that was started without a zygote, as `python -m
+    kcluster.processes.servers.<server> <arguments as JSON>`, and exit the process."""
     arguments = msgspec.json.decode(sys.argv[1], type=ServerArguments)
     code = run_server(run, arguments)
     sys.stderr.flush()
@@ -253,7 +255,7 @@ def server_main(run: Callable[[ServerArguments], int]) -> None:
 
 
 def has_faulty_disks(options: Mapping[str, str]) -> bool:
-    """Whether the disks of a cluster with these broker settings can have faults."""
+    """Return whether these broker settings allow disk faults to be injected."""
     return Settings(options).bool(FAULT_INJECTION)
 
 

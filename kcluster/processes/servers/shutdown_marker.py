@@ -47,12 +47,13 @@ def detect_restart_kind(directory: Path, boot_id: str) -> str:
 
 
 def mark_possibly_lossy(directory: Path) -> None:
-    """Make the next start count as lossy, unless the broker was stopped cleanly. Used for copies of
-    a cluster, whose files may have changed while they were copied."""
+    """Make the broker assume at its next start that unsynced records were lost, unless it was
+    stopped cleanly. This is used for copies of a cluster, whose files may have changed while they
+    were copied."""
     (directory / BOOT_ID_FILE).unlink(missing_ok=True)
 
 
 def clear_lossy_mark(directory: Path, boot_id: str) -> None:
-    """Stop treating further starts as lossy. Call this when the controller has recorded that the
-    broker's restart was lossy."""
+    """Remove the note that the broker may have lost unsynced records, so that later starts no
+    longer report it. Call this when the controller has recorded the possible loss."""
     replace_file(directory / BOOT_ID_FILE, boot_id.encode(), durable=True)

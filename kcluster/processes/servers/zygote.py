@@ -262,7 +262,8 @@ def start_interpreter(entry: str, arguments: ServerArguments) -> int:
 
 
 def spawn_zygote(channel: socket.socket, entries: Sequence[str]) -> int:
-    """Start the guard as a new interpreter, when the supervisor may not fork it."""
+    """Start the zygote in a new interpreter and return its pid. This is used when the supervisor
+    may not fork."""
     command = interpreter.python_command(__name__, str(channel.fileno()), *entries)
     return _start_process(command, pass_fds=[channel.fileno()])
 

@@ -118,7 +118,8 @@ class CommandHandler:
                 return c.NewEvents(self.events_after(command.after))
 
     def startup_progress(self) -> c.Working:
-        """The progress of brokers that recover their logs, or wait for the end of a session."""
+        """Return the progress of the starting brokers that recover their logs, or wait for their
+        previous session with the controller to expire."""
         supervisor = self._supervisor
         running = [process for process in supervisor.processes.values() if process.has_process]
         return c.Working(
@@ -275,8 +276,9 @@ class CommandHandler:
     async def _await_exits(
         self, processes: Sequence[ServerProcess], deadline: int | None
     ) -> list[int]:
-        """Wait for the exits that commands have requested, and return the ids of the processes that
-        are late. A process that another command has started again is not waited for."""
+        """Wait until the processes that were told to stop have exited, and return the ids of those
+        that miss the deadline. A process that another command has started again is not waited
+        for."""
         waiting = self._supervisor.waiting
         return await waiting.wait_for_all(
             processes, lambda process: not process.is_ending, deadline

@@ -86,7 +86,8 @@ class ControlServer:
             self._socket.bind(self.endpoint)
 
     def _drain_socket(self) -> None:
-        """Read all messages: ZeroMQ's descriptor signals changes, not that messages are left."""
+        """Receive and dispatch all waiting requests. None may be left, because ZeroMQ's file
+        descriptor signals only changes, not that messages are waiting."""
         while int(self._socket.getsockopt(zmq.EVENTS)) & zmq.POLLIN:
             identity, *frames = self._socket.recv_multipart(zmq.NOBLOCK)
             try:
@@ -103,7 +104,8 @@ class ControlServer:
                 task.add_done_callback(self._tasks.discard)
 
     def _subscribe_to_events(self, identity: bytes, number: int, command: c.Follow) -> None:
-        """Add a follower or extend its lease. It receives the events that it has missed."""
+        """Subscribe a client to cluster events, or renew its subscription, and send it the events
+        that it has missed."""
         if identity not in self._followers and len(self._followers) >= FOLLOWERS_MAX:
             self._send_response(identity, number, c.Refused("too many clients follow the events"))
             return
@@ -119,7 +121,8 @@ class ControlServer:
             self._loop.call_soon(self._send_description)
 
     def _subscribe_to_status(self, identity: bytes, number: int, command: c.Watch) -> None:
-        """Add a watcher, which gets a response at once, or extend its lease."""
+        """Subscribe a client to the state of the processes, or renew its subscription. A new
+        subscriber gets the current state at once."""
         watcher = self._watchers.get(identity)
         if watcher is None and len(self._watchers) >= FOLLOWERS_MAX:
             self._send_response(identity, number, c.Refused("too many clients watch the processes"))

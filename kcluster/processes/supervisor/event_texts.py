@@ -64,7 +64,8 @@ RESTARTS = {
 
 class EventRecorder:
     def __init__(self, next_seq: int, keep: Callable[[Sequence[ClusterEvent]], None]) -> None:
-        """`next_seq` is the number of the next event. New events are passed to `keep` in order."""
+        """Create a recorder that numbers events from `next_seq` on, and passes new events to `keep`
+        in order."""
         self.next_seq = next_seq
         self.counts: Counter[str] = Counter()
         """Number of events of each kind since the supervisor started."""
@@ -97,7 +98,7 @@ class EventRecorder:
         monotonic_ns: int,
         traces: Sequence[t.Trace],
     ) -> None:
-        """Record what a server process traced in one turn."""
+        """Convert a batch of traces from a server process to cluster events, and publish them."""
         events = []
         for trace in traces:
             if process != COORDINATOR and isinstance(trace, CONTROLLER_DECISIONS):

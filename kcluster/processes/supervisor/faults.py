@@ -4,7 +4,7 @@
                     |--> events: FaultSet, FaultHealed, FaultEnded
                     '--> Heal, when the time of a fault is over
 
-A process learns of its faults before it learns of other processes, so it sends nothing past them.
+A process learns of its faults before it learns of other processes, so no message bypasses a fault.
 Faults are only kept in memory: they end with the supervisor, which all processes do, too.
 """
 
@@ -77,8 +77,8 @@ class FaultRegistry(msgspec.Struct, eq=False):
         ]
 
     def begin(self, fault: Fault, for_ms: int | None) -> ActiveFault:
-        """Begin a fault. `await_confirmation` waits until it has an effect. Raises UsageError when
-        there are too many."""
+        """Activate a fault and send it to the affected processes; `await_confirmation` waits until
+        it has an effect. Raises UsageError when too many faults are active."""
         if len(self._active) >= ACTIVE_MAX:
             raise UsageError(
                 f"{ACTIVE_MAX} faults are active", "a cluster can have no more", "kcluster heal"
@@ -157,7 +157,8 @@ class FaultRegistry(msgspec.Struct, eq=False):
                 self.send_to([id], process.faults)
 
     async def await_confirmation(self) -> None:
-        """Wait until all running processes carry out their present faults, or CONFIRM_MS."""
+        """Wait until all running processes have confirmed that they apply their current faults, for
+        at most CONFIRM_MS."""
         await self.waiting.wait_for_all(
             self.processes.values(),
             lambda p: p.state != "running" or p.faults is None or p.faults_set >= p.faults.revision,

@@ -1,4 +1,5 @@
-"""Requests the cluster's metadata from its coordinator, for what the supervisor has to know of it.
+"""Lets the supervisor request the cluster's metadata from the controller, to learn the leaders and
+replicas of partitions.
 
 All deadlines are monotonic times in ms.
 """

@@ -50,7 +50,8 @@ class RegistrySupervisor(Protocol):
 
 
 class RegistryProcess:
-    """The registry of a running cluster. Its methods must be called on the event loop."""
+    """Starts, restarts and kills the schema registry process of a running cluster. Its methods must
+    be called on the event loop."""
 
     def __init__(self, supervisor: RegistrySupervisor, spawner: Spawner) -> None:
         self.process = ServerProcess(REGISTRY)
@@ -74,7 +75,8 @@ class RegistryProcess:
         )
 
     def start(self) -> None:
-        """Begin a start, unless the registry runs or starts already."""
+        """Launch the registry process in the background, unless it is already running or starting,
+        or the cluster is being stopped."""
         self._cancel_restart()
         if not self.process.is_active and self._supervisor.phase != "stopping":
             self._launch()
@@ -119,7 +121,8 @@ class RegistryProcess:
         self._on_process_exit(status)
 
     async def _pass_listeners(self, inbox: socket.socket, listeners: list[socket.socket]) -> None:
-        """Pass the sockets to the new process, and keep the connection until it is cancelled."""
+        """Send the listening sockets to the new registry process, mark it as running when it
+        reports that it is ready, and keep the connection open until this task is cancelled."""
         inbox.setblocking(False)
         with contextlib.suppress(
             OSError

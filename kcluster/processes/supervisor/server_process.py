@@ -167,7 +167,8 @@ class ServerProcess(msgspec.Struct):
         )
 
     def as_state(self) -> ProcessState:
-        """The state as it is announced to all processes."""
+        """Return the id, address, pid and state of this process, as the supervisor announces them
+        to all processes."""
         return ProcessState(
             self.id, self.incarnation, self.endpoint, self.pid, self.state, self.silent_end_ms > 0
         )
@@ -179,7 +180,8 @@ def has_crashed(status: int) -> bool:
 
 
 def format_exit_status(status: int) -> str:
-    """Describes a status of waitpid(2). -1 stands for an unknown one."""
+    """Format a status of waitpid(2) for users, such as "exit 1" or "SIGKILL". -1 stands for an
+    unknown status."""
     if status == -1:
         return "ended"
     if os.WIFSIGNALED(status):

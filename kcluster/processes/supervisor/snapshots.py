@@ -106,7 +106,8 @@ class SnapshotCommands:
             )
 
     async def _roll_large_segments(self) -> None:
-        """Have the brokers begin new segments where much would have to be copied."""
+        """Have the brokers roll their large active segments, so that a snapshot can hard-link them
+        instead of copying them."""
         supervisor = self._supervisor
         self._seals += 1
         brokers = [

@@ -38,8 +38,8 @@ class Spawner:
     def __init__(
         self, channel: socket.socket | None = None, guard: int = 0, *, is_portable: bool = False
     ) -> None:
-        """`channel` leads to the zygote. `guard` is its pid when it is the parent of the servers,
-        and else 0."""
+        """Create a spawner that talks to the zygote over the socket `channel`. `guard` is the
+        zygote's pid if it stays the parent of the servers, and otherwise 0."""
         self._channel = channel
         self._guard = guard
         self._is_portable = is_portable

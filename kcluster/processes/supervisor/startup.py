@@ -143,8 +143,8 @@ def _run_cluster(up: c.Up, spawner: Spawner, more: bytes) -> int:
 
 
 def normalize_request(up: c.Up) -> c.Up:
-    """Return the request with its addresses and its release in their usual form. Raises
-    UsageError."""
+    """Return the start request with its listener addresses and its Kafka release (`--like-kafka`)
+    in canonical form. Raises UsageError when one is invalid."""
     return msgspec.structs.replace(
         normalize_listeners(up), like_kafka=checked_release(up.like_kafka)
     )
@@ -164,9 +164,9 @@ def _os_error_response(up: c.Up, error: OSError) -> c.Refused:
 
 
 def _claim_or_join(up: c.Up, starter: StarterChannel) -> Workdir | c.Running | None:
-    """Take the directory of the cluster. When the cluster runs already, returns how it differs from
-    the request. While another supervisor starts or stops the cluster, this waits; it returns None
-    when the starter gives up."""
+    """Lock the directory of the cluster and return it. If the cluster runs already, return instead
+    how it differs from the request. This waits while another supervisor starts or stops the
+    cluster, and returns None if the calling program gives up meanwhile."""
     directory = Path(up.directory) if up.directory else None
     begin_s = time.monotonic()
     has_told = False
@@ -212,7 +212,8 @@ def describe_if_running(
 
 
 def _claim_and_configure(up: c.Up) -> Workdir:
-    """Take the directory of the cluster, and set it up as requested."""
+    """Lock the directory of the cluster, and apply the requested settings, brokers and ports to
+    it."""
     workdir = Workdir.claim(
         up.name,
         Path(up.directory) if up.directory else None,
@@ -291,7 +292,8 @@ def _set_first_id(up: c.Up, cluster: ClusterFile) -> None:
 
 
 def _broker_count_hint(up: c.Up, cluster: ClusterFile) -> str:
-    """The command that adds or removes one broker, when the request has another number of them."""
+    """Return the `add-broker` or `remove-broker` command to suggest when the request asks for
+    another number of brokers than the running cluster has, or an empty string."""
     if up.brokers is None or up.brokers == len(cluster.brokers):
         return ""
     if up.brokers > len(cluster.brokers):
@@ -435,8 +437,8 @@ def _start_failure_response(failed: StartFailed, workdir: Workdir) -> c.Refused:
 
 
 class _StopRequestHandler(msgspec.Struct, eq=False):
-    """Stops the cluster on a signal. In the foreground, also when the starter requests it or
-    exits."""
+    """Stops the cluster on SIGTERM or SIGINT. In the foreground, it also does so when the program
+    that started the supervisor requests it or exits."""
 
     _supervisor: Supervisor
     _commands: CommandHandler

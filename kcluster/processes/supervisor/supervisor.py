@@ -137,8 +137,8 @@ class Supervisor:
     # --- the whole cluster ----------------------------------------------------------------
 
     async def up(self, timeout_ms: int, ended: Collection[int] = ()) -> None:
-        """Start all processes except `ended`. Returns when clients can write. Raises
-        StartFailed."""
+        """Start all processes except those whose ids are in `ended`, and wait until clients can
+        write. Raises StartFailed."""
         deadline = now_ms() + timeout_ms
         for process in self.processes.values():
             process.silent_end_ms = 0  # a restored cluster waits for no session
@@ -235,7 +235,8 @@ class Supervisor:
         self.waiting.notify_change(process.id)
 
     def server_arguments(self, process: ServerProcess, endpoint: str = "") -> ServerArguments:
-        """The arguments for the current incarnation. `endpoint` replaces its address on the bus."""
+        """Return the arguments with which this server process is started. `endpoint` replaces its
+        default address on the bus."""
         cluster = self.workdir.cluster
         broker = next((broker for broker in cluster.brokers if broker.id == process.id), None)
         return ServerArguments(
@@ -334,9 +335,9 @@ class Supervisor:
 
     async def await_ready(self, process: ServerProcess, deadline: int, patience_ms: int) -> None:
         """Wait until the process is ready. Raises StartFailed when it exits instead, or is not
-        ready by `deadline`. While it recovers its logs it may take longer, as long as it makes
-        progress at least every `patience_ms`. The rest of its last session does not count
-        either."""
+        ready by `deadline`. The deadline is extended while a broker waits for its previous session
+        with the controller to expire, and while its log recovery makes progress at least every
+        `patience_ms`."""
         deadline += self.session_left_ms(process)
         start = process.starts
         while not (process.starts == start and process.was_ready):
@@ -361,9 +362,9 @@ class Supervisor:
         return not await self.waiting.wait_for_all(processes, lambda p: not p.is_active, deadline)
 
     def signal(self, process: ServerProcess, number: int) -> None:
-        """Send a signal, if the process runs. No other program gets its pid before it is reaped. A
-        guard does that a moment before this process hears of it, but systems do not give a pid
-        again so soon."""
+        """Send a signal to the process if it runs. The signal cannot reach another program, because
+        a pid is not reused before it is reaped. Where the zygote reaps it, the supervisor learns of
+        that a moment later, but systems do not reuse a pid so soon."""
         if process.has_process:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process.pid, number)

@@ -123,7 +123,8 @@ class _AvroComparison:
         return reasons
 
     def _matching_branches(self, union: AvroType, writer: AvroType) -> list[AvroType]:
-        """The branches whose kind and name fit. An index keeps large unions quick to compare."""
+        """Return the branches of the reader's union whose kind and name fit the writer's type. An
+        index keeps large unions quick to compare."""
         if union not in self._branches:
             index = self._branches[union] = {}
             for branch in union.inner:

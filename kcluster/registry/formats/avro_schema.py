@@ -72,9 +72,10 @@ class AvroSchema(Schema):
         return _AvroPrinter(self._referenced, is_sorted=True).print_schema(self._root)
 
     def identity(self) -> str:
-        """Confluent's `AvroSchema.equivalent` compares the parsed types with their docs and their
-        sets of aliases. Unlike `normalized`, it tells the default 1 from 1.0. The named types
-        follow each other here, so that no chain of references is too deep."""
+        """Return a text that is equal for equivalent schemas. As Confluent's
+        `AvroSchema.equivalent` does, it covers the parsed types with their docs and their sets of
+        aliases. Unlike `normalized`, it tells the default 1 from 1.0. The named types are listed
+        one after another instead of nested, so that no chain of references is too deep."""
         nodes, names = [self._root], {self._root.name}
 
         def refer_to_type(node: AvroType) -> object:

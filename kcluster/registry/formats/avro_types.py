@@ -1,6 +1,6 @@
 """Reads the text of an Avro schema into a graph of types.
 
-The rules are those of `Schema.AvroParser` in Apache Avro 1.12 for Java, with which Confluent's
+The rules are those of `Schema.Parser` in Apache Avro 1.12 for Java, with which Confluent's
 registry reads schemas. They go beyond the specification: a text can have comments, it can use a
 name before it defines it, and it can repeat a definition.
 """
@@ -82,7 +82,8 @@ def abbreviate_names(names: list[str]) -> str:
 
 
 def format_value(value: object) -> str:
-    """A value for a message. Arrays and objects are only named, because they can be huge."""
+    """Format a JSON value briefly for an error message. Arrays and objects are shown as "an array"
+    and "an object", because they can be huge."""
     if isinstance(value, list | dict):
         return "an array" if isinstance(value, list) else "an object"
     is_exact = isinstance(value, Decimal)
@@ -99,7 +100,8 @@ def check_depth(text: str) -> None:
 
 
 def _blank_out_comment(match: re.Match[str]) -> str:
-    """Spaces take the place of a comment, so that errors name the right line and column."""
+    """Replace a matched comment with spaces, so that errors name the right line and column. A
+    matched string or unclosed comment stays as it is."""
     is_closed_comment = match[1] is None and match[2] != ""
     return re.sub(r"[^\n]", " ", match[0]) if is_closed_comment else match[0]
 
@@ -293,9 +295,9 @@ class AvroParser:
                 )
             case "record", dict(items):
                 return all(
-                    (name in items or each.has_default)
-                    and self._is_valid_default(each.type, items.get(name, each.default), depth)
-                    for name, each in expected.fields.items()
+                    (name in items or spec.has_default)
+                    and self._is_valid_default(spec.type, items.get(name, spec.default), depth)
+                    for name, spec in expected.fields.items()
                 )
             case kind, bool():
                 return kind == "boolean"

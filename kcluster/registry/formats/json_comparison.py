@@ -156,7 +156,9 @@ class _JsonComparison:
         return list(reasons)
 
     def _is_compatible(self, pair: _Pair) -> bool:
-        """Whether the pair is compatible, as far as is known."""
+        """Return whether a (reader, writer) pair of shapes is compatible, as far as is known. A
+        nested pair that is new is queued for comparison, and counts as compatible until it is
+        refuted."""
         self._count_steps(1)
         reader, writer = pair
         if reader.kind not in _NESTED and writer.kind not in _COMBINED:
@@ -374,7 +376,8 @@ class _JsonComparison:
             yield new, step, f"the reader adds this {noun}, and {why}"
 
     def _compare_additional(self, new: Node, old: Node, what: str) -> _Findings:
-        """Compares what applies to the properties or items that a schema does not name."""
+        """Compare what the two schemas allow for additional properties or items, which are those
+        that they do not name. `what` is "Properties" or "Items"."""
         for word in (f"additional{what}", f"unevaluated{what}"):
             reader, writer = new.get(word), old.get(word)
             if reader is None or reader.source is True:
@@ -413,8 +416,8 @@ class _JsonComparison:
 
 
 def _shape_of(node: Node) -> _Shape:
-    """Return the shape of a subschema. One that has several, such as a type and an enum, is the
-    "allOf" of them."""
+    """Return the constraint that a subschema expresses, as a `_Shape`. A subschema with several
+    constraints, such as a type and an enum, becomes the "allOf" of them."""
     if node.source is False:
         return _Shape("nothing", node)
     parts = [_Shape(word, node) for word in ("enum", "const", "not") if word in node]

@@ -318,7 +318,9 @@ class SchemaGraph:
         return self._load_node(source, start, json_pointer(*keys), scope)
 
     def _references_of(self, document: SchemaDocument) -> dict[str, tuple[str, SchemaDocument]]:
-        """The direct and then the indirect references, by each address that they have."""
+        """Return the documents to which this one refers, directly or indirectly, as (reference
+        name, document) under each address that a `$ref` may use for them. Direct references take
+        precedence."""
         if document not in self._outside:
             by_address = self._outside[document] = {}
             documents, seen = [document], {document}
@@ -347,7 +349,8 @@ class SchemaGraph:
 
 
 def _keywords_as_2020(node: Node, draft: int) -> Iterator[tuple[str, Any, str]]:
-    """The known keywords as draft 2020-12 has them, each with its value and its step."""
+    """Yield (keyword, value, JSON Pointer step) for each known keyword of a subschema, translated
+    from `draft` to its form in draft 2020-12."""
     source = node.source
     is_tuple = draft < 2020 and isinstance(source.get("items"), list)
     for word, value in source.items():

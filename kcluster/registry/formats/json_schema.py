@@ -40,8 +40,8 @@ class JsonSchema(Schema):
 
     @classmethod
     def optional_reference_names(cls, text: str) -> list[str]:
-        """The names of `reference_names` that only unused parts have. This schema is valid without
-        them, but another schema that refers to such a part needs them."""
+        """Return those of `reference_names` that occur only in unused parts of the schema. This
+        schema is valid without them, but another schema that refers to such a part needs them."""
         return [name for name, is_needed in _missing_references(text).items() if not is_needed]
 
     def normalized(self) -> str:

@@ -50,8 +50,9 @@ class MessageTypes:
         }
 
     def compatibility_key(self, field: Field) -> tuple[str, str]:
-        """A text that is equal for types that can replace each other, and the full name of the
-        message type that has to be compared as well, if there is one."""
+        """Return (key, message name) for the type of a field. The key is equal for types that can
+        replace each other. The name is the full name of a message type that must be compared as
+        well, or ""."""
         if field.type == Field.TYPE_ENUM:
             return "int32", ""
         if not field.type_name:

@@ -158,8 +158,9 @@ def without_custom_options(text: str, files: Container[str]) -> str:
 
 
 def numbered_names(text: str) -> Iterator[str]:
-    """The names of the fields and enum values of a text. It leaves out the names that a map has in
-    only one of its forms, and `default`, whose number can be printed as `inf`."""
+    """Yield the names of the fields and enum values in a `.proto` text, found as `name = number`.
+    `key` and `value` are left out because only one of the two forms of a map has them, and
+    `default` because its number can be printed as `inf`."""
     tokens = [token for token in _TOKEN.findall(text) if token]
     for before, name, sign, number in zip(tokens, tokens[1:], tokens[2:], tokens[3:], strict=False):
         is_name = sign == "=" and name.isidentifier() and not before.endswith(".")
@@ -175,7 +176,9 @@ def _unquote_import(token: str) -> str:
 
 
 def _relax_text(text: str) -> str:
-    """Make the additions of `relax_descriptor` to all messages and enums of a `.proto` text."""
+    """Add options and enum values to all messages and enums of a `.proto` text, so that protoc
+    accepts what Confluent's more lenient parser accepts. `relax_descriptor` does the same for a
+    descriptor."""
     pieces, copied, before = [], 0, ("", "")
     missing: list[str | None] = []
     """For each open block, the option that it still needs."""
@@ -200,8 +203,9 @@ def _relax_text(text: str) -> str:
 
 
 def _with_local_enum_values(text: str) -> str:
-    """Adds the name of its enum to each enum value of a text. The first value of a name stays as it
-    is if an option or a default has that name as its value."""
+    """Append the name of its enum to each enum value in a `.proto` text, because protoc refuses
+    equal value names in neighbouring enums. If an option or a default uses a name, the first value
+    with that name stays unchanged."""
     matches = [match for match in _TOKEN.finditer(text) if match["token"]]
     tokens = ["", "", *(match[0] for match in matches), ""]
     used = {name for sign, name in itertools.pairwise(tokens) if sign in ("=", ":")}
@@ -235,8 +239,9 @@ def _zero_value_names(enum: str) -> list[str]:
 
 
 def relax_descriptor(file: FileDescriptorProto, taken: set[str]) -> None:
-    """Adds what protoc and a pool need to accept a file that only Confluent's parser accepts.
-    `taken` has the full names that the files before it define, and gets those of this one."""
+    """Modify a descriptor so that protoc and a descriptor pool accept what otherwise only
+    Confluent's more lenient parser accepts. `taken` has the full names that earlier files define;
+    those of this file are added to it."""
     if file.syntax == "editions":  # Confluent's parser has no editions.
         return
     taken.update(name for name, _ in enums_in(file))

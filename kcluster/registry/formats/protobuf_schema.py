@@ -114,8 +114,8 @@ class ProtobufSchema(Schema):
             self._compile_despite_flaw()
 
     def _compile_despite_flaw(self) -> None:
-        """Compile a schema that protoc has refused again, without its custom options. Most such
-        schemas only lack the files that define these options."""
+        """Retry the compilation of a schema that protoc has refused, this time without its custom
+        options. Most such schemas only lack the files that define these options."""
         text = self.text.removeprefix("\ufeff")
         source = ProtoSource(without_custom_options(text, _BUILT_IN | self._references.keys()))
         try:
@@ -150,7 +150,8 @@ class ProtobufSchema(Schema):
         ]
 
     def _resolve_imports(self, imports: list[str]) -> list[FileDescriptorProto]:
-        """These files and all that they import, each after its own imports."""
+        """Return the descriptors of these imports and of all that they import in turn, each after
+        its own imports."""
         files: dict[str, FileDescriptorProto] = {}
         while imports:
             if (name := imports.pop()) in files:
@@ -347,8 +348,9 @@ def _built_in_descriptor(name: str) -> FileDescriptorProto:
 
 
 def _read_message_indexes(data: bytes) -> tuple[list[int], int]:
-    """The position of the message type, and where the message begins. The data begins with a count
-    and that many indexes, all as zigzag varints. The count 0 stands for the first type."""
+    """Parse the indexes that select the message type in Confluent's wire format, and return them
+    with the position at which the message begins. The data begins with a count and that many
+    indexes, all as zigzag varints. The count 0 stands for the first type."""
     numbers: list[int] = []
     number = shift = 0
     for position, byte in enumerate(data[: 5 * DEPTH_MAX]):

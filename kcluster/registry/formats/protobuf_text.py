@@ -276,8 +276,9 @@ class ProtoPrinter:
         return self._short_name(full, scope)
 
     def _short_name(self, full: str, scope: str) -> str:
-        """A name without the enclosing messages and the own package, unless protoc, which searches
-        from `scope` outwards for the first part of a name, would then find something else."""
+        """Shorten a full type name for use in `scope`, by dropping the enclosing messages and the
+        file's package. More of the name is kept where protoc, which searches for its first part
+        from `scope` outwards, would otherwise find something else."""
         hiding: list[str] = []
         while True:
             if full.startswith(f"{scope}.") and (

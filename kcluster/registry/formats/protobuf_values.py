@@ -146,8 +146,9 @@ def _original_enum_values(field: Any) -> list[Any]:
 
 
 def _coerce_to_field_type(field: FieldDescriptor, value: object) -> object:
-    """A number, also one in quotes, as the type of its field, and the name of an enum value as the
-    pool has it. Other values stay as they are."""
+    """Convert a JSON value for Google's parser: a number, also one in quotes, to the type of its
+    field, and the name of an enum value to the name that it has in the descriptor pool. Other
+    values are returned unchanged."""
     if (enum := field.enum_type) and (
         name := f"{value}{IN_ENUM}{enum.name}"
     ) in enum.values_by_name:

@@ -48,7 +48,8 @@ class SchemaField(NamedTuple):
     """Identifiers, such as aliases or the field number, by which the field is recognized in other
     versions after a rename."""
     type: str = ""
-    """The name of its type, in formats that let a field be renamed without a mark."""
+    """The name of the field's type, in formats where a renamed field need not keep any of its
+    `marks`."""
 
 
 class Schema(abc.ABC):
@@ -78,7 +79,8 @@ class Schema(abc.ABC):
 
     @abc.abstractmethod
     def normalized(self) -> str:
-        """The text for `normalize=true`, in which also the order that has no meaning is fixed."""
+        """Return the text for `normalize=true`: the canonical text, with everything sorted whose
+        order has no meaning."""
 
     def identity(self) -> str:
         """A text that is equal for the schemas that Confluent's registry takes for the same one
@@ -104,13 +106,15 @@ class Schema(abc.ABC):
 
     @abc.abstractmethod
     def decode(self, data: bytes) -> object:
-        """The value, made of what JSON can have. `data` is what follows the id of the schema in a
-        record; for Protobuf, it begins with the path of the message type. Raises InvalidValue."""
+        """Decode the data of a record into a value of JSON types. `data` is what follows the id of
+        the schema in the record; for Protobuf, it begins with the indexes of the message type.
+        Raises InvalidValue."""
 
     @abc.abstractmethod
     def encode(self, value: object, like: bytes | None = None, message: str = "") -> bytes:
-        """The inverse of `decode`. Protobuf takes the message type from its name `message`, else
-        from `like`, which is earlier data, else it takes the first. Raises InvalidValue."""
+        """Encode a value of JSON types as the data that follows the id of the schema in a record.
+        For Protobuf, the message type is the one named `message`, else that of the earlier data
+        `like`, else the first. Raises InvalidValue."""
 
     @abc.abstractmethod
     def fields(self) -> Iterable[SchemaField]:

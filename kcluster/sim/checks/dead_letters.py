@@ -1,4 +1,5 @@
-"""Checks SHR-13, by comparing the committed states of share groups with their dead letters."""
+"""Checks that records which a share group gives up reach its dead-letter topic (SHR-13), by
+comparing the group's committed states with that topic."""
 
 from __future__ import annotations
 

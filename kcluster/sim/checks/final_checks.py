@@ -84,8 +84,9 @@ class FinalChecks:
         }
 
     def read_damaged_logs(self) -> bool:
-        """Read all records of brokers with damaged files, as clients might do. Returns whether a
-        broker found damage that it did not know yet."""
+        """Read all records on brokers whose files were corrupted, as clients might do, so that the
+        brokers notice the corruption. Returns whether a broker found damage that it did not know
+        yet."""
         has_found = False
         for core in self._damaged_brokers().values():
             for replica in core.replicas.values():
@@ -132,8 +133,8 @@ class FinalChecks:
                     )
 
     def record_removed_offsets(self, label: TopicPartition, topic_id: bytes) -> None:
-        """Add to the history which records of a partition may be missing. The topic may have been
-        deleted."""
+        """Record in the history which offsets of a partition compaction or deletion may have
+        removed, so that they do not count as lost. The topic may have been deleted."""
         truth = self.watch.ledger.partition(topic_id, label)
         if truth.compacted is not None:
             records = truth.compacted.records

@@ -83,8 +83,8 @@ class _SentShareRequest(NamedTuple):
 
 
 class ShareClient(SimClient):
-    """A client whose requests `ShareGroupObserver` sees, with all responses that a broker sends to
-    them."""
+    """A simulated client that reports its requests, and all responses that a broker sends to them,
+    to `ShareGroupObserver`."""
 
     watch: ShareGroupObserver
 
@@ -105,7 +105,8 @@ class ShareGroupObserver:
         topics: Sequence[str],
         reached: Counter[str],
     ) -> None:
-        """`terms` are by group. `reached` counts the rare states of `rare_states`."""
+        """Observe the share groups of a simulated cluster. `terms` has the settings of each group,
+        and `reached` counts the rare states of `rare_states`."""
         self._watch = watch
         self._cluster = cluster = watch.cluster
         self._terms = terms
@@ -134,7 +135,8 @@ class ShareGroupObserver:
         return self._partitions[key]
 
     def state(self, group: str, tp: TopicPartition) -> ShareState:
-        """The state of a partition of the newest topic of that name."""
+        """Return the expected share state of this group for a partition. If the topic was
+        recreated, the newest one is meant."""
         return self.deliveries(
             ShareKey(group, TopicId(self._watch.topic_id(tp)), tp.partition)
         ).state
@@ -190,7 +192,8 @@ class ShareGroupObserver:
         broker.commands.clear()
 
     def _lacks_coordinator(self, process: SimProcess) -> bool:
-        """Whether the broker knows no leader of a partition of the state topic."""
+        """Return whether some share coordinator is unknown to the broker, because it knows no
+        leader for a partition of the share state topic."""
         core: Any = process.core
         return any(
             leadership.current_leader(core.state, core.peers, SHARE_STATE_TOPIC, index)[0]
@@ -281,7 +284,8 @@ class ShareGroupObserver:
             self.deliveries(key).on_acknowledge_request(session, offsets, kind)
 
     def check_response(self, which: Asked, frame: bytes) -> None:
-        """Check a response of the process whose turn has just ended."""
+        """Check a response frame that a broker has just sent to a share consumer. `which`
+        identifies the request by connection and correlation id."""
         sent, now_ms = self._sent.pop(which, None), self._cluster.now_ms
         broker = self._connections.get(which[0])
         if broker is None:

@@ -22,8 +22,8 @@ MARK: Final = b"#"
 
 
 def check_processed_once(history: ClientHistory, partitions: Iterable[TopicPartition]) -> None:
-    """Check that each number of each group was processed once. `history` has the records of
-    committed transactions."""
+    """Check that each input record of each group led to exactly one output record (TXN-11).
+    `history` has the records of committed transactions."""
     processed: dict[bytes, list[int]] = defaultdict(list)
     is_whole = True
     for tp in partitions:

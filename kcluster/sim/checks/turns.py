@@ -1,5 +1,6 @@
-"""Checks of what a process does in a turn, from the events that it receives and its responses. They
-complete the checks of replicas in `watch`, and only read the state of the simulated processes.
+"""Checks what a process does in a turn (one batch of events), from those events and its responses.
+These checks complement the checks of replicas in `watch`, and only read the state of the simulated
+processes.
 
     check_received    INV-10: messages of ended incarnations are ignored
     check_broker      INV-7: followers of an older epoch; INV-17: replicas that a whole image does
@@ -44,7 +45,8 @@ States = Mapping[TopicPartition, PartitionChanged]
 
 
 class TurnChecks:
-    """Checks the processes of a cluster after each turn."""
+    """Checks invariants of a simulated broker or controller after each turn, which is one batch of
+    events that it handles."""
 
     def __init__(self, cluster: SimCluster, elections: ElectionChecker) -> None:
         self._cluster = cluster
@@ -114,8 +116,9 @@ class TurnChecks:
         self._placed[process.id] = set(core.replicas)
 
     def _check_turn_duration(self, process: SimProcess, core: Any, events: list[Event]) -> None:
-        """Check that a turn is short enough: a heartbeat that is due during a turn is sent at its
-        end. This does not hold for a broker's first turn, nor while it closes its logs."""
+        """Check that a broker does not do so much disk work for one batch of events (a turn) that
+        its heartbeat is late (INV-21). A heartbeat that is due during a turn is sent at its end.
+        The broker's first turn, and those in which it closes its logs, are exempt."""
         assert process.world is not None
         turn_ms = len(process.world.changed) * DIRECTORY_MS
         require(
@@ -266,7 +269,8 @@ class TurnChecks:
     # --- clients --------------------------------------------------------------------------
 
     def check_response(self, broker: int, request: Message, response: Any, which: Asked) -> None:
-        """Check a response that `broker` sends, in the turn that was checked last."""
+        """Check a Fetch, Metadata or CreateTopics response that `broker` has just sent. The
+        broker's own checks (`check_broker`) must have run before."""
         if isinstance(request, FetchRequest) and response.responses:
             wanted = request.topics[0].partitions[0]
             result = response.responses[0].partitions[0]
@@ -328,8 +332,9 @@ class TurnChecks:
 
 
 def first_registrations(events: Sequence[Event]) -> dict[int, bus.Register]:
-    """The first registration of the newest incarnation of each broker, which is the one that
-    counts. A broker may repeat it before it gets a reply, with fewer intact logs."""
+    """Return the first registration request that the newest process of each broker has sent among
+    these events. The first one counts, because a broker may repeat it before it gets a reply, with
+    fewer intact logs."""
     first: dict[int, bus.Register] = {}
     for event in events:
         if isinstance(event, Received) and isinstance(event.message, bus.Register):
@@ -341,8 +346,9 @@ def first_registrations(events: Sequence[Event]) -> dict[int, bus.Register]:
 
 
 def known_dead_incarnations(known: Mapping[int, int], events: Sequence[Event]) -> dict[int, int]:
-    """The newest ended incarnation of each process, as a broker knows it when it handles the first
-    request of a turn. `known` is what it knew before the turn. Later notices do not count."""
+    """Return, by process id, the newest incarnation (start number) that a broker knows to have died
+    when it handles the first request among `events`. `known` is what it knew before these events.
+    Later notices do not count."""
     dead = dict(known)
     for event in events:
         if not isinstance(event, Received) or not isinstance(event.message, bus.Died):

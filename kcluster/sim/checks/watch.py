@@ -202,8 +202,8 @@ class ClusterObserver:
             self.ledger.partition(bytes(replica.topic_id), replica.tp).replicas.pop(id, None)
 
     def _newest_clock(self) -> ClusterClock:
-        """The cluster's clock as the process knows it that has applied most of its jumps. A leader
-        may know a jump before its followers, which delete what it has deleted."""
+        """Return the cluster clock of the process that has applied the most clock jumps. A leader
+        may know of a jump before its followers, which delete what it has deleted."""
         images = (process.core_attribute("image") for process in self.cluster.processes.values())
         clocks: Iterator[ClusterClock] = (image.clock for image in images if image is not None)
         return max(clocks, key=lambda clock: clock.ahead_ms)
@@ -294,7 +294,8 @@ class ClusterObserver:
         return bytes(replica.topic_id) if replica is not None else UNKNOWN_TOPIC
 
     def _check_response(self, request: Message, response: Any, which: Asked) -> None:
-        """Check a response of the process whose turn has just ended."""
+        """Check a response that a simulated broker has just sent to a client, and pass it to the
+        response hooks."""
         self._turn_checks.check_response(self._at, request, response, which)
         for hook in self.response_hooks:
             hook(self._at, request, response)
@@ -326,8 +327,9 @@ class ClusterObserver:
                 )
 
     def _check_membership(self, which: Asked) -> None:
-        """Check INV-19 for a successful reply. Requests from before the gap may get a response at
-        once: the reply was true while the request was under way."""
+        """Check that a broker which was stalled does not serve a new request before the controller
+        has confirmed that it is still registered (INV-19). A request from before the stall may get
+        a response at once, because that response was true while the request was under way."""
         is_new = which in self.cluster.processes[self._at].asked_since_gap
         require(
             self._at not in self._unsure or not is_new, "INV-19",
@@ -470,7 +472,8 @@ def read_log_batches(
 
 
 def summarize_batches(data: memoryview, has_keys: bool) -> Iterator[ObservedBatch]:
-    """Decode batches. With `has_keys`, they contain their records."""
+    """Decode record batches into the summaries that the checks compare. With `has_keys`, the
+    summaries include the records."""
     for position, header in iter_batches(data):
         yield _summarize_batch(bytes(data[position : position + header.size]), has_keys)
 

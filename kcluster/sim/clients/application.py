@@ -59,7 +59,8 @@ class SimApplication(Generic[C]):
     # --- for subclasses ---------------------------------------------------------------------
 
     def _process_results(self, core: C) -> None:
-        """Handle the results of the state machine. Called after each event."""
+        """Handle the records, events and errors that the client's state machine has produced. This
+        hook is called after each response and timer."""
 
     def _on_request_sent(self, outgoing: OutgoingRequest) -> OnResponse:
         """Observe a request that is being sent, and return the callback for its response."""

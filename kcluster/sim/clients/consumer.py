@@ -67,7 +67,8 @@ class SimConsumer:
     def handle_partition_data(
         self, result: f.PartitionData | None, leader: int
     ) -> Generator[Step, Any, None]:
-        """Act on the partition's part of a response. None stands for a request that has failed."""
+        """Handle one partition of a Fetch response: consume its records, switch to the preferred
+        replica, or recover from an error. None stands for a request that has failed."""
         if result is not None and result.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
             self.reads_from = -1
             yield from self._reset_position(leader)

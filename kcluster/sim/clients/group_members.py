@@ -76,8 +76,8 @@ class GroupPlan:
 
 
 class CoordinatorTracker:
-    """Knows the true coordinator of each group, which the processes learn later. With another
-    `topic`, it is that of each transactional id."""
+    """Tracks which broker really is the coordinator of each group, which the simulated processes
+    learn only later. With another `topic`, it tracks the coordinators of transactional ids."""
 
     def __init__(
         self,
@@ -85,7 +85,8 @@ class CoordinatorTracker:
         topic: str = OFFSETS_TOPIC,
         partitions: str = "offsets.topic.num.partitions",
     ) -> None:
-        """`partitions` is the setting with the number of the topic's partitions."""
+        """Track the leaders of the internal `topic`. `partitions` is the name of the setting with
+        the number of its partitions."""
         self._topic = topic
         self._partitions = Settings(cluster.settings).int(partitions)
         self._leaders: dict[int, tuple[int, int]] = {}
@@ -99,10 +100,12 @@ class CoordinatorTracker:
             self._leaders[trace.partition] = max(latest, (trace.leader_epoch, process.id))
 
     def is_deposed(self, broker_id: int, group: str) -> bool:
-        """Whether another broker has become the group's coordinator.
+        """Return whether `broker_id` is no longer the group's coordinator, because another broker
+        has taken over.
 
         As in Kafka, a previous coordinator that does not know this yet still returns the offsets
-        that it knows. It can commit none. A member that starts there reads some records again."""
+        that it knows. It can commit none. A member that starts there reads some records again.
+        """
         partition = partition_of(group, self._partitions, GroupPlacement.ABSOLUTE_HASH)
         latest = self._leaders.get(partition)
         return latest is not None and latest[1] != broker_id
@@ -421,7 +424,7 @@ class GroupLoad:
 
     @property
     def have_begun(self) -> bool:
-        """Whether every group has had a generation."""
+        """Whether every group has completed a rebalance and assigned partitions."""
         history = [member.client.history.groups for member in self.members[:1]]
         begun = {group for groups in history for group, _, _ in groups.owners}
         return all(group in begun for group in self.groups)
@@ -454,8 +457,8 @@ class GroupLoad:
                 yield Sleep(RETRY_BACKOFF_MS)
 
     def _send_stale_commit(self, client: SimClient, group: str) -> Generator[Step, Any, None]:
-        """Repeat a commit although another member has replaced it in a later generation. The group
-        coordinator has to refuse it."""
+        """Send an old offset commit again, although another member has committed in a later
+        generation since then. The group coordinator has to refuse it."""
         history = client.history.groups
         old = []
         for place, commits in sorted(history.commits.items()):

@@ -25,7 +25,8 @@ class FetchSessionHandler:
     """What the broker has in this session, with one partition in each entry."""
 
     def build_request(self, parts: list[SimConsumer]) -> f.FetchRequest:
-        """The request for these partitions. It names only what the broker does not have yet."""
+        """Build the next incremental Fetch request for these partitions. It lists only those that
+        are new or changed in the session, and forgets those that are no longer wanted."""
         known = self.topics if self.epoch else []
         self.topics = [part.build_fetch_request().topics[0] for part in parts]
         request = parts[0].build_fetch_request()
@@ -50,7 +51,8 @@ def _as_forgotten_topic(topic: f.FetchTopic) -> f.ForgottenTopic:
 
 
 def read_in_sessions(client: SimClient, parts: list[SimConsumer], version: int) -> Task:
-    """Fetch from all brokers at once, again and again."""
+    """Keep fetching these partitions from all their brokers in parallel, with one fetch session for
+    each broker, until the client is stopped."""
     sessions = {id: FetchSessionHandler() for id in client.cluster.broker_ids}
     while not client.is_stopped:
         sources: dict[int, list[SimConsumer]] = {}
@@ -74,7 +76,8 @@ def read_in_sessions(client: SimClient, parts: list[SimConsumer], version: int) 
 
 
 def _partition_results(part: SimConsumer, response: f.FetchResponse) -> list[f.PartitionData]:
-    """The partition's part of a response, if that has one."""
+    """Return the data for this consumer's partition in a Fetch response; the list is empty if there
+    is none."""
     id = part.client.topic_ids[part.tp.topic]
     topics = [
         topic

@@ -69,7 +69,9 @@ class ShareLoad:
         return SHARE_SETTINGS | limits | {"share.coordinator.state.topic.min.isr": min_isr}
 
     def configure_groups(self, client: SimClient, watch: ClusterObserver) -> Task:
-        """Give the groups their settings. A broker has them when it knows a later topic."""
+        """Set the configs of the share groups, and create the dead-letter topic if one needs it.
+        Metadata is applied in order, so a broker that knows a topic created after this also has the
+        configs."""
         for plan in self.plans:
             reset = "earliest" if plan.terms.is_earliest else "latest"
             level = "read_committed" if plan.terms.is_read_committed else "read_uncommitted"
@@ -155,7 +157,8 @@ class ShareLoad:
     def _reset_or_delete(
         self, client: SimClient, group: str, partitions: list[TopicPartition]
     ) -> Generator[Step, Any, bool]:
-        """Ask once for a reset or a deletion. Returns whether it has succeeded."""
+        """Send one randomly chosen admin request that resets a start offset of the share group,
+        deletes its offsets, or deletes the group. Returns whether it has succeeded."""
         coordinator = yield from find_coordinator(client, group)
         if coordinator is None:
             return False

@@ -44,10 +44,12 @@ STREAMS_SETTINGS: Final = {
 
 
 class StreamsLoad(GroupLoad):
-    """One streams group. Its `members` are the classic ones from before the migration."""
+    """A simulated Kafka Streams application with one streams group. The inherited `members` holds
+    only the classic consumers from before its migration to that protocol."""
 
     def __init__(self, watch: ClusterObserver, group: str, reached: Counter[str]) -> None:
-        """`reached` counts the rare states of `rare_states`."""
+        """Choose the partitions, standby replicas and outage rate of the application at random.
+        `reached` counts the rare states of `rare_states`."""
         self._choice = choice = watch.cluster.random(f"streams group {group}")
         self._inputs = {"0": f"{group}-input", "1": f"{group}-repartition"}
         self._partitions = choice.choice([2, 3, 4])
@@ -138,7 +140,8 @@ class StreamsLoad(GroupLoad):
         return f"the members of {self._truth.group} have {owned}"
 
     def _fetch_offsets(self, client: SimClient, group: str) -> Generator[Step, Any, bool]:
-        """Describe the group too, whenever its offsets are fetched."""
+        """Describe the streams group and check the description, then fetch its committed offsets.
+        Returns whether the fetch succeeded."""
         coordinator = yield from find_coordinator(client, group)
         if coordinator is not None:
             first = len(self._truth.states) - 1

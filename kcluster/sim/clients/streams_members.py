@@ -37,7 +37,8 @@ class StreamsMember:
         truth: StreamsGroupChecker,
         coordinators: CoordinatorTracker,
     ) -> None:
-        """`inputs` has the topic that each subtopology reads."""
+        """Create a member that has not joined yet. `inputs` has the topic that each subtopology
+        reads."""
         self.client, self.process = client, process
         self._topology, self._inputs = topology, inputs
         self._truth, self._coordinators = truth, coordinators
@@ -147,8 +148,9 @@ class StreamsMember:
                 )
 
     def _commit_offset(self, task: StreamsTask) -> Task:
-        """Commit with any epoch since the task was assigned. The history has the first of them as
-        the generation, which rises when the task moves."""
+        """Commit an offset for the input partition of a task, with the current member epoch or the
+        one in which the task was assigned. The history records the latter as the generation, which
+        rises when the task moves."""
         place, since = self._input_partition(task), self._since[task]
         commit = self._history.record_commit(place, self._id, since, self._history.next_moment())
         epoch, (group, tp) = self.client.random.choice([since, self._epoch]), place

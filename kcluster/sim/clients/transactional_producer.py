@@ -96,7 +96,8 @@ class SimTransactionalProducer(ProducerApplication):
         *,
         has_rival: bool,
     ) -> None:
-        """`coordinators` has the true coordinators, by key type."""
+        """Create a producer that follows `plan`. `coordinators` tracks the real group and
+        transaction coordinators, by FindCoordinator key type."""
         super().__init__(client)
         self._may_be_late = MAY_BE_LATE[plan.version]
         self.plan = plan

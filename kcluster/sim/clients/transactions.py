@@ -46,7 +46,8 @@ class TransactionLoad:
     """The transactional ids of a simulation."""
 
     def __init__(self, count: int, choice: Random, keys: int) -> None:
-        """`keys` is the number of different keys; with 0, records have none."""
+        """Choose the behaviour of `count` transactional ids at random. `keys` is the number of
+        different record keys; with 0, records have none."""
         self.partitions = [
             TopicPartition(PAYMENTS, index) for index in range(PARTITIONS * bool(count))
         ]
@@ -75,7 +76,8 @@ class TransactionLoad:
         ]
 
     def limit_producer_epochs(self) -> AbstractContextManager[None]:
-        """Let producers run out of epochs, which takes too long with 32,766 of them."""
+        """Return a context that may lower the highest producer epoch, so that producers run out of
+        epochs. That would take too long with 32,766 of them."""
         return Patch(transaction, "LAST_EPOCH", lambda was: self._last_epoch).applied()
 
     def broker_settings(self, min_isr: str) -> dict[str, str]:

@@ -23,7 +23,7 @@ POLL_MS = 2
 REQUEST_MS = 1_500
 """How long a leader waits for the other replicas."""
 LATE = 0.1
-"""The fraction of late requests, see `Call.late_ms`."""
+"""The fraction of late requests, see `SimRequest.late_ms`."""
 ANY_PARTITION = -1
 """The state machine chooses the partition of each record."""
 

@@ -167,8 +167,9 @@ def _run_and_detect(seed: int, load: Load) -> MutantDetection | None:
 
 
 def is_caused_by_mutant(error: Exception) -> bool:
-    """Whether a mutant made a state machine fail. Otherwise its own function is wrong, so nothing
-    was tested: it does not fit the one that it replaces, or raises the error itself."""
+    """Return whether the error shows that the injected bug (the mutant) made kcluster's code fail.
+    Otherwise the mutant itself is broken and nothing was tested: its signature does not fit the
+    function that it replaces, or it raises the error itself."""
     raised_in = traceback.extract_tb(error.__traceback__)[-1].filename
     return not isinstance(error, TypeError) and Path(raised_in).parent != Path(__file__).parent
 
@@ -266,8 +267,8 @@ def cheapest_seeds(found: Iterable[MutantSearch]) -> dict[str, dict[str, int]]:
 def find_stale_pins(
     names: Sequence[str], pinned: Mapping[str, Mapping[str, int]], processes: int
 ) -> list[str]:
-    """The mutants that their pinned seed no longer catches. A seed takes another course whenever a
-    state machine changes."""
+    """Return the mutants that their stored (pinned) seed no longer detects. That happens because
+    any change of a state machine changes how a seed runs."""
     known = [name for name in names if name in pinned]
     seeds = [pinned[name]["seed"] for name in known]
     with _process_pool(processes) as pool:

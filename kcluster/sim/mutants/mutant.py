@@ -71,17 +71,19 @@ class Mutant:
 
 
 def patch(owner: Any, attribute: str, change: Callable[[Any], Any]) -> tuple[Patch]:
-    """The `patches` of a mutant that replaces one attribute."""
+    """Return the `patches` tuple for a mutant that replaces one attribute of a class or module.
+    `change` gets the original attribute and returns its replacement."""
     return (Patch(owner, attribute, change),)
 
 
 def always_return(value: Any) -> Callable[[Any], Any]:
-    """Replace a function by one that returns `value` for any arguments."""
+    """Return a `Patch.change` that replaces a function by one that returns `value` for any
+    arguments."""
     return lambda was: lambda *_, **__: value
 
 
 def always_property(value: Any) -> Callable[[Any], Any]:
-    """Replace a property by one that is always `value`."""
+    """Return a `Patch.change` that replaces a property by one that is always `value`."""
     return lambda was: property(lambda self: value)
 
 

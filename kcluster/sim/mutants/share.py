@@ -148,8 +148,9 @@ def _keeps_the_first_connection(was: Any) -> Any:
 
 
 def _confirmation_flags(fetch: Any) -> Any:
-    """Return a dict that says for each fetch of this broker whether it waits for a confirmation.
-    The fetch itself has no attribute for that."""
+    """Return a dict that says for each waiting share fetch of this broker whether it waits for the
+    share coordinator to confirm the partition's state. The fetch itself has no attribute for
+    that."""
     return vars(fetch._shares).setdefault("confirming", {})
 
 

@@ -43,7 +43,8 @@ def _keeps_group_classic(was: Any) -> Any:
 
 
 def _lags_assignment_epoch(was: Any) -> Any:
-    """Make the assignment epoch lag when no assignment was computed, which its time of 0 shows."""
+    """Inject a bug that stores the target assignment with the previous group epoch when no
+    assignment was computed, which a timestamp of 0 shows."""
     return lambda group, epoch, at_ms: was(group, epoch if at_ms else max(epoch - 1, 1), at_ms)
 
 

@@ -106,8 +106,8 @@ def run_benchmark(
 
 @contextmanager
 def open_producer(target: BenchTarget, plan: BenchPlan) -> Iterator[ProduceBenchmark]:
-    """Create a topic and connect to its leaders. At the end, close the connections and delete the
-    topic."""
+    """Create a topic, and yield a `ProduceBenchmark` that is connected to its leaders. At the end,
+    close the connections, and delete the topic unless the plan keeps it."""
     name, partitions = f"kcluster-bench-{os.getpid()}-{next(_serial)}", plan.load.partitions
     with ExitStack() as stack:
         with connect_admin(target.client_target) as admin:

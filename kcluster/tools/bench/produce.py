@@ -138,7 +138,7 @@ class _ProduceConnection:
             sent = self.socket.sendmsg(parts)
 
     def receive(self, latencies: list[float]) -> int:
-        """Read responses, and return their number. ApiError if one has an error code."""
+        """Read responses, and return their number. Raises ApiError if one has an error code."""
         view = memoryview(self.buffer)
         got = self.socket.recv_into(view[self.held :])
         if got == 0:
@@ -205,8 +205,8 @@ class ProduceBenchmark:
             connection.socket.close()
 
     def run(self, seconds: float = 0.0) -> RoundResult:
-        """Run a round: send for `seconds`, by default those of the load, or up to its number of
-        bytes, and wait for all responses."""
+        """Measure one round: send batches for `seconds` (by default `round_s`) or until
+        `round_bytes` are sent, and then wait for all responses."""
         seconds = seconds or self.load.round_s
         batches_left = max(1, int(self.load.round_bytes / self.batch_bytes))
         latencies: list[float] = []

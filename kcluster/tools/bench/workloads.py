@@ -4,8 +4,8 @@
     workloads   for each: a topic on both clusters, then alternating rounds (A B A B ...)
 
 A JVM needs about a minute of load until its figures are steady, so a comparison with a cold one
-says little. Other work of the machine affects both clusters in the same way, because they take
-turns.
+says little. Other work of the machine affects both clusters in the same way, because their rounds
+alternate.
 """
 
 from __future__ import annotations
@@ -173,7 +173,8 @@ def compare_clusters(
     note: Callable[[str], None],
 ) -> Iterator[MetricComparison]:
     """Compare two clusters, and yield each figure when it is known. `warm_up_s` limits the warm-up.
-    `note` gets lines about the progress. UsageError or ApiError if a cluster does not respond."""
+    `note` gets lines about the progress. Raises UsageError or ApiError if a cluster does not
+    respond."""
     clusters = [MeasuredCluster(target) for target in targets]
     for cluster in clusters:
         if not cluster.pids:

@@ -20,8 +20,8 @@ def kill_under_load(
     cluster: str, plan: KillPlan, kill: Callable[[], KillResult], on_note: Callable[[str], None],
     is_over: Callable[[], bool], command: str,
 ) -> tuple[KillResult, LoadReport]:  # fmt: skip
-    """Call `kill`, which carries out the plan, while a load runs. Returns its result and the
-    verdict of the load. `command` is the command line that repeats the run."""
+    """Call `kill`, which kills brokers as planned, while a load writes and reads records. Return
+    its result and the load's report. `command` is the command line that repeats the run."""
     load = CheckedLoad(LoadPlan(duration_s=None), cluster, command)
     load.prepare()
     load.start()

@@ -107,8 +107,8 @@ class OffsetCheckpoints(msgspec.Struct, omit_defaults=True):
         return self.sources[at - 1], self.targets[at - 1], self.sources[at], self.targets[at]
 
     def target_upper_bound(self, source: int) -> int:
-        """Return a target offset below which all records lie that were copied from below this
-        source offset."""
+        """Return a target offset such that every record that was copied from below the offset
+        `source` lies below it in the target."""
         if source >= self.source:
             return self.target
         before, target, _, target_after = self.enclosing_pairs(source)

@@ -41,8 +41,8 @@ class _RecordCursor:
         return self.excused < self.reader.absent
 
     def read_next(self, *, decodes: bool) -> Operation[None]:
-        """Load the next records, or without `decodes` at least the next batch. At the end of the
-        partition there is neither."""
+        """Buffer the next records of the partition. If `decodes` is false, the next batch may stay
+        undecoded. At the end of the partition, nothing is buffered."""
         while not self.records:
             if (part := next(self._parts, None)) is not None:
                 self.records, self._digests = deque(part), None
@@ -152,7 +152,9 @@ class PartitionComparison:
             yield from self._ensure_not_deleted(most=KEYS_MAX // 2)
 
     def _ensure_not_deleted(self, *, most: int) -> Operation[None]:
-        """Forget the keys that the source still has, and raise Stopped if over `most` remain."""
+        """Check that the target has no keys that the source has deleted. Of the keys whose records
+        the source has compacted, drop those that it still has, and raise `OperationStopped` if more
+        than `most` remain."""
         copy, keys = self._copy, self._compacted
         if not keys:
             return
@@ -172,8 +174,9 @@ class PartitionComparison:
 
 
 def _skip_removed_record(source: _RecordCursor, target: _RecordCursor) -> bool:
-    """Skip the next record of one side, which the other side has removed. Returns whether it is
-    one of the source. Raises OperationStopped if neither side can have removed one."""
+    """Resolve a mismatch by skipping the next record of one cluster, if retention or compaction may
+    have removed it from the other. Return whether the skipped record is the source's. Raises
+    OperationStopped if no removal explains the mismatch."""
     ours = source.records[0] if source.records else None
     theirs = target.records[0] if target.records else None
     skips_ours = ours is not None and target.may_lack_record

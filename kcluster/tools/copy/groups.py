@@ -108,7 +108,8 @@ def write_group_offsets(
     translate: Callable[[Mapping[TopicPartition, int]], dict[TopicPartition, int]],
     groups: Mapping[str, SourceGroupOffsets],
 ) -> list[GroupCopyResult]:
-    """Commit the offsets of `groups` in the target, as far as `translate` knows them."""
+    """Commit the offsets of `groups` in the target, and return a result for each group. `translate`
+    maps source offsets to target offsets; those that it leaves out are not committed."""
     results = []
     for name, group in groups.items():
         result = GroupCopyResult(name, 0, group.note, group.is_missing)
@@ -135,7 +136,8 @@ def _commit_forward(
     wanted: Mapping[TopicPartition, int],
     metadata: Mapping[TopicPartition, str],
 ) -> None:
-    """Commit the offsets that move a group forward, and those that lack only their metadata."""
+    """Commit the offsets that are ahead of those that the group has in the target, and equal ones
+    whose metadata differs. The group is never moved back."""
     due, further = dict(wanted), []
     for tp, present in target.do(fetch_group_offsets(result.name)).items():
         if tp not in wanted:

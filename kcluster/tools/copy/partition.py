@@ -38,9 +38,9 @@ AGAIN: Final = "the same command goes on where this one has stopped"
 FETCHES_PER_TURN: Final = 16
 SAVE_RECORDS: Final = 50_000
 SAVE_MS: Final = 1_000
-"""The pairs are saved after so many records, or after this time if they have changed."""
+"""The checkpoints are saved after so many records, or after this time if they have changed."""
 RENEW_MS: Final = 3_600_000
-"""The pairs are saved after this time in any case, because committed offsets expire."""
+"""The checkpoints are saved after this time in any case, because committed offsets expire."""
 
 TRANSACTION_WAIT_MS: Final = 15_000
 """How long a partition waits for an open transaction that holds back committed records."""
@@ -67,7 +67,8 @@ class PartitionCopy:
         self.pairs: OffsetCheckpoints | None = None
         """The checkpoints, or None until they are loaded or the copy has begun."""
         self.translated: dict[int, int] = {}
-        """The last offsets that were translated by reading, as further pairs."""
+        """A cache of the latest offsets that were translated by reading records: the target's
+        offset for each of the source."""
         self.start = self.end = 0
         """The source's log start offset at first, and its last stable offset."""
         self.is_held_back = False
@@ -77,7 +78,7 @@ class PartitionCopy:
         self.is_ending = False
         """When this is true, the copy ends after the batch that is in flight."""
         self.is_certain = False
-        """Whether the last pair is known to be at the end of the target."""
+        """Whether the last checkpoint is known to be at the target's log end offset."""
         self._target_end = 0
         self._high_watermark = 0
         """The source's high watermark at first. All committed records below it have to arrive."""
@@ -85,7 +86,8 @@ class PartitionCopy:
         """The value of `end` for which `is_held_back` was found out."""
         self._waits_until_ms: int | None = None
         self._keeps_up = False
-        """Whether it follows the source, and its last turn has reached the end."""
+        """Whether the copy follows the source, and had reached its end when it last read from
+        it."""
         self._bytes_max = BATCH_BYTES_MAX
         self._saved, self._saved_ms = (-1, -1), 0
         self._in_doubt: tuple[int, int, int] | None = None
@@ -101,7 +103,8 @@ class PartitionCopy:
 
     @property
     def has_open_transaction(self) -> bool:
-        """Whether a transaction that was open at first keeps `end` below the high watermark."""
+        """Whether a transaction that was open when the copy started keeps the source's last stable
+        offset (`end`) below its high watermark."""
         return self.end < self._high_watermark
 
     @property

@@ -110,7 +110,8 @@ class RangeReader:
         self.trimmed = 0
         """How many offsets were skipped because they are below the log start offset."""
         self.log_start = start
-        """The reader has seen nothing that the log has deleted from this offset on."""
+        """The highest log start offset that the reader has met, or its own start. As far as it
+        knows, retention has deleted nothing from this offset on."""
         self.absent = 0
         """The sum of `trimmed` and the number of offsets that compaction has removed."""
         self._cluster, self._tp, self._rule = cluster, tp, rule

@@ -42,8 +42,8 @@ class RecordCopier:
     def __init__(
         self, source: Target, target: Target, tasks: Sequence[TopicCopyTask], *, follows: bool
     ) -> None:
-        """With `follows`, it copies new records until `finish`, and waits for brokers without a
-        limit."""
+        """Connect to both clusters. With `follows`, the copier keeps copying new records until
+        `finish` is called, and waits for brokers without a time limit."""
         self._tasks, self._follows = tasks, follows
         self._turns = Semaphore(TURNS)
         self._copies: dict[TopicPartition, PartitionCopy] = {}
@@ -76,8 +76,8 @@ class RecordCopier:
 
     @property
     def is_caught_up(self) -> bool:
-        """Whether each partition is stopped, or has reached the end that it had at the start; with
-        `follows`, the end that it had a moment ago."""
+        """Whether every partition has stopped with a problem, or is copied up to the end offset
+        that the source had at the start. With `follows`, the source's recent end offset counts."""
         has_started = self._starting is not None and self._starting.is_done
         return has_started and all(copy.is_caught_up for copy in self._copies.values())
 
@@ -110,7 +110,8 @@ class RecordCopier:
 
     @property
     def held_back(self) -> dict[TopicPartition, int]:
-        """Those of `open_transactions` with committed records behind the transaction."""
+        """The partitions in which an open transaction hides later committed records from the copy,
+        each with the first offset of that transaction."""
         offsets = self.open_transactions
         return {tp: offset for tp, offset in offsets.items() if self._copies[tp].is_held_back}
 
@@ -138,7 +139,8 @@ class RecordCopier:
             self._run_until_done(sample_records(self._turns, self._source, task, on_record))
 
     def step(self, timeout_ms: int = STEP_MS_MAX) -> CopyProgress:
-        """Copy for about this time, or until the copy has caught up."""
+        """Copy records for about `timeout_ms`, or until the copy has caught up, and return the
+        progress."""
         if self._starting is None:
             self._starting = self._start(self._add_partitions())
         until_ms, was_caught_up = self._now_ms() + timeout_ms, self._follows and self.is_caught_up
@@ -172,9 +174,9 @@ class RecordCopier:
             self._poll_clusters(STEP_MS_MAX)
 
     def translate(self, offsets: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
-        """For offsets of the source, return the target's offsets of the first copied records at or
-        after them. An offset that the copy has not reached is left out, except after `finish` in a
-        partition that was copied to its end: it then gives the end of the target."""
+        """Map offsets of the source to the target: each becomes the offset of the first copied
+        record at or after it. An offset that the copy has not reached is left out. After `finish`,
+        such an offset gives the target's end offset if its partition was copied completely."""
         results: dict[TopicPartition, int] = {}
 
         def translate_one(copy: PartitionCopy, offset: int) -> Operation[None]:
@@ -289,7 +291,8 @@ class RecordCopier:
         _raise_if_stopped(running)
 
     def _poll_clusters(self, timeout_ms: int) -> None:
-        """Wait until one of the clusters responds or something is due, and do what follows."""
+        """Wait until one of the clusters responds or a deadline is due, and let the waiting
+        operations continue."""
         now_ms = self._now_ms()
         deadlines = [core.next_deadline() for core, _ in self._drivers]
         wait_ms = min([timeout_ms, *(due - now_ms for due in deadlines if due is not None)])

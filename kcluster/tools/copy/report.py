@@ -74,7 +74,7 @@ class CopyWatcher:
     _ends: Callable[[], bool] | None = None
 
     def __init__(self, ends: Callable[[], bool] | None = None) -> None:
-        """`ends` gives the result of `wants_end`."""
+        """`ends` is a function that says whether the copy should end; see `wants_end`."""
         self._ends = ends
 
     def on_plan(self, plan: CopyPlan) -> None:
@@ -94,6 +94,6 @@ class CopyWatcher:
         """Receive a problem that the user should know of before the copy ends."""
 
     def wants_end(self) -> bool:
-        """Once this is true, a copy that follows and has caught up completes. Any other copy saves
-        its position and returns."""
+        """Return whether the user wants the copy to end. A copy that follows the source and has
+        caught up then completes. Any other copy saves its position and returns."""
         return self._ends is not None and self._ends()

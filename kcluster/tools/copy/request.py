@@ -65,7 +65,8 @@ class CopyRequest:
     """`RecordSelection` describes `last`, `keys` and `sample`."""
     mask: str | Path | None = None
     strict: bool = False
-    """Whether each doubt about the masks refuses the copy, and not only a likely mistake."""
+    """Whether every warning about the masks prevents the copy, and not only one about a likely
+    mistake."""
     schemas: bool = True
     """Whether schemas are copied. Masks use the registry of the source in any case."""
     replicas: int | None = None
@@ -95,7 +96,8 @@ class CopyRequest:
 
     @property
     def label(self) -> str:
-        """The options that select records, the same for all orders in which they can be given."""
+        """The options that select records, as a command line in a fixed order. An interrupted copy
+        resumes only with the same label."""
         chosen = self.selection
         given = {"last": chosen.last, "since": self.since}
         words = [f"--{name} {value}" for name, value in given.items() if value is not None]

@@ -1,5 +1,5 @@
-"""Finds the place in the source at which a copy goes on, when the target has records beyond the
-last pair.
+"""Finds the place in the source at which an interrupted copy resumes, when the target has records
+beyond the last checkpoint.
 
 Counting these records is not enough, because compaction or retention may have removed some of them
 from the source since. So the records of the source are skipped while the target has equal ones.
@@ -59,8 +59,9 @@ def resume(source: RangeReader, target: RangeReader, pairs: OffsetCheckpoints) -
 
 
 def _skip_equal_records(source: RangeReader, unsaved: Counter[int], removed: int) -> Operation[int]:
-    """Skip the records that are in `unsaved`, and take them out of it. Up to `removed` others may
-    be between them, which the target has deleted."""
+    """Read past the source's records that the target already has, and return the offset at which to
+    resume. `unsaved` has the hashes of those records, and each match is removed from it. Up to
+    `removed` other records, which the target has deleted, may lie between them."""
     left, first_other = unsaved.total(), None
     while part := (yield from source.next_records()):
         for record in part:

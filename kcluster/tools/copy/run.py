@@ -1,6 +1,6 @@
-"""A whole copy, without a terminal.
+"""Plans and runs a whole copy of topics between two clusters, without printing anything.
 
-    report = copy_topics(Side.of("prod:9092"), Side.of("dev"), Request(["orders"], last=10_000))
+    copy_topics(CopyEndpoint.of("prod:9092"), CopyEndpoint.of("dev"), CopyRequest(["orders"]))
 
 The order is: schemas, topics without retention, records, comparison, offsets of groups, the real
 settings of the topics, ACLs. Each step can be repeated, so the same request goes on after an
@@ -100,7 +100,7 @@ class ClusterCopy:
         self._refused_topics: dict[str, list[CopyProblem]] = {}
         """Why topics that have appeared in the source since the plan are not copied."""
         self._held_back: set[tuple[TopicPartition, int]] = set()
-        """The open transactions of which a copy that follows has told."""
+        """The open transactions that a copy with `follow` has already reported."""
         self._acls: list[Acl] = []
         self._masks = (
             None if request.mask is None else TopicMasker(Path(request.mask), source.registry)
@@ -311,7 +311,8 @@ class ClusterCopy:
         return self._result
 
     def _follow_source(self) -> bool:
-        """Copy until the watcher wants the end. Returns whether the copy had caught up by then."""
+        """Keep copying new records until the watcher asks to end. Return whether the copy had
+        caught up with the source by then."""
         has_caught_up, due = False, 0.0
         with SchemaFollower(self._schemas, SYNC_S) as schemas:
             while not self._watcher.wants_end():
@@ -347,7 +348,8 @@ class ClusterCopy:
             self._notify(CopyProblem("records", f"{copied} are copied, and new ones follow"))
 
     def _sync_metadata(self, records: RecordCopier, schemas: SchemaFollower) -> bool:
-        """Copy what is new apart from records. Returns whether the plan has got more topics."""
+        """Copy new topics, partitions and group offsets, and report problems with schemas. Return
+        whether topics were added to the plan."""
         count = len(self.plan.topics)
         if error := schemas.error:
             self._notify(CopyProblem("schemas", f"{error.what}: {error.why}"))
@@ -392,7 +394,9 @@ class ClusterCopy:
                 self._notify(each)
 
     def _finish_copy(self) -> None:
-        """Copy up to the present ends, and do everything that comes after the records."""
+        """Copy up to the current end offsets, compare both clusters, and then copy the group
+        offsets, the final topic settings and the ACLs. An interruption skips all that follows the
+        records."""
         result, follows = self._result, self._request.follow
         if follows:
             self._add_new_topics()

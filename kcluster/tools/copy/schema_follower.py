@@ -18,7 +18,7 @@ class SchemaFollower:
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._run, name="schemas", daemon=True)
         self.error: UsageError | None = None
-        """Why the last round has failed."""
+        """Why the last attempt to copy new schemas has failed, or None."""
 
     def __enter__(self) -> Self:
         self._thread.start()

@@ -45,7 +45,7 @@ _Listing = dict[str, dict[int, SchemaEntry]]
 
 
 class _CatchUpCancelled(Exception):
-    """The caller of `catch_up` wants it to return."""
+    """Raised inside `catch_up` to return early, when its caller has cancelled it."""
 
 
 class _VersionDetails(msgspec.Struct, frozen=True):
@@ -101,7 +101,8 @@ class SchemaCopy:
         return [f"Schemas: {line}.", *map(printable, self._notes)]
 
     def later_notes(self) -> list[str]:
-        """All notes that have come up since the plan. This call waits for no other thread."""
+        """Return the notes about schemas that were added after the plan was made. This call does
+        not wait for another thread."""
         return [printable(text) for text in list(self._notes) if text not in self._planned]
 
     def carry_out(self) -> None:
@@ -113,9 +114,9 @@ class SchemaCopy:
             self._write_to_target()
 
     def catch_up(self, is_ended: Callable[[], bool] = lambda: False) -> None:
-        """Copy the subjects that have got versions in the source. Changed levels and deletions may
-        wait for `carry_out`. Once `is_ended` is true, this returns after the subject at hand, and
-        without waiting for a retry; the next call does the rest."""
+        """Copy the subjects that have new versions in the source. Changed compatibility levels and
+        deletions may wait for `copy_all`. Once `is_ended` is true, this returns after the current
+        subject, without waiting for a retry; the next call does the rest."""
         with (
             self._lock,
             retries.stop_retries_when(is_ended),
@@ -182,8 +183,8 @@ class SchemaCopy:
             )
 
     def _changed_subjects(self, *, is_full: bool) -> dict[str, _SubjectState]:
-        """Return the chosen subjects and those to which they refer. Unless `is_full`, it leaves out
-        those whose versions are copied already."""
+        """Return the subjects to copy, including those that they reference. Unless `is_full` is
+        set, subjects whose versions are all copied already are left out."""
         subjects: dict[str, _SubjectState] = {}
         names, seen = self._choose_subjects(), set()
         listing, is_whole = self._list_schemas(self._source) if names else ({}, False)

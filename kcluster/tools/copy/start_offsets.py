@@ -66,7 +66,8 @@ class _BackwardScanner:
         self._end, self._size, self._span = copy.end, size, size
 
     def read_earlier(self) -> Operation[None]:
-        """Read earlier records, until there is one or the start is reached."""
+        """Read further back in the partition, until a selected record is found or the start offset
+        is reached."""
         while not self.found and self._end > self._start:
             begin = max(self._end - self._span, self._start)
             reader = RangeReader(self._copy.source, self._copy.tp, begin, self._end, self._rule)
@@ -81,8 +82,9 @@ class _BackwardScanner:
 def _offsets_of_last_records(
     copies: list[PartitionCopy], starts: list[int], rule: RecordFilter, count: int
 ) -> Operation[list[int]]:
-    """Return the offsets from which the partitions together have `count` wanted records. It goes
-    back from their ends, each time in the partition whose record is the newest."""
+    """Return a start offset for each partition, so that together they have the newest `count`
+    selected records. The search goes back from their ends, each time in the partition whose record
+    is the newest."""
     if count >= sum(copy.end - start for copy, start in zip(copies, starts, strict=True)):
         return starts
     size = max(min(2 * count, CANDIDATES_MAX) // len(copies), 16)

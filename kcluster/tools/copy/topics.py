@@ -139,7 +139,8 @@ class TargetTopics:
             return {}
 
     def _plan_settings(self, plan: TopicPlan, defaults: Values) -> Values:
-        """Choose the settings. Returns the values that are in effect after the copy."""
+        """Add to the plan the settings that the target's topic has during and after the copy.
+        Return the values that are in effect after it."""
         given, source = dict(self._request.config), _read_configs(self._source, plan.name)
         there = _read_configs(self._target, plan.name) if plan.partitions_before else None
         present = defaults | {config.name: config.value or "" for config in there or ()}
@@ -274,9 +275,9 @@ class TargetTopics:
         self._target.do(_wait_for_leaders(plan))
 
     def finalize_topic(self, plan: TopicPlan) -> tuple[list[str], str]:
-        """Give a topic its final settings, and retention only when it has all that protects its
-        records. Returns a sentence for each setting that is refused, and why the topic has not got
-        its cleanup, if it has not."""
+        """Give the target's topic its final settings. The cleanup policy and retention are set only
+        if the settings that protect its records are in effect. Return a sentence for each refused
+        setting, and why the cleanup was not turned on (or "")."""
 
         def alter(some: Mapping[str, str | None]) -> None:
             changes = {name: value for name, value in some.items() if value is not None}

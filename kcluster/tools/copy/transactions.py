@@ -25,8 +25,9 @@ def describe_open_transactions(
     *,
     is_held_back: bool,
 ) -> Iterator[PartitionProblem]:
-    """Yield a problem that names the transaction at each of these offsets. `is_held_back` says that
-    committed records are behind them."""
+    """Yield a problem for each partition whose copy ends at an open transaction, which it names.
+    `first_offsets` has the first offsets of the transactions. `is_held_back` says that committed
+    records follow them."""
     known = {}
     with contextlib.suppress(ApiError):  # The user may lack the ACLs, or Kafka the requests.
         for entry in admin.do(open_transactions(first_offsets), NAMES_MS) if first_offsets else ():

@@ -85,11 +85,12 @@ class CommandRunner:
 
     @property
     def is_ready(self) -> bool:
-        """False while the commands of `prepare` run."""
+        """Whether the lesson's setup commands (see `prepare`) have finished."""
         return self._preparing is None or not self._preparing.is_alive()
 
     def prepare(self, commands: Sequence[str], after: CommandRunner | None = None) -> None:
-        """Run these commands before all others. First, end those of the lesson before."""
+        """Start a lesson's setup commands in the background; no other command can start until they
+        end. `after` is the runner of the previous lesson, whose commands are ended first."""
 
         def run_preparation() -> None:
             if after is not None:

@@ -150,7 +150,7 @@ class CommandCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     records under this name. Without this and `says`, the command has to end without an error."""
 
     def check(self) -> None:
-        """Raises ValueError when `says` cannot be searched for."""
+        """Raise ValueError if the placeholders in `says` do not make a valid search pattern."""
         try:
             re.compile(_output_pattern(self.says))
         except re.error:
@@ -387,7 +387,8 @@ class ConditionTracker:
         self.advance(now)
 
     def advance(self, now: ClusterView) -> None:
-        """Move past the next conditions on the cluster's state, as long as they hold."""
+        """Mark the next conditions as met, as long as they are about the cluster's state and hold
+        in `now`."""
         while not self.is_over:
             condition = self.conditions[self.reached]
             if not isinstance(condition, StateCondition):

@@ -49,8 +49,8 @@ class StepCompleted:
 
 @dataclass(slots=True)
 class OpenLesson:
-    """A lesson that the learner has opened. Its places are 0 for the guess, one for each step from
-    1 on, and a last one for the explanation."""
+    """The learner's progress in the open lesson. `place` is 0 at the opening question, the number
+    of the step during the steps, and one more at the final explanation."""
 
     read: CheckedLesson
     place: int = 0
@@ -79,12 +79,13 @@ class OpenLesson:
 
     @property
     def end(self) -> int:
-        """The place of the explanation."""
+        """The value of `place` at the final explanation, which follows the last step."""
         return len(self.lesson.steps) + 1
 
     @property
     def step(self) -> LessonStep | None:
-        """The step at this place; None at the guess and at the explanation."""
+        """The current step of the lesson; None at the opening question and at the final
+        explanation."""
         return self.lesson.steps[self.place - 1] if 0 < self.place < self.end else None
 
     @property
@@ -156,8 +157,8 @@ class LessonCourse:
         self.go_forward(now_ns)
 
     def go_forward(self, now_ns: int) -> None:
-        """Go to the next place. A step that is not done is skipped. After the explanation, the
-        lesson is closed."""
+        """Go to the lesson's next step, or to its final explanation. A step that is not done is
+        skipped. After the explanation, the lesson is closed."""
         lesson = self.open
         assert lesson is not None
         if lesson.place == lesson.end:
@@ -180,7 +181,7 @@ class LessonCourse:
         return ""
 
     def go_back(self, now_ns: int) -> None:
-        """Go to the place before this one. A step that is done stays done."""
+        """Go back one step in the lesson. A step that is done stays done."""
         if self.open is not None and self.open.place:
             self._go_to_place(self.open, self.open.place - 1, now_ns)
 
@@ -279,6 +280,6 @@ class LessonCourse:
         return [command for command in filled if command is not None]
 
     def fill_in(self, text: str) -> str:
-        """The text with the figures of this cluster."""
+        """Return the text with its placeholders replaced by values from this cluster."""
         assert self.open is not None
         return fill_placeholders(text, self.state, self.open.figures, self.open.output)

@@ -114,8 +114,9 @@ def _lesson_error(what: str, why: str) -> UsageError:
 
 
 def _locate_error(error: str, kinds: Mapping[str, type[msgspec.Struct]], at: str = "") -> str:
-    """The message of msgspec with the place in front, such as "steps 2, do: Expected `str`". For an
-    unknown field it lists those of `kinds`, which has the struct at each place."""
+    """Return a validation error of msgspec with its location in the lesson's file in front, such as
+    "steps 2, do: Expected `str`". For an unknown field, also list the valid ones; `kinds` has the
+    struct for each location."""
     found = _PLACE.match(error)
     message, path = found.groups() if found is not None else (error, "")
     place = re.sub(r"\[(\d+)\]", lambda number: f" {int(number[1]) + 1}", path)
@@ -138,7 +139,8 @@ def _parse_conditions(lesson: Lesson, step: int) -> Iterator[Condition]:
 
 
 def _lesson_mistakes(lesson: Lesson, said: set[str]) -> Iterator[tuple[str, str]]:
-    """The place of each mistake that the types of the fields do not exclude, and what it is."""
+    """Yield the location and a description of each mistake in a lesson that type validation does
+    not catch."""
     if not 0 < len(lesson.steps) <= STEPS_MAX:
         yield "steps", f"a lesson has between 1 and {STEPS_MAX} steps"
     if not 0 < lesson.guess.right <= len(lesson.guess.choices):
@@ -162,7 +164,8 @@ def _lesson_mistakes(lesson: Lesson, said: set[str]) -> Iterator[tuple[str, str]
 
 
 def _command_mistakes(command: str) -> Iterator[str]:
-    """What is wrong with a command: see `kcluster/tools/learn/commands.py`."""
+    """Yield a message for each mistake in a lesson's command. `kcluster/tools/learn/commands.py`
+    describes the syntax."""
     name = _BEFORE.sub("", command, count=1).partition(" ")[0]
     if name not in (*command_hints.COMMANDS, HOLD):
         yield (

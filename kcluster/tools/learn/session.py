@@ -45,7 +45,8 @@ class CourseSession:
         return self.course.open
 
     def poll(self) -> StepCompleted | None:
-        """Pass on what has happened since the last call. Returns the step that is now done."""
+        """Give the course the new output of the lesson's commands, and the cluster's new state and
+        events. Return the step that they complete, if any."""
         noticed = None
         for news in self.commands.take_events():
             if isinstance(news, CommandOutput) and self.course.open is not None:

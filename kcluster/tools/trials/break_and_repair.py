@@ -58,7 +58,8 @@ def break_then_repair(run: ProgramRun) -> Iterator[None]:
 
 
 class _RepairAttempt:
-    """One try of the repair, which waits until it is carried out or kcluster has ended."""
+    """A shell that is started in advance, and runs the command of `--repair` once: when it is told
+    to, or when kcluster is killed."""
 
     def __init__(self, run: ProgramRun) -> None:
         self._run, self._output = run, tempfile.TemporaryFile()  # noqa: SIM115 - see `carry_out`

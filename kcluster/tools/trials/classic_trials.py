@@ -80,8 +80,8 @@ def kill_before_commit(stage: TrialContext) -> None:
 
 
 def kill_before_first_commit(stage: TrialContext) -> None:
-    """Kill the program before its first commit, to see whether it then begins at the end of the
-    log."""
+    """Kill the program before its first commit, to see whether it skips input by restarting at the
+    end of the log."""
     run = stage.run
     with stage.inject_faults({"api": api, "delay": UNTIL_HEALED_S} for api in COMMITS) as commits:
         why_not = run.start(or_else=lambda: count_hits(commits))

@@ -51,8 +51,9 @@ def match_dead_letters(
 def _make_matcher(
     values: dict[Line, ResultRecord], features: Features
 ) -> Callable[[ResultRecord], list[Line]]:
-    """Returns a function that finds the records of which a dead letter has all features. Each
-    record is indexed by its rarest feature, so that a search looks at few records."""
+    """Return a function that finds the input records that a dead letter contains: those whose
+    features (fields or words) all occur in it. Each record is indexed by its rarest feature, so
+    that a search looks at few records."""
     wanted = {line: traits for line, value in values.items() if (traits := features(value))}
     counts = Counter(feature for own in wanted.values() for feature in own)
     index: dict[Hashable, list[Line]] = {}

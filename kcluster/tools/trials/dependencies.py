@@ -95,7 +95,8 @@ def dependency_passwords(dependencies: Iterable[Dependency]) -> set[str]:
 
 
 class DependencyRelays(contextlib.ExitStack[None]):
-    """The relays and the HTTP sinks of one run."""
+    """The TCP relays through which one run of the program reaches its databases and HTTP services,
+    and the HTTP sinks of that run."""
 
     def __init__(self, named: Iterable[Dependency], number: int, registry_url: str) -> None:
         """Start the HTTP sinks of one run. `number` replaces the placeholder {run} in addresses."""

@@ -25,8 +25,9 @@ _EFFECTS: Final = {
 
 
 def _begin_trial(stage: TrialContext) -> TcpRelay:
-    """Let the program process the first portion. It is then restarted if it is likely to have all
-    responses in a cache."""
+    """Let the program process the input that comes before the fault, and return the relay of the
+    dependency under test. The program is restarted if it is likely to have all responses in a
+    cache."""
     stage.begin()
     if stage.is_second_try or stage.output == REGISTRY:
         stage.run.restart()
@@ -37,8 +38,8 @@ def _begin_trial(stage: TrialContext) -> TcpRelay:
 def _under_failure(
     stage: TrialContext, relay: TcpRelay, failure: RelayFailure, is_due: Callable[[], bool] = bool
 ) -> Iterator[None]:
-    """Make the relay fail during the `with` block, which begins when a request of the program has
-    met the failure."""
+    """Make the relay fail, send the input that belongs under the fault, and enter the `with` block
+    once a request of the program has hit the failure. The failure ends with the block."""
     with relay.inject_failure(failure, is_due):
         stage.run.send(stage.fault_input)
         stage.await_fault(
@@ -48,8 +49,9 @@ def _under_failure(
 
 
 def _keep_results(stage: TrialContext, timeout_s: float = 0) -> None:
-    """If the program has committed its input in spite of the failure, keep its results. If none is
-    missing, the comparison does not see what the program stores in the dependency."""
+    """Save the program's current results if it has committed its input although the dependency is
+    failing. If none of them is missing, the compared results do not depend on the dependency, and
+    the trial is inconclusive."""
     if stage.run.feeder.is_nearly_confirmed:
         names = [output.name for output in stage.reference.outputs]
         stage.results_under_fault = {n: stage.run.results_so_far(n, timeout_s) for n in names}

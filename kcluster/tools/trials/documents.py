@@ -52,7 +52,8 @@ def describe_outcome(trial: TrialReport) -> str:
 
 
 def _junit_status(trial: TrialReport) -> str:
-    """The element of JUnit XML for a trial; empty if it has passed without a warning."""
+    """Return the JUnit XML element for a trial's outcome (failure, error, skipped or system-out),
+    or "" if it has passed without a warning."""
     if any(finding.fails for finding in trial.findings):
         return "failure"
     if trial.reason or trial.is_needed:
@@ -87,7 +88,8 @@ def conclusion(report: Report) -> str:
 
 
 def _no_verdict_reasons(report: Report) -> Iterator[str]:
-    """Yield why the trials that the verdict needs have not passed."""
+    """Yield the reasons why there is no verdict: the required trials that have neither passed nor
+    failed."""
     texts = {
         "not-provoked": "{} could not be provoked",
         "inconclusive": "{} cannot tell whether records are lost",

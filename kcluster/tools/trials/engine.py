@@ -67,7 +67,8 @@ ABORTED_FROM: Final = 0.6
 
 
 class Inconclusive(KclusterError):
-    """A loss would not change what is compared. The message says why."""
+    """A trial cannot decide, because a lost record would not change the compared results. The
+    message says why."""
 
 
 class TrialRunner(msgspec.Struct):
@@ -125,8 +126,9 @@ class TrialRunner(msgspec.Struct):
         return tried
 
     def _divide_input(self, trial: TrialSpec) -> InputPortions:
-        """Divide the input so that a loss of the records under the fault changes the results.
-        Raises Inconclusive if this input cannot be divided like that."""
+        """Divide the input into the records before, during and after the fault, so that losing
+        those during the fault would change the results. Raises Inconclusive if this input cannot be
+        divided like that."""
         portion, reference = self.setup.portion, self.reference
         watched, before = trial.watched_outputs(reference), portion(0, FAULT_BEGINS)
         blind = f"would not change {join_with_and(sorted(watched))}, so give it more varied input"
@@ -313,9 +315,9 @@ def _parse_trial_name(name: str) -> str:
 
 
 def _max_parallel_runs(setup: SharedSetup, observed: ReferenceRun | None = None) -> int:
-    """How many runs there can be at once, for the memory and the processor time that a reference
-    has needed. With `--jobs`, the user says that dependencies without the placeholder keep nothing
-    that `--reset` deletes."""
+    """Return how many runs of the program can go on in parallel, given the memory and processor
+    time that a run without faults has needed. With `--jobs`, the user says that dependencies
+    without the placeholder {run} keep nothing that `--reset` deletes."""
     plan = setup.plan
     is_shared = any(
         dependency.address and not dependency.is_per_run for dependency in setup.dependencies

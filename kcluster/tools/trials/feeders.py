@@ -66,7 +66,8 @@ class TopicFeeder:
         """Whether a group has assigned some of the input to the program."""
 
     def skip_offsets(self) -> None:
-        """Let the input begin at other offsets, which shows the fields that are copies of them."""
+        """Advance the input partitions by a few offsets before any input is written. This reveals
+        the fields of results that only copy an offset, because they then differ between runs."""
         partitions = self._input_partitions()
         for tp in partitions * SKIPPED:
             self._cluster.own_producer.send(tp.topic, b"", partition=tp.partition)
@@ -200,8 +201,8 @@ class TopicFeeder:
 
     @property
     def is_nearly_confirmed(self) -> bool:
-        """Whether some of the last portion is committed in each partition. Some programs never
-        commit the very last records."""
+        """Whether the program has committed at least one of the most recently sent records in each
+        partition, or no commits are expected. Some programs never commit the very last records."""
         least = {tp: first + 1 for tp, first in self._firsts.items()}
         return not self.expects_commits or self._has_committed(least)
 
@@ -270,7 +271,8 @@ class CommandFeeder:
 
     @property
     def is_confirmed(self) -> bool:
-        """Whether all inputs were offered."""
+        """Whether the command of `--feed` has finished for all queued inputs, with or without
+        success."""
         return not self._queued or self._queued[-1].done()
 
     is_nearly_confirmed = is_confirmed

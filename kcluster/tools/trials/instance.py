@@ -33,8 +33,9 @@ class ProgramInstance:
         directory: Path | None,
         relayed: Mapping[str, str], passwords: Collection[str],
     ) -> None:  # fmt: skip
-        """`log` gets the output. With `directory`, the instance shares that of another one. The
-        `relayed` variables are for the program alone, and the `passwords` are never shown."""
+        """Prepare an instance without starting it. Its output goes to the file `log`. With
+        `directory`, it shares that of another instance. The variables in `relayed` point to the
+        relays and are given only to the program, and the `passwords` are never shown."""
         self._programs = programs
         self._log = log
         self._relayed = relayed
@@ -84,7 +85,8 @@ class ProgramInstance:
             self._process = None
 
     def terminate(self) -> None:
-        """Let the program write what it still holds, and end it."""
+        """End the program gracefully, so that it can write what it has buffered, and then kill what
+        is left of it."""
         if self._process is not None:
             self._programs.terminate(self._process)
             self.kill()

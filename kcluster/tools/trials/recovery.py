@@ -59,7 +59,7 @@ class TrialResult(msgspec.Struct):
 
     @property
     def title(self) -> str:
-        """The name of the run in the progress."""
+        """The name of this trial run in progress messages."""
         return self.report.title + " with one record" * self.trial.is_single
 
     def expected_output(self, output: ExpectedOutput) -> ExpectedOutput:

@@ -101,8 +101,8 @@ class Baseline(msgspec.Struct, frozen=True):
         return next(iter(self.topics), self.outputs[-1].name)
 
     def differs(self, results: Mapping[str, list[ResultRecord]], names: Container[str]) -> bool:
-        """Whether a comparison would tell these results from those of the whole input, in one of
-        the outputs with these names."""
+        """Whether `results` differ from the fault-free results of the whole input, in one of the
+        outputs in `names`."""
         return any(
             output.signatures(output.with_results(results.get(output.name, [])).results)
             != output.signatures(output.results)
@@ -179,8 +179,9 @@ def run_reference(
 
 
 def _await_first_commit(run: ProgramRun) -> None:
-    """Wait until the program has committed the first portion, or has shown that it never commits. A
-    member of a group gets the whole timeout, because Kafka Streams commits every 30 s."""
+    """Wait until the program has committed the first part of its input, or has shown that it never
+    commits. A member of a group gets the whole timeout, because Kafka Streams commits every 30
+    s."""
     setup, feeder = run.setup, run.feeder
     probe_s = max(COMMIT_PROBE_S, setup.plan.settle)
 
@@ -202,8 +203,9 @@ def _await_first_commit(run: ProgramRun) -> None:
 
 
 def _await_last_row(run: ProgramRun) -> None:
-    """Wait for a program that stores results after it has committed their input. Its requests alone
-    do not show that, because they may be health checks."""
+    """Wait until the program has stopped changing its database, in case it stores results after it
+    has committed their input. Its requests alone do not show that, because they may be health
+    checks."""
     deadline_s = time.monotonic() + run.plan.timeout
     while time.monotonic() < deadline_s:
         requests, state = run.dependencies.requests, run.read_results(STATE)

@@ -89,8 +89,8 @@ class TcpRelay:
             self.recover()
 
     def recover(self, still_held: int = 0) -> bool:
-        """End the failure, except for this many of the requests that were held first. Returns
-        whether any request was released."""
+        """End the injected failure, and forward the requests that the relay has delayed, except for
+        the first `still_held` of them. Return whether any request was forwarded."""
 
         async def release_requests() -> bool:
             self._failure, others = None, [*self._held][still_held:]
@@ -105,8 +105,8 @@ class TcpRelay:
         return self._call_in_loop(release_requests())
 
     def reset_connections(self, *, only_held: bool = False) -> None:
-        """Drop the requests that are held. The server's side is closed too, or an open transaction
-        would keep its locks."""
+        """Reset all connections, or with `only_held` those whose request the relay is delaying. The
+        server's side is closed too, or an open transaction would keep its locks."""
 
         async def cancel_connections() -> None:
             for connection in (connections := [*(self._held if only_held else self._connections)]):

@@ -51,7 +51,8 @@ class TrialReport(msgspec.Struct, frozen=True):
     is_compared: bool = True
     """False if the program could not finish its work, so that its results were not compared."""
     outlasted_s: float = 0
-    """The length of a refusal at whose end the program had not given up yet."""
+    """For how many seconds writes were refused, if the program was still retrying at the end;
+    otherwise 0."""
 
     @property
     def title(self) -> str:

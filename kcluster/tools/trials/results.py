@@ -146,13 +146,15 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
         return frozenset(item for item in result.fields.items() if item[0] in self.stable)
 
     def row_identity(self, result: ResultRecord) -> object:
-        """What a result has in common with its earlier and later values."""
+        """Return what identifies the row that a result is a version of: its key, or the fields that
+        later input does not change."""
         if self.trends and not self.by_last_value:
             return frozenset(item for item in self.signature(result) if item[0] not in self.trends)
         return result.key if "key" in self.stable else None
 
     def is_behind(self, result: ResultRecord, wanted: ResultRecord) -> bool:
-        """Whether a value of a row lacks input that the wanted value has."""
+        """Whether `result` is an older version of the row `wanted`, which means that some input was
+        lost."""
         steps = (
             trend * _change_direction(result, wanted, field) for field, trend in self.trends.items()
         )
@@ -168,8 +170,9 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
         return replace(self, results=_last_values(results) if self.by_last_value else results)
 
     def after_single_record(self, before: list[ResultRecord]) -> ExpectedOutput:
-        """Return this output for a trial in which one record leads from `before` to the results. A
-        row that is still as it was before has then lost that record."""
+        """Return the expected output for a trial that sends a single record during the fault.
+        `before` has the results without that record, so a row that still has its value from
+        `before` has lost the record."""
         before = self.with_results(before).results
         earlier = self.signatures(before).keys() - self.signatures(self.results).keys()
         output = with_history(self, [before, self.results])
@@ -215,7 +218,8 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
 
     @property
     def is_distinct(self) -> bool:
-        """Whether a lost result cannot hide behind the duplicate of another one."""
+        """Whether nearly all results differ from each other, so that the duplicate of one cannot
+        hide the loss of another."""
         return len(self.signatures(self.results)) >= DISTINCT * len(self.results)
 
 
@@ -270,8 +274,9 @@ def learn_output(
 
 
 def with_history(output: ExpectedOutput, history: Sequence[list[ResultRecord]]) -> ExpectedOutput:
-    """Learn how rows change. `history` has the results after more and more input. For an output
-    that is compared by last values, it may have all values that each key had."""
+    """Return the output with what `history` shows about its rows: which fields later input changes,
+    and in which direction. `history` has the results after more and more input. For an output that
+    is compared by last values, it may have all values that each key had."""
     final = Counter(item for result in output.results for item in output.signature(result))
     changing = {
         field
@@ -312,9 +317,10 @@ def _numeric_field(result: ResultRecord, field: str) -> float | None:
 
 
 def _is_aggregation(last: ExpectedOutput, references: Sequence[list[ResultRecord]]) -> bool:
-    """Whether many results differ before the last ones, in the fields in which these agree. If only
-    a few do, the program may just drop records, unless they are repetitions of equal values, as a
-    foreign-key join of Kafka Streams writes them."""
+    """Whether an output looks like an aggregation: its intermediate values differ a lot between the
+    fault-free runs, while the last value of each key agrees. If only a few differ, the program may
+    just drop records, unless they are repetitions of equal values, as a foreign-key join of Kafka
+    Streams writes them."""
     first, second = (last.signatures(results) for results in references[:2])
     differing = (first - second).total() + (second - first).total()
     has_repetitions = first != second and first.keys() == second.keys()
@@ -331,8 +337,8 @@ def _make_output(
 
 
 def _runs_agree(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> bool:
-    """Whether the runs have the same results, and their values say something without the fields
-    that vary."""
+    """Whether all runs have the same results in the compared fields. It is False if the values are
+    all alike without the fields that vary, because nothing would be left to compare."""
     marks = output.signatures(output.results)
     values = {frozenset(item for item in mark if item[0].startswith("value")) for mark in marks}
     is_empty = len(values) == 1 and any(field.startswith("value") for field in output.varying)
@@ -472,8 +478,9 @@ def _subtract_results(
 def _compare_order(
     output: ExpectedOutput, expected: list[ResultRecord], results: list[ResultRecord]
 ) -> Iterator[tuple[FindingKind, str]]:
-    """After a refused batch, a right program may write later results first, and then all again. So
-    a key is in order if its expected results are among those that it has, in their order."""
+    """Yield a finding if the results of one key are out of order, or its last value is stale. After
+    a refused batch, a correct program may write later results first, and then all again. So it is
+    enough that the expected results occur in their order, with others between them."""
     rest = map(output.signature, results)
     late = next(
         (index for index, result in enumerate(expected) if output.signature(result) not in rest), 0

@@ -129,7 +129,8 @@ class SharedSetup(msgspec.Struct):
             self.run_numbers.remove(number)
 
     def portion(self, begin: float, end: float) -> list[Line]:
-        """A part of each input file, from the share `begin` of its records to the share `end`."""
+        """Return the records between the fractions `begin` and `end` (0 to 1) of each input file,
+        as (topic, line number)."""
         return [
             (file.topic, record.number)
             for file in self.inputs
@@ -148,7 +149,7 @@ class ProgramRun:
         programs: ProgramRunner,
         dependencies: DependencyRelays,
     ) -> None:  # fmt: skip
-        """`plan` has the commands of this run, and `title` names the run in the progress."""
+        """`plan` has the commands of this run, and `title` names the run in progress messages."""
         self.setup, self.plan, self.title = setup, plan, title
         self.cluster, self.programs, self.dependencies = cluster, programs, dependencies
         self.instances: list[ProgramInstance] = []
@@ -162,7 +163,7 @@ class ProgramRun:
         self.ends: dict[TopicPartition, int] = {}
         """The high watermarks of all topics but the internal ones, without the input records."""
         self.is_starting = False
-        """Whether the run has one of `SharedSetup.starts`."""
+        """Whether this run holds a slot of the semaphore `SharedSetup.starts`."""
         self._begun_s = self._changed_s = self._confirmed_s = self._listed_s = time.monotonic()
         self._position: object = None
         self._accepted = 0
@@ -234,7 +235,7 @@ class ProgramRun:
         return self.await_reading(or_else)
 
     def _run_again(self) -> None:
-        """Start a program that has done its work, as a scheduler would."""
+        """Start a batch job again after it has exited, as a scheduler would."""
         self.instance.kill()
         self.release_members()
         self._started_at = self.feeder.position
@@ -312,8 +313,8 @@ class ProgramRun:
         self.log_step("the program is killed")
 
     def release_members(self) -> None:
-        """Do at once what the timeouts of the cluster would do after the end of the program: remove
-        its members, and abort its transactions."""
+        """Remove all members from their groups and abort all open transactions, as the cluster's
+        timeouts would do some time after the program has exited."""
         admin = self.cluster.own_admin
         for group in admin.groups():
             with contextlib.suppress(ApiError):  # the member has just left
@@ -485,8 +486,9 @@ class ProgramRun:
             return []
 
     def check_first_state(self) -> None:
-        """Raises Unhealthy when the state has results of another run. A program that loses records
-        would pass with them."""
+        """Check that the database is clean before any input, and raise Unhealthy if the command of
+        `--state` prints results of another run. A program that loses records would pass with
+        them."""
         if not self.plan.state:
             return
         state = self.results_so_far(STATE)

@@ -55,7 +55,8 @@ class TrialContext(msgspec.Struct):
     is_rest_sent: bool = False
     """Whether the trial itself has sent the portion that comes after the fault."""
     outlasted_s: float = 0
-    """The length of a refusal at whose end the program had not given up yet."""
+    """For how many seconds writes were refused, if the program was still retrying at the end;
+    otherwise 0."""
     results_under_fault: dict[str, list[ResultRecord]] | None = None
     """The results at the end of a dependency's failure, if the program has committed its input."""
 
@@ -75,7 +76,8 @@ class TrialContext(msgspec.Struct):
 
     @property
     def commit_limit_s(self) -> float:
-        """A program that has not committed in this time does not commit under the fault."""
+        """How long to wait for a commit during a fault, in seconds. A program that has not
+        committed by then counts as one that does not."""
         return 1.3 * self.run.setup.commit_s + 3
 
     @property
@@ -92,7 +94,8 @@ class TrialContext(msgspec.Struct):
         return self.output if self.fails_all_partitions else str(self.partition)
 
     def begin(self) -> None:
-        """Start the program, and let it process and commit the first portion."""
+        """Start the program, and let it process and commit the input that comes before the
+        fault."""
         run = self.run
         run.start_first_time()
         run.check_first_state()
@@ -138,8 +141,9 @@ class TrialContext(msgspec.Struct):
 
     @contextlib.contextmanager
     def hold_mid_work(self) -> Iterator[None]:
-        """Give the program the portion under the fault, and keep it from finishing that. Its writes
-        wait, or its commit if it writes no topic."""
+        """Send the input that belongs under the fault, and keep the program from finishing it
+        during the `with` block. The brokers delay its writes, or its commit if it writes no
+        topic."""
         hold = self.fail_all_writes if self.has_topic else self.fail_commits
         with hold(delay=UNTIL_HEALED_S) as faults:
             self.run.send(self.fault_input)

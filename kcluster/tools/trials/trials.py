@@ -89,7 +89,8 @@ class TrialSpec(msgspec.Struct, frozen=True):
     """Whether this is the run with a single record under the fault."""
 
     def expand_runs(self, reference: Baseline) -> list[TrialSpec]:
-        """The runs of which the trial consists for this program."""
+        """Return one spec for each run of this trial: one for each output or dependency that it
+        applies to, and further ones with a single record where needed."""
         names = reference.topics[:TOPICS_MAX]
         if TrialRequirement.OUTPUT_TOPIC not in self.needs and STATE in reference.first.results:
             names.append(STATE)
@@ -110,7 +111,8 @@ class TrialSpec(msgspec.Struct, frozen=True):
         ]
 
     def watched_outputs(self, reference: Baseline) -> set[str]:
-        """The outputs in which this run has to be able to show a loss."""
+        """Return the names of the outputs in which this run must be able to detect a lost
+        record."""
         names = {output.name for output in reference.outputs}
         if self.routes:
             return {self.output} & names or {STATE} & names or names

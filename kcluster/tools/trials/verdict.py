@@ -30,7 +30,8 @@ from kcluster.tools.trials.trials import NAMES, TrialSpec
 
 
 def needs_third_reference(reference: Baseline, tried: TrialResult) -> bool:
-    """Whether a trial has new values, which may vary without a fault too."""
+    """Whether a third run without faults is needed, because a trial has values that the first two
+    lack. Such values may also vary without a fault."""
     outputs = map(tried.expected_output, reference.outputs)
     return any(has_new_values(output, _comparable_results(output, tried)) for output in outputs)
 
@@ -189,8 +190,9 @@ def diagnose_difference(
 
 
 def _merge_run_reports(runs: Sequence[TrialReport]) -> TrialReport:
-    """Choose one report for the runs of a trial, such as that with many records under the fault and
-    that with a single one. The trial has passed only if all of them have that apply."""
+    """Return the worst of the reports of one trial's runs, such as the run with many records during
+    the fault and that with a single one. So the trial has passed only if all runs that apply have
+    passed."""
     runs = [run for run in runs if run.outcome != "not-applicable"] or runs
     has_failed = [run for run in runs if any(finding.fails for finding in run.findings)]
     has_lost = [run for run in runs if any(one.kind is FindingKind.LOST for one in run.findings)]

@@ -29,10 +29,11 @@ PARTITIONS_SHOWN: Final = 8
 """How many partitions a confirmation lists."""
 
 MEMBERS_SHOWN: Final = 5
-"""How many members are named when they have to stop first."""
+"""The maximum number of members that a dialog lists when they prevent resetting or deleting their
+group."""
 
 SLOW_RATE: Final = "10"
-"""Records a second of a slow member."""
+"""The number of records per second that a member reads if the user starts it as a slow one."""
 
 
 def _refuse_if_active(host: PageHost, group: WatchedGroup, what: str) -> bool:

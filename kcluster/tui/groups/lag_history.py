@@ -54,9 +54,9 @@ class OffsetSample(NamedTuple):
     """The lag of a share group, as the brokers count it."""
 
     def reached_offset(self, tp: TopicPartition) -> int:
-        """Return the group's committed offset in a partition. A share group finishes records in any
-        order, and Kafka stores its start offset late, so it gets the offset from which a consumer
-        group has the same lag."""
+        """Return the offset that the group has reached in a partition. For a consumer group, this
+        is the committed offset. A share group finishes records in any order, and Kafka stores its
+        start offset late, so its offset is computed as the high watermark minus its lag."""
         if tp in self.unfinished and tp in self.ends:
             return max(self.committed[tp], self.ends[tp] - self.unfinished[tp])
         return self.committed[tp]
@@ -73,8 +73,9 @@ class OffsetSample(NamedTuple):
     def read_since(self, before: OffsetSample, partitions: Iterable[TopicPartition]) -> int:
         """Return how many records of these partitions the group has read since the sample `before`.
 
-        An offset that moves below the log start is no jump: the member reads records that it
-        fetched before they were deleted."""
+        Deleted records that the committed offset jumps over do not count. But progress that stays
+        below the log start offset counts: the member reads records that it fetched before they were
+        deleted."""
         read = 0
         for tp in partitions:
             if tp in self.committed and tp in before.committed:

@@ -28,7 +28,8 @@ STYLES = {"head": "label", "late": "bad", "move": "", "step": "", "summary": "wa
 
 
 def group_journal(group: str) -> JournalSummary[GroupHistory]:
-    """Return a reader of the history of a group."""
+    """Return an object that computes the rebalance history of a group from the stored cluster
+    events, and caches it until a relevant event arrives."""
 
     def is_relevant(event: ClusterEvent) -> bool:
         return (event.type == "election" and event.topic == OFFSETS_TOPIC) or is_about_group(

@@ -39,12 +39,12 @@ LABEL = 12
 GRAPH_MAX = 60
 """The graph shows 5 minutes at most."""
 BAR_MAX = 40
-"""The width of the bar of a partition that has all of the lag."""
+"""The width of the lag bar of a partition that accounts for the whole lag of its group."""
 LOW = 10
 """The minimum scale of the lag graph, so that a negligible lag does not fill it."""
 
 ASSIGNOR_FROM = 100
-"""A summary of this width also names the assignor."""
+"""The minimum width at which the summary of a group also names its assignor."""
 
 RANGES_MAX = 10
 """How many ranges of records in flight are shown for a partition of a share group."""
@@ -159,11 +159,13 @@ class GroupRow(NamedTuple):
     partitions: Sequence[TopicPartition] = ()
     """All partitions of the member. Only set in the row of the member itself."""
     records: ShareRange | None = None
-    """In a row below a partition of a share group: some of its records in flight."""
+    """A range of records in flight. It is set only in the rows below a partition of a share
+    group."""
     more: int = 0
-    """In the last of these rows: how many further ranges have no row."""
+    """The number of ranges of records in flight that are not shown. It is set only in the last row
+    below a partition."""
     tasks: Tasks | None = None
-    """In the row below a member of a streams group: its tasks."""
+    """The tasks of a member of a streams group. They are set only in the row below that member."""
 
 
 def rows_by_member(group: WatchedGroup) -> list[GroupRow]:
@@ -237,8 +239,8 @@ def draw_row(
     *,
     with_member: bool = False,
 ) -> Line:
-    """Draw one row of a group's table. `longest` is the result of `longest_name`. `with_member`
-    adds the member to the row of a partition."""
+    """Draw one row of a group's table. `longest` is the result of `longest_name_width`.
+    `with_member` adds the member to the row of a partition."""
     wide = _name_width(width, longest)
     if group.is_shared and (row.tp is None or row.records is not None or row.more):
         return _share_group_line(row, group, wide)

@@ -190,8 +190,8 @@ class GroupWatch:
         self.is_known = False
         """Whether the groups have been listed yet."""
         self.looks = 0
-        """The number of responses so far. While it stays the same, pages need not be drawn anew:
-        the TUI asks for that several times a second."""
+        """The number of fetch results that have been applied. The TUI redraws several times a
+        second, and pages reuse their lines while this number stays the same."""
         self._worst_first: list[WatchedGroup] | None = None
 
     def apply_fetched(self, found: FetchedGroups, snapshot: ClusterSnapshot | None) -> None:

@@ -41,7 +41,8 @@ GRAPH_MIN, GRAPH_MAX = 8, 40
 
 
 def status_line(view: View, width: int) -> ClickableRow[int]:
-    """One line with the state of all processes, for pages that do not show them."""
+    """Draw one line with the state of all processes, for pages that do not list the processes
+    themselves."""
     snapshot = view.snapshot
     assert snapshot is not None
     row: ClickableRow[int] = ClickableRow()
@@ -69,8 +70,8 @@ def status_line(view: View, width: int) -> ClickableRow[int]:
 def _observed_state(
     id: int, status: BrokerStatus | CoordinatorStatus, snapshot: ClusterSnapshot, symbols: Symbols
 ) -> tuple[str, str, str]:
-    """Return the result of `state_label`, or "no response" for a listed broker that the TUI cannot
-    reach."""
+    """Return the symbol, the text and the style that show the state of a process. The text is "no
+    response" for a broker that an external cluster lists but the TUI cannot reach."""
     if status.state == "running" and snapshot.external and id in snapshot.external.silent:
         return symbols.warns, "no response", "warn"
     return state_label(status, snapshot.at_ms, symbols)

@@ -32,7 +32,8 @@ FOLDED = frozenset(
 )
 
 FOLDED_EVENTS = frozenset({"GroupsLoaded", "RecordsReturned", "DeadLettersWritten"})
-"""Further events that share a line, although others of their type do not."""
+"""The names of further events that are merged into one line when they are close in time, although
+their type is not in FOLDED."""
 
 COMMAND = "command"
 """The type of events about what this TUI did itself."""

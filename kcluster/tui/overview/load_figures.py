@@ -48,7 +48,8 @@ class OtherLoads:
     own: set[int] = field(default_factory=set)
     """The process ids of the loads that this TUI has started."""
     newest: LoadState | None = None
-    """The load that has begun last. Loads that are over count only when none runs."""
+    """The running load that started last. If none is running, it is the last one that has
+    finished."""
     count: int = 0
     """The number of loads that run."""
     _run: str = ""

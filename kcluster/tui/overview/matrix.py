@@ -23,10 +23,11 @@ FULL, WITHOUT_SIZE, WITHOUT_BAR, LETTER = 22, 13, 8, 3
 segments, and with nothing but the letter."""
 
 FULL_REST, SHORT_REST = 15, 9
-"""The width of the first two forms without the bar."""
+"""The widths that a cell needs besides its segment bar, with and without the size of the
+replica."""
 
 WITH_LEGEND = 11
-"""From this height on, the last line explains the symbols."""
+"""The minimum height at which the last line of the matrix shows a legend of the symbols."""
 
 NAME_MIN, HIGH_WATERMARK = 12, 10
 """Widths of the first two columns."""
@@ -34,7 +35,8 @@ NAME_MIN, HIGH_WATERMARK = 12, 10
 RATE, SIZE, LAG = 6, 6, 5
 """Widths of the further columns for an external cluster."""
 WITH_SIZE = 70
-"""From this width on, a row without the sizes of its replicas has that of its leader."""
+"""The minimum width at which a row shows the log size of its leader, if there is no room for the
+size of each replica."""
 
 
 def draw_matrix(

@@ -27,7 +27,7 @@ HEALTH = {
 }
 
 PART_MIN = 12
-"""The shortest beginning of a problem that is worth showing."""
+"""The minimum width to which the description of a problem is shortened."""
 
 RARE_MS = 5_000
 """The TUI says so when offsets of an external cluster can be older than this."""

@@ -27,7 +27,7 @@ class PartitionRows:
         self._order_of: tuple[object, ...] = ()
         self._rows: list[PartitionStatus] = []
         self._rows_of: list[PartitionStatus] = []
-        """The partitions of the snapshot from which `_rows` are."""
+        """The snapshot's list of partitions from which `_rows` was built."""
 
     def sorted_rows(self) -> list[PartitionStatus]:
         """The partitions that match the filter, in order. They are sorted at most once a second, so

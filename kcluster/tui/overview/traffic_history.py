@@ -25,7 +25,8 @@ class TrafficHistory:
     records_in: deque[float] = field(default_factory=lambda: deque(maxlen=SAMPLES_MAX))
     """Records per second. An external cluster has these in place of the bytes."""
     was_running: deque[bool] = field(default_factory=lambda: deque(maxlen=SAMPLES_MAX))
-    """Whether the process ran at each sample. The graph then shows no bar, rather than a zero."""
+    """Whether the process was running at each sample. If it was not, the graph shows no bar rather
+    than a zero."""
     cpu: float | None = None
     """The share of one core that it uses, 0.06 for 6 %. None when it is not known."""
     _incarnation: int = -1

@@ -35,7 +35,7 @@ class Clients(ListPage[ClientRow]):
     def __init__(self, host: PageHost) -> None:
         super().__init__(host)
         self._found: dict[ClientRow, list[int]] = {}
-        """The broker of each connection."""
+        """For each row, the broker id of each of its connections."""
         self._widths: list[int] = []
         """The widths of the fields of a client; 0 for a field that is left out."""
         self._connections = PageConnections(self.view)

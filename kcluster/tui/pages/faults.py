@@ -20,7 +20,7 @@ from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import ActiveFault
 
 DETAILS_FROM = 14
-"""Pages of this height have all facts about the outage under the cursor."""
+"""The minimum page height at which the effects of the selected outage are shown below the list."""
 LIST_MIN = 3
 """The smallest height of the list above the facts: one row in its frame."""
 
@@ -94,7 +94,7 @@ class Faults(ListPage[ActiveFault | Outage]):
 
 
 class OutageEvents(Events):
-    """The events behind one outage."""
+    """The page that lists the events of one outage, and its effects below them."""
 
     name = "Outage"
     hint = "/ filter   enter: partition   esc back"

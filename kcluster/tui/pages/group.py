@@ -26,7 +26,7 @@ from kcluster.tui.view import View
 from kcluster.tui.widgets.lines import Line, clean, draw_box
 
 TALL_FROM, TALL = 30, 5
-"""From which height of the page the graph is higher than a line, and how high."""
+"""The minimum page height for a lag graph of several lines, and the height of that graph."""
 
 GROUP_KEYS = (
     KeyBinding("m", "reset", "m", "move offsets", "move the committed offsets of the group", True),
@@ -49,7 +49,8 @@ out."""
 
 
 class RebalanceRows:
-    """The lines about the rebalances of a group. Both pages here share them."""
+    """Reads and draws the rebalance history of a group. `GroupDetailPage` and `RebalancesPage`
+    share one instance."""
 
     def __init__(self, view: View, group: str) -> None:
         self.group = group
@@ -57,7 +58,7 @@ class RebalanceRows:
         self._journal = group_journal(group)
         self._history: GroupHistory | None = None
         self._made: tuple[object, int, list[Line]] | None = None
-        """The lines, with what they show and their width."""
+        """The cached result of `lines`, as (history, width, lines)."""
 
     def fetch(self) -> None:
         """Read the history of the group. The thread of a page calls this."""

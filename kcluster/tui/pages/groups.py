@@ -24,17 +24,19 @@ FIXED = STATE + MEMBERS + LAG + RATE + OUTLOOK
 NAME_MIN = 16
 GRAPH_MIN, GRAPH_MAX = 14, 36
 WHY_MIN = 40
-"""A screen that is so much wider has a column that says why each group is behind."""
+"""The minimum width of the column that says why each group is behind. With less room, the column is
+left out."""
 
 REASONS = 4
-"""The number of lines below the list of a lower page, for the reasons of the chosen group's lag."""
+"""The number of lines that explain the selected group's lag below the list, on a page that is lower
+than DETAILS_FROM."""
 DETAILS_FROM = 30
 """A page of this height shows the members and partitions of the chosen group below the list."""
 LIST_MIN = 8
-"""The height of the list above them, at least."""
+"""The minimum height of the list of groups when the details of a group are shown below it."""
 TALL_FROM, TALL = 24, 5
-"""From which height of the part about the chosen group its graph is higher than a line, and how
-high."""
+"""The minimum height of a group's details for a lag graph of several lines, and the height of that
+graph."""
 
 
 class Groups(GroupPage[WatchedGroup]):

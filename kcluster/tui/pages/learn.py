@@ -47,8 +47,8 @@ SHOWN_S: Final = 15.0
 """How long other pages show that a step of the lesson was completed."""
 
 READ_S: Final = 1.0
-"""After a step was noticed, x does nothing for this time, so that nobody starts the next step by
-pressing x once more for this one."""
+"""The key x is ignored for this time after a step was completed, so that one press too many does
+not start the next step."""
 
 OUTPUT_LINES: Final = 6
 """So many lines stay free for the output of commands before events are shown."""
@@ -57,10 +57,10 @@ EVENTS_MIN: Final = 5
 """The smallest height of the list of events."""
 
 LEARN: Final = 65
-"""The cells that the list needs for what each lesson teaches."""
+"""The width that the list of lessons needs to show what each lesson teaches."""
 
 PRINTED_MAX: Final = 100
-"""The last lines of commands that can be shown."""
+"""The maximum number of lines of command output that are kept for display."""
 
 DIGITS: Final = KeyBinding(
     "0,1,2,3,4,5,6,7,8,9", "digit", "0-9", "lesson",
@@ -102,7 +102,7 @@ class Learn(ListPage[CheckedLesson]):
         self._preparing_notes: deque[CommandOutput] = deque(maxlen=PRINTED_MAX)
         """The last lines that those commands have printed on standard error."""
         self._done: UserAction | None = self.view.done[-1] if self.view.done else None
-        """The last key that the course knows of."""
+        """The last key press that was passed on to the course."""
         self._is_listed = False
         """Whether the list of lessons is shown although one is open."""
         self._choice = 0
@@ -178,7 +178,8 @@ class Learn(ListPage[CheckedLesson]):
         return None if self._is_listed else self.course.open
 
     def active_keys(self) -> Sequence[KeyBinding]:
-        """In a lesson, digits select a broker as on all other pages."""
+        """Return the keys of the list or of the visible lesson. In a lesson, the page does not bind
+        the digits, so they select a broker as on all other pages."""
         return self.keys if self._visible_lesson is None else LESSON_KEYS
 
     def move(self, by: int) -> None:
@@ -264,7 +265,8 @@ class Learn(ListPage[CheckedLesson]):
             self.course.go_back(time.monotonic_ns())
 
     def undo(self) -> bool:
-        """Go back to the list. The lesson stays open, unless it is done and at its end."""
+        """Handle Escape, which returns from a lesson to the list of lessons. The lesson stays open,
+        unless it is complete and at its end."""
         lesson = self._visible_lesson
         if lesson is None:
             return super().undo()
@@ -328,8 +330,9 @@ class Learn(ListPage[CheckedLesson]):
     # --- what happens ---------------------------------------------------------------------
 
     def follow(self, update: Update) -> None:
-        """Advance the open lesson by what has happened since the last update, whichever page is
-        shown."""
+        """Check the new snapshot, the events, the key presses and the output of commands, and
+        advance the open lesson if they complete its step. This is called for each update, whichever
+        page is shown."""
         noticed = []
         for news in self._commands.take_events() if self._commands is not None else ():
             if isinstance(news, CommandOutput):
@@ -359,7 +362,7 @@ class Learn(ListPage[CheckedLesson]):
 
     def _forward_key_presses(self) -> None:
         """Pass the keys that were pressed since the last call to the course. This is called before
-        each move to another step, so that no key counts for a step that is asked later."""
+        each move to another step, so that an earlier key press cannot complete a later step."""
         new = list(takewhile(lambda done: done is not self._done, reversed(self.view.done)))
         now_ns = time.monotonic_ns()
         self._show_noticed([

@@ -64,8 +64,9 @@ class LogPage(ScrollPage):
 
 @functools.lru_cache(maxsize=LOG_BYTES // 32)
 def format_log_line(line: str) -> str:
-    """Return a line of a log file with its trace as a sentence, as `kcluster events` has it. A
-    trace that is no event gets its name and fields in words. Other lines stay as they are."""
+    """Make a line of a server's log file readable. A line with the `repr` of a trace event becomes
+    the sentence that `kcluster events` prints for it, or else the trace's name and fields in words.
+    Other lines stay as they are."""
     if not (match := _TRACE.fullmatch(line)) or not hasattr(traces, match[3]):
         return line
     try:

@@ -137,7 +137,8 @@ class SearchResultsPage(RecordList):
         return [part.line(width) for part in rows]
 
     def _search_status(self) -> tuple[str, str]:
-        """What the search does, and the style for it."""
+        """Return a short text that says whether the search is running, waiting or stopped, and the
+        style in which to draw it."""
         unfinished = self._matches.unfinished()
         if not self._indexes:
             return "the topic was deleted", "warn"

@@ -27,7 +27,8 @@ FRAME = 3
 
 
 WIDE = 100
-"""Screens of this width have room for the time of the newest outage, and the key for others."""
+"""The minimum width at which the line about the newest outage also shows its time, and the key that
+lists all outages."""
 
 
 class PanelHeights(NamedTuple):

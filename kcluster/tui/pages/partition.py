@@ -25,7 +25,8 @@ from kcluster.tui.widgets import figures
 from kcluster.tui.widgets.lines import EMPTY, Line, clean, labelled_lines
 
 STEADY_MS: Final = 10_000
-"""The picture keeps the scale that it needed at some time in this period."""
+"""The diagram of the logs keeps the widest scale that it has needed within this time, so that the
+scale changes rarely."""
 
 
 BESIDE_PICTURE: Final = 5
@@ -48,7 +49,8 @@ class PartitionPage(ScrollPage):
         self._files = PartitionFiles(self._tp)
         self._found = PartitionData()
         self._scales: deque[tuple[int, int]] = deque()
-        """(time, number of records that the picture has to show), the numbers falling."""
+        """The recent scales of the diagram, as (time in ms, number of records to show), with
+        falling numbers."""
         self._changes: tuple[PartitionHistory | None, int, list[Line]] | None = None
         """The rows of the changes, with the history and the width that they were made for."""
         self._height = 0
@@ -123,7 +125,8 @@ class PartitionPage(ScrollPage):
         return self._changes[2]
 
     def _event_rows(self, width: int) -> list[Line]:
-        """The changes that this TUI has seen, the newest first. Their causes are not known."""
+        """Draw the events about the partition that this TUI has seen, the newest first. An external
+        cluster has these in place of a history with causes."""
         rows: list[Line] = []
         for event in reversed(self.view.recent_events):
             if event.topic == self._tp.topic and event.partition in (-1, self._tp.partition):

@@ -54,7 +54,8 @@ class RecordsPage(RecordList):
         self._window = RecordWindow()
         self._offset = offset
         self._is_centring = offset is not None
-        """Whether the rows above the record at `offset` are still to come."""
+        """Whether the page still has to centre the record at `offset`, which it does once the rows
+        above it have been read."""
 
     # --- data -----------------------------------------------------------------------------
 
@@ -208,7 +209,8 @@ class RecordsPage(RecordList):
         self._schedule_read()
 
     def on_partition(self, by: int) -> None:
-        """Show the next partition alone. All partitions come before the first one."""
+        """Switch to the next (`by` is 1) or the previous (-1) partition. The view of all partitions
+        together comes before the first partition."""
         shown = [None, *(p.partition for p in self.view.partitions if p.topic == self._topic)]
         place = shown.index(self._partition) if self._partition in shown else 0
         self._partition = shown[(place + by) % len(shown)]

@@ -24,10 +24,10 @@ from kcluster.tui.widgets.lines import Line, Row, clean, draw_box, left, right, 
 DEFAULTS_MS = 5_000
 """Timeout of the request for the settings that topics take from the brokers."""
 EXTERNAL_DEFAULTS_S = 60.0
-"""How often an external cluster is asked for them."""
+"""How often an external cluster is asked for the broker defaults of topic settings."""
 
 DETAILS_FROM = 18
-"""Pages of this height have details of the topic under the cursor."""
+"""The minimum page height at which the details of the selected topic are shown."""
 
 NAME_MIN, NAME_USUAL = 16, 40
 
@@ -314,7 +314,8 @@ def format_retention(settings: Mapping[str, str]) -> str:
 
 
 def _format_retention_ms(ms: int) -> str:
-    """Use the largest unit that gives a whole number, as in 36h, because the column is narrow."""
+    """Format a duration in the largest unit that gives a whole number, as in 36h, because the
+    column is narrow."""
     units = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000))
     return next((f"{ms // size}{unit}" for unit, size in units if ms and not ms % size), f"{ms}ms")
 

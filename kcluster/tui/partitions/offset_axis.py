@@ -7,10 +7,11 @@ from dataclasses import dataclass
 from typing import Final
 
 RECORD_CELLS: Final = (4, 2)
-"""The widths in which single records are shown. The last cell of each is a gap."""
+"""The possible widths of one record, in cells, when the axis shows single records. The last cell of
+each record is a gap."""
 
 ROUNDING: Final = 1e-6
-"""More than the rounding error of a column."""
+"""A tolerance that is added before a column is rounded down, to offset floating-point errors."""
 
 TICKS: Final = 8
 """The largest number of round offsets above a bar."""

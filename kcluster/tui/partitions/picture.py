@@ -36,15 +36,15 @@ LONG_ID: Final = 100
 BAR_MIN: Final = 10
 
 DELETED_SHARE: Final = 4
-"""Deleted records take up to one part in this many of the first picture."""
+"""Deleted records take at most 1 / DELETED_SHARE of the width of the picture of the whole log."""
 
 VISIBLE_SHARE: Final = 10
-"""A difference that is larger than one part in this many of the whole log is visible in the first
-picture, so the second one need not show it."""
+"""A lag of more than 1 / VISIBLE_SHARE of the log is visible in the picture of the whole log, so
+the picture of the newest records need not include it."""
 
 CUT_CELLS: Final = 4
-"""The second picture shows records that are not in the leader's log, and those that a replica has
-removed for that reason, as long as they take this many columns there."""
+"""The picture of the newest records extends back to a diverged or truncated range of records only
+if that range then takes at least this many columns."""
 
 ROLES: Final = {
     "leader": ("leader", "leader"), "in-sync": ("in sync", ""), "behind": ("not in ISR", "warn"),
@@ -103,7 +103,7 @@ class PictureSymbols:
     line_end: str
     tick: str
     before: str
-    """Points to what lies before the picture."""
+    """The arrow that is shown when a replica's log ends before the first offset of the picture."""
 
 
 UNICODE_FILLS: Final = PictureSymbols(

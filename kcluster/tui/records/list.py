@@ -37,7 +37,7 @@ from kcluster.tui.widgets.lines import Line, Row, left, width_of
 from kcluster.wire.records.search import RecordSearch
 
 WAIT_S: Final = 1.0
-"""How long the thread waits at once for something to read."""
+"""The maximum time for which one call of `fetch` waits until a read is scheduled."""
 
 READ_MS: Final = 10_000
 
@@ -82,14 +82,17 @@ class RecordList(ListPage[RecordRow]):
         """Whether a value of the topic was decoded, so that the others need a mark."""
         self._has_begun = False
         self._key_width, self._headers_width = KEY_MIN, 0
-        """The widths only grow, so that the columns do not move while records arrive."""
+        """The widths of the columns of keys and headers. They only grow, so that the columns do not
+        move while records arrive."""
         self._next: PlannedRead | None = None
         """What the thread reads next."""
         self._is_reading = False
         self._is_denied = False
-        """The user may not read the topic. The page does not ask again, since brokers log that."""
+        """Whether the user may not read the topic. The page then sends no more requests, because
+        brokers log each denial."""
         self._old_format = ""
-        """A sentence about records that cannot be read; empty until the page has met some."""
+        """The warning about records in an old message format, which cannot be read; empty until the
+        page has met some."""
         self._bell = threading.Event()
         """Wakes the thread."""
         self._of_thread = threading.local()

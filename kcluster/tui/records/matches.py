@@ -87,8 +87,8 @@ class RecordMatches:
         )
 
     def unfinished(self) -> dict[int, PartitionScan]:
-        """Return the partitions that may have further matches for the list before their `first`
-        offset."""
+        """Return the partitions whose older records still have to be searched, because they may
+        contain matches that belong in the list."""
         last_ms = self.rows[-1].order_ms if len(self.rows) >= ROWS_MAX else None
         return {
             index: scan

@@ -29,7 +29,8 @@ EXCERPT_BYTES: Final = 300
 """This number of bytes of a value is kept on each side of the place where a match begins."""
 
 DECODED_BYTES: Final = 500
-"""A search needs about as long for a record with a schema as for this size of plain records."""
+"""The number of bytes that a search counts for each record that it decodes with a schema. Decoding
+one takes about as long as searching this many bytes of plain records."""
 
 OPEN, ABORTED, MARKER = "open", "aborted", "marker"
 """The states of records that consumers with read_committed do not get."""
@@ -94,7 +95,7 @@ class FetchedRange:
 
     range: FetchRange
     first: int
-    """The offset from which on `rows` has all records."""
+    """The first offset of the part for which `rows` is complete."""
     next: int
     """The offset up to which it was read, exclusive."""
     rows: list[RecordRow] = field(default_factory=list)

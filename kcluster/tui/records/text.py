@@ -50,7 +50,7 @@ def decode_if_text(content: bytes, *, is_cut: bool = False) -> str | None:
 
 
 def format_one_line(content: bytes | None, form: str, width: int, *, is_cut: bool = False) -> str:
-    """The beginning of the content for a row of this width."""
+    """Format the beginning of a key, value or header as one line for a column of this width."""
     if content is None:
         return NULL
     if not content:

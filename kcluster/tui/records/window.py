@@ -84,11 +84,11 @@ class RecordWindow:
         self._positions: dict[int, int] = {}
         """By partition: the end of the records in the window, exclusive."""
         self._stride = 1
-        """By how much longer the next range of older records is, because compaction has left many
-        offsets without a record."""
+        """The factor by which the next range of older offsets is lengthened. It grows where
+        compaction has left many offsets without a record."""
         self._passed = 0
-        """How many offsets lie between the rows and the new position, while the window begins anew
-        and still has its old rows."""
+        """The number of offsets that the window has skipped to reach the newest records. It is set
+        only until their rows have replaced the old ones."""
 
     def is_empty(self, logs: Mapping[int, LogExtent]) -> bool:
         """Whether there are no records at all, as opposed to none that were read yet."""
@@ -203,8 +203,9 @@ class RecordWindow:
         return bool(chunk)
 
     def _take_older(self, parts: Iterable[FetchedRange]) -> list[RecordRow]:
-        """Return the rows from the latest time at which one of these parts begins, and move
-        `_firsts` back to them. For earlier times, the rows of some partition are still missing."""
+        """Return the fetched older rows that can be added without a gap in time, and move `_firsts`
+        back to them. Rows before the latest start time of the parts are left out, because another
+        partition has not been read that far back."""
         timed = [(part, _monotonic_timestamps(part.rows)) for part in parts]
         since = max(
             (times[0] for part, times in timed if times and not part.range.is_oldest), default=-1
@@ -220,8 +221,9 @@ class RecordWindow:
         return _sort_by_time(taken)
 
     def _take_newer(self, parts: Iterable[FetchedRange]) -> list[RecordRow]:
-        """Take all records when the window is live, otherwise those up to the time that all of
-        these partitions have reached."""
+        """Return the fetched newer rows to add to the window, and advance `_positions`. A live
+        window takes all of them; otherwise it takes those up to the timestamp that all partitions
+        have reached."""
         timed = [(part, _monotonic_timestamps(part.rows)) for part in parts]
         more = [times[-1] for part, times in timed if times and part.next < part.range.until]
         until = min(more, default=LATEST_MS)
@@ -251,7 +253,8 @@ class RecordWindow:
                 row.state = "" if ended[producer] else ABORTED
 
     def _drop_excess_rows(self, *, is_older: bool) -> None:
-        """Drop rows at the other side than the one at which rows were added."""
+        """Shorten the window to ROWS_MAX rows. Drop the newest rows if older ones were just added
+        (`is_older`), and otherwise the oldest."""
         if len(self.rows) <= ROWS_MAX:
             return
         if is_older:
@@ -266,7 +269,8 @@ class RecordWindow:
 
 
 def _records_per_read(log: LogExtent, partitions: int) -> int:
-    """How many records of a partition to read at once, when this number is read together."""
+    """Return how many records of one partition to read at once. `partitions` is the number of
+    partitions that share the read."""
     by_size = READ_BYTES / partitions / max(1.0, log.record_bytes)
     return max(1, min(READ_ROWS // partitions, int(by_size)))
 

@@ -52,7 +52,8 @@ class OutputWriter:
             self._changed.wait_for(lambda: not (self._unwritten or self._is_writing), timeout_s)
 
     def close(self, last: bytes = b"") -> None:
-        """Replace what is unwritten with `last`, and accept no more."""
+        """Discard the unwritten output, queue `last` as the final bytes, and ignore further
+        writes."""
         with self._changed:
             self._unwritten[:] = last
             self._is_open = False

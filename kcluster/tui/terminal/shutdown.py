@@ -22,7 +22,8 @@ from kcluster.tui.terminal.outbox import OutputWriter
 
 GRACE_S: Final = 1.4
 RESTORE_S: Final = 0.2
-"""How long the terminal has to take `RESTORE`. With `GRACE_S`, the process ends within 2 s."""
+"""How long to wait until the terminal has read the `RESTORE` sequence. With `GRACE_S`, the process
+exits within 2 s."""
 INPUT_POLL_S: Final = 0.2
 PROBES: Final = 20
 """How often in a row the input has to be readable and empty. Once proves nothing, because Textual's

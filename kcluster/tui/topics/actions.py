@@ -35,7 +35,8 @@ from kcluster.wire.records.batches import Header
 WRITE_MS: Final = 15_000
 
 LONG_VALUE: Final = 200
-"""The command line for a longer value reads it from a file."""
+"""If a record's value is longer than this, the equivalent command line shows `< FILE` in place of
+the value."""
 
 
 def _parse_settings(host: PageHost, text: str) -> dict[str, str]:
@@ -134,8 +135,8 @@ def ask_to_change(host: PageHost, topic: TopicFigures, defaults: Mapping[str, st
 
 
 def _deletes_more(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
-    """Whether records may be deleted that the settings before would have kept. This is
-    assumed when the retention changes and the brokers' settings are not known."""
+    """Return whether the topic settings `after` may delete records that the settings `before` would
+    keep. This is assumed when the retention changes and the brokers' defaults are not known."""
     if any(name not in before or name not in after for name in RETENTION):
         return any(before.get(name) != after.get(name) for name in RETENTION)
     for name in ("retention.ms", "retention.bytes"):
@@ -160,7 +161,8 @@ def ask_to_delete(host: PageHost, topic: TopicFigures) -> None:
 
 
 def clean_up_now(host: PageHost, topic: TopicFigures) -> None:
-    """Have the brokers delete and compact what is due, which they otherwise do within minutes."""
+    """Make the brokers apply the topic's retention and compaction now, which they otherwise do
+    within minutes."""
 
     def run_cleanup() -> str:
         with connect(host.view.name) as control, BusClient() as servers:
@@ -352,8 +354,8 @@ def _missing_schema_warning(host: PageHost, topic: str, key: str | None, value: 
 
 
 def _cleanup_policy(host: PageHost, topic: str) -> str:
-    """The policy that the topic takes from the brokers. It is empty if they refuse to describe the
-    topic, because a user may have the permission to write without that one."""
+    """Fetch the topic's effective `cleanup.policy`. Return "" if the brokers refuse to describe the
+    topic, because a user may be allowed to write to it but not to read its configs."""
     try:
         with host.view.admin(WRITE_MS) as admin:
             configs = admin.configs(topic)

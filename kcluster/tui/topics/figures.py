@@ -26,7 +26,7 @@ class TopicFigures:
     """The write rate, or None until there are two snapshots."""
     bytes_per_s: float | None = None
     settings: Mapping[str, str] = field(default_factory=dict)
-    """The settings that the topic itself has."""
+    """The configs that are set on the topic itself, without the broker defaults."""
 
     @property
     def is_internal(self) -> bool:

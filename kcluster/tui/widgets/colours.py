@@ -19,15 +19,15 @@ class Palette(NamedTuple):
     """The background of a picture in a file. A terminal keeps its own background."""
     text: str
     accent: str
-    """Labels, keys and the frame with the cursor."""
+    """The colour of labels, keys and the frame of the active panel."""
     grey: str
     edge: str
-    """Frames, which may be fainter than text."""
+    """The colour of frames, which may be fainter than text."""
     good: str
     warn: str
     bad: str
     bar: str
-    """Segments and other bars."""
+    """The colour of segments and other bars."""
     active: str
 
     def colour(self, style: str) -> str:

@@ -46,7 +46,7 @@ class MenuChoice:
     text: str
     do: Callable[[], object]
     also: str = ""
-    """Another key that does the same, unless it selects a broker."""
+    """A second key that selects this choice, unless it is the digit of a broker."""
 
 
 @dataclass
@@ -54,8 +54,8 @@ class Menu(Dialog):
     title: str
     choices: list[MenuChoice]
     again: Callable[[str], Menu | None] | None = None
-    """Makes the same menu for another broker, selected by the key. None when that key selects
-    none."""
+    """A callback that handles keys that select another broker. It returns this menu for that
+    broker, or None if the key selects none."""
     digits: str = ""
     """The digits that select a broker, such as 1-3."""
     facts: list[str] = field(default_factory=list)
@@ -64,7 +64,8 @@ class Menu(Dialog):
     """The choice under the cursor."""
 
     def press(self, key: str, character: str) -> bool:
-        """Choose, or move the cursor. Any other key closes the menu."""
+        """Handle a key: pick a choice, move the cursor, or select another broker. Any other key
+        closes the menu."""
         if self.again is not None and character and (menu := self.again(character)) is not None:
             self.title, self.choices, self.facts = menu.title, menu.choices, menu.facts
             self.at = min(self.at, len(self.choices) - 1)

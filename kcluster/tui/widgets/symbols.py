@@ -10,13 +10,14 @@ from rich.cells import cell_len
 @dataclass(frozen=True, slots=True)
 class Symbols:
     blocks: str
-    """Heights of a bar, from the lowest to the full height."""
+    """The characters for the heights of a bar, from the lowest to the full height."""
     active: str
-    """A part of an active segment."""
+    """The character that fills the active segment in the bar of a log."""
     segment_end: str
-    """The last part of a segment that is no longer active. It leaves a gap to the next one."""
+    """The character that ends a closed segment in the bar of a log. It leaves a gap to the next
+    segment."""
     none: str
-    """Deleted segments, and seconds in which a process did not run."""
+    """The character for deleted segments, and for seconds in which a process did not run."""
     corners: str
     """The corners of a frame: top left, top right, bottom left, bottom right."""
     across: str

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kcluster.tui.widgets.lines import Line, clean, width_of
 
 TEXT_MAX = 1 << 20
-"""The number of characters that a field takes, for example when a large text is pasted."""
+"""The maximum number of characters in a field. Longer pasted text is cut off."""
 
 
 class TextField:

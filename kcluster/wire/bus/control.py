@@ -75,7 +75,8 @@ class Up(msgspec.Struct, frozen=True, tag=True):
     has_registry: bool | None = None
     """Whether the cluster has a schema registry."""
     reader: Literal["up", "run", "python"] = "up"
-    """In whose words a refusal names options: see `supervisor_client/option_names.py`."""
+    """The interface that sent the request, which decides how an error message spells options: see
+    `supervisor_client/option_names.py`."""
 
 
 class Progress(msgspec.Struct, frozen=True, tag=True):
@@ -208,7 +209,8 @@ class Heal(msgspec.Struct, frozen=True, tag=True):
 
 
 class DescribeFault(msgspec.Struct, frozen=True, tag=True):
-    """Requests a fault, which may have ended, as `Done`."""
+    """Requests the state of the fault with this number, which may have ended. The response is
+    `Done`."""
 
     number: int
 
@@ -315,7 +317,8 @@ class ProcessInfo(msgspec.Struct, frozen=True):
     recovered: tuple[int, int] | None = None
     """While a broker recovers its logs: (bytes recovered, total bytes)."""
     session_left_ms: int = 0
-    """After a silent end of a broker: for how much longer its session can last."""
+    """After a broker has exited without the other processes being told: how much longer its session
+    with the controller can last."""
 
 
 class RegistryStatus(msgspec.Struct, frozen=True):
@@ -326,7 +329,7 @@ class RegistryStatus(msgspec.Struct, frozen=True):
     """starting, running, stopped or failed."""
     pid: int | None = None
     rss: int = 0
-    """Bytes."""
+    """The resident memory of the process, in bytes."""
     cpu_ms: int = 0
     starts: int = 0
     since_ms: int = 0
@@ -351,7 +354,7 @@ class Description(msgspec.Struct, frozen=True, tag=True):
     cpu_ms: int = 0
     rss_bytes: int = 0
     events: dict[str, int] = {}
-    """The number of events of each kind since then."""
+    """The number of events of each kind since the supervisor started."""
     first_id: int = 1
     """The first broker id of the cluster."""
     faults: list[ActiveFault] = []

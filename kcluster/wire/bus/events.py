@@ -92,8 +92,8 @@ class ClusterEvent(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def first_after_loss(events: Iterable[ClusterEvent]) -> ClusterEvent | None:
-    """Return the event from which on a journal is complete, or None if it has not lost its oldest
-    events. `events` are those of the journal, in its order."""
+    """If a journal has dropped its oldest events, return the event from which on it has no gaps.
+    Otherwise return None. `events` are those of the journal, in its order."""
     first, expected = None, 1
     for event in events:
         if event.seq != expected:

@@ -117,11 +117,12 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
 
     @property
     def ids(self) -> list[int]:
-        """The processes that it names."""
+        """The ids of the processes on both sides of the link."""
         return [*self.left, *self.right]
 
     def of_processes(self, known: Container[int]) -> LinkFault:
-        """Return the fault with bus addresses in place of the ids that users give."""
+        """Return a copy of the fault in which the process ids that the user gave are replaced by
+        their addresses on the bus."""
         left, right = (
             [bus_address_of_id(id, known) for id in side] for side in (self.left, self.right)
         )
@@ -129,14 +130,14 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
 
     @property
     def target(self) -> str:
-        """What it affects, as users write it: 1-2, 1>2 or 1,2/3. `parse_link` reads it."""
+        """The link as users write it: 1-2, 1>2 or 1,2/3. `parse_link` reads this form."""
         is_pair = max(len(self.left), len(self.right)) == 1
         between = ">" if self.is_one_way else "-" if is_pair else "/"
         return _format_process_ids(self.left) + between + _format_process_ids(self.right)
 
     @property
     def effect(self) -> str:
-        """What it does, for users."""
+        """A description of the fault's effect for users, such as "drops all messages"."""
         phrases = self._describe_effects("messages", "by up to" if self.reorder else "by")
         if self.reorder:
             phrases.append("out of order")
@@ -145,7 +146,7 @@ class LinkFault(MessageFault, frozen=True, tag="link"):
         return ", ".join(phrases)
 
     def check(self) -> None:
-        """Raise UsageError when it has no effect, or effects that exclude each other."""
+        """Raise UsageError if the fault has no effect, or effects that exclude each other."""
         problem = self._validation_error(has_other=self.repeat)
         if self.reorder and not self.delay_ms:
             problem = "messages overtake each other only when they are delayed"
@@ -218,7 +219,7 @@ class DiskFault(BrokerFaultMixin, msgspec.Struct, frozen=True, tag="disk", tag_f
     """The topic or the partition whose files are affected; empty for all files."""
 
     def affects(self, path: str) -> bool:
-        """Whether it affects a file. The path is relative to the data directory."""
+        """Whether the fault affects the file at `path`, which is relative to the data directory."""
         directory = path.partition("/")[0]
         return self.topic in ("", directory, directory.rpartition("-")[0])
 
@@ -289,8 +290,8 @@ class FaultStruck(msgspec.Struct, tag=True):
 
 
 class ActiveFault(msgspec.Struct, frozen=True):
-    """An active fault as users see it. It has no struct of one kind, so that programs can show
-    kinds that they do not know."""
+    """An active fault as users see it. Its kind, target and effect are plain strings, so that
+    programs can show kinds of faults that they do not know."""
 
     number: int
     kind: str

@@ -66,7 +66,8 @@ class RequestFault(
 
     @property
     def target(self) -> str:
-        """What it affects, for users."""
+        """A description for users of the requests that the fault affects, such as "Produce of topic
+        orders"."""
         from kcluster.wire.apis import APIS  # noqa: PLC0415 - rarely needed
 
         parts = ["all APIs" if self.api is None else APIS[self.api].name]
@@ -82,7 +83,7 @@ class RequestFault(
 
     @property
     def effect(self) -> str:
-        """What it does, for users."""
+        """A description of the fault's effect for users, such as "sends no response"."""
         if self.close:
             what = "closes the connection"
         elif self.no_answer:
@@ -104,7 +105,8 @@ class RequestFault(
         return what
 
     def check(self) -> None:
-        """Raise UsageError when it has no effect, or effects that exclude each other."""
+        """Raise UsageError if the fault is invalid, for example because it has no effect, or
+        effects that exclude each other."""
         from kcluster.wire.apis import APIS  # noqa: PLC0415 - rarely needed
         from kcluster.wire.error_responses import has_topics  # noqa: PLC0415 - rarely needed
 

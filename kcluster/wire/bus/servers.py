@@ -132,7 +132,8 @@ class Ready(msgspec.Struct, frozen=True, tag=True):
 
 
 class Traced(msgspec.Struct, frozen=True, tag=True):
-    """Process to supervisor: the traces of one turn, in the payload frame."""
+    """Process to supervisor: the trace events of one iteration of its event loop, in the payload
+    frame."""
 
     wall_ms: int
     monotonic_ns: int
@@ -363,9 +364,10 @@ class Open(msgspec.Struct, frozen=True, tag=True):
 
 
 class DivergeEntry(msgspec.Struct, frozen=True, array_like=True):
-    """The largest leader epoch in the leader's log that is not above the follower's last one, and
-    where it ends (exclusive; KIP-279, REP-2). With epoch -1 the logs have nothing in common, and
-    the follower starts an empty log at `end_offset` (REP-4)."""
+    """Tells a follower where to truncate its log: the largest leader epoch in the leader's log that
+    is not above the follower's last one, and where it ends (exclusive; KIP-279, REP-2). With epoch
+    -1 the logs have nothing in common, and the follower starts an empty log at `end_offset`
+    (REP-4)."""
 
     stream: int
     epoch: int
@@ -393,7 +395,8 @@ class Refuse(msgspec.Struct, frozen=True, tag=True):
 
 
 class PushEntry(msgspec.Struct, frozen=True, array_like=True):
-    """The batches for one stream, and the leader's current offsets."""
+    """One partition's part of a `Push`: the size of its batches, and the leader's current
+    offsets."""
 
     stream: int
     base_offset: int

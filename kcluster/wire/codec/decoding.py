@@ -60,8 +60,8 @@ def raise_over_budget(what: str, budget: int) -> NoReturn:
 def skip_tagged(buffer: memoryview, position: int, end: int, budget: int) -> tuple[int, int]:
     """Skip a section of tagged fields, and return the position after it and the remaining budget.
 
-    They count against the budget because of the time that they take: 100 MiB of empty ones would
-    block the event loop for half a minute.
+    Tagged fields count against the budget because of the time that they take: 100 MiB of empty ones
+    would block the event loop for half a minute.
     """
     count, position = varint.read_unsigned(buffer, position)
     budget -= count
@@ -100,7 +100,7 @@ class _DecoderGenerator:
         )
         self._run: list[tuple[str, str]] = []
         """Consecutive fields of fixed size for which no code was written yet: (format character of
-        `emit_struct`, name of the variable)."""
+        `struct`, name of the variable)."""
 
     # --- fixed sizes ----------------------------------------------------------------------
 

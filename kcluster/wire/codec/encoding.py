@@ -124,7 +124,7 @@ class _EncoderGenerator:
         )
         self._run: list[tuple[str, str]] = []
         """Consecutive values of fixed size for which no code was written yet: (format character of
-        `emit_struct`, expression, or "" for a zero byte)."""
+        `struct`, expression, or "" for a zero byte)."""
 
     def emit_pending(self, w: str) -> None:
         """Write the code that encodes the values in `_run` with one call. `w` is the name of the

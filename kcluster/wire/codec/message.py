@@ -77,7 +77,7 @@ def decode_from(
     *,
     objects: int = LIMITS.decode_objects,
 ) -> tuple[M, int]:
-    """Like `decode`, but returns also the position after the message."""
+    """Decode the message at `position` like `decode`, and return it with the position after it."""
     function = _decoder(cls, version)
     view = memoryview(buffer)
     try:

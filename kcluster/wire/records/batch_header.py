@@ -1,7 +1,7 @@
 """The header of a record batch as a tuple, and the names of its fields: `header[Field.LENGTH]`.
 
-Brokers use the plain tuple that `records.HEADER` unpacks, because an object for each batch would
-slow down every append. `records.BatchHeader` has the same fields as attributes.
+Brokers use the plain tuple that `batches.HEADER` unpacks, because an object for each batch would
+slow down every append. `batches.BatchHeader` has the same fields as attributes.
 """
 
 from __future__ import annotations

@@ -44,7 +44,8 @@ Buffer = bytes | bytearray | memoryview
 HEADER: Final = struct.Struct(">qiibIhiqqqhii")
 HEADER_BYTES: Final = 61
 LENGTH_OVERHEAD: Final = 12
-"""The size of a batch in bytes, minus its `length`."""
+"""The number of bytes of a batch that its `length` field does not count: the base offset and the
+length itself."""
 MAGIC: Final = 2
 CRC_START: Final = 21
 NULL_LENGTH: Final = 1

@@ -31,7 +31,8 @@ Latest = dict[bytes, tuple[int, bytes]]
 """{key: (offset, value)}. Deleted keys are left out."""
 
 _HEAD: Final = struct.Struct(">qi4xb4xh20xq6xi")
-"""Fields of a batch header: base offset, length, magic, attributes, producer id, record count."""
+"""The layout of the batch header fields that are needed here: base offset, length, magic,
+attributes, producer id and record count."""
 
 _START: Final = struct.Struct("6B")
 """The first bytes of a record: its size in one or two bytes, then attributes, timestamp delta,
@@ -44,7 +45,8 @@ _COMMIT, _ABORT = (
     bytes(build_marker(Marker(is_commit, 0), 0, 0, 0)[HEADER_BYTES : HEADER_BYTES + 9])
     for is_commit in (True, False)
 )
-"""How the record of a marker begins: up to the end of its key."""
+"""The first bytes of the record of a commit marker and of an abort marker, up to the end of the
+key."""
 
 _TWO_BYTES: Final = 1 << 14
 """Varints of at most two bytes are below this number."""
@@ -117,8 +119,8 @@ class LatestRecords:
                     committed[key] = offset, value
 
     def _add_plain_batches(self, data: bytes, position: int) -> int:
-        """Read batches as coordinators write them: uncompressed, with small records that have the
-        same timestamp and no headers.
+        """Add the records of simple batches on a fast path. These are batches as coordinators write
+        them: uncompressed, with small records that have the same timestamp and no headers.
 
         Returns the position of the first batch of another kind, or the end. Some records of that
         batch may have been added, which does no harm, because the caller reads them again.

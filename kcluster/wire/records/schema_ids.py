@@ -14,7 +14,8 @@ from typing import Final
 from kcluster.wire.codec import varint
 
 ID_BYTES: Final = 5
-"""The zero byte and the id."""
+"""The size of the prefix of a key or value that has a schema: a zero byte and the 4-byte schema
+id."""
 HEADER_ENDING: Final = b"_schema_id"
 
 _WITHOUT_ZEROS: Final = re.compile(
@@ -43,7 +44,7 @@ def _begins_with_zero(body: bytes) -> bool:
     """Whether a key or a value of at least ID_BYTES begins with a zero byte."""
     end, body_bytes = 0, len(body)
     while end < body_bytes:
-        # Lengths of one and two bytes are read without a call, as in `records`.
+        # Lengths of one and two bytes are read without a call, as in `batches.py`.
         if not (first := body[end]) & 0x81:
             size, at = first >> 1, end + 1
         elif not first & 1 and (second := body[end + 1]) < 0x80:

@@ -31,8 +31,9 @@ Decode = Callable[[Record], list[bytes]]
 
 BACKSLASH: Final = ord("\\")
 FEW_BACKSLASHES: Final = 16
-"""Most batches have this byte in some length or offset. So many are looked at one by one, which
-saves the 0.3 ns for each byte that a search for a pattern takes."""
+"""How many backslashes in a batch are checked one by one for a JSON escape, before a regular
+expression checks the rest. Most batches have this byte in some length or offset, and the regular
+expression takes 0.3 ns for each byte."""
 
 SHORT_ESCAPES: Final = dict(zip('"\\/\b\f\n\r\t', '"\\/bfnrt', strict=True))
 """The letters after the backslash for these characters in JSON (RFC 8259, section 7)."""
@@ -67,8 +68,8 @@ class RecordSearch:
     def read_sized_parts(
         self, batch: Buffer, position: int = 0
     ) -> Iterator[tuple[list[Record], int]]:
-        """The matching records of a batch, as `batches.read_sized_parts` returns all of them. Parts
-        without a match are left out."""
+        """Yield the matching records of a batch in parts, each with a size in bytes, like
+        `batches.read_sized_parts`. Parts without a match are left out."""
         header, packed = packed_records(batch, position)
         for body, count in record_parts(packed, header.compression, header.record_count):
             if self._decode is not None and may_name_schema(body, count):
@@ -97,7 +98,7 @@ class RecordSearch:
         try:
             while (found := find(folded, end)) >= 0:
                 while end <= found:
-                    # Lengths of one and two bytes are read without a call, as in `records`.
+                    # Lengths of one and two bytes are read without a call, as in `batches.py`.
                     begin, first = end, body[end]
                     if not first & 0x81:
                         end += 1 + (first >> 1)
@@ -148,7 +149,7 @@ class _SearchTerm:
         forms = {form for char in plain for form in _byte_variants(char, ignores_case=ignores_case)}
         escapes = sorted(form[1:] for form in forms if form.startswith(b"\\") and form[1:])
         self._escape = re.compile(rb"\\" + _alternatives_pattern(escapes))
-        """An escape of a character of `_plain`."""
+        """Matches a JSON escape of any character of `_plain`."""
         self._is_ascii = plain == text
 
     def is_in(self, content: bytes) -> bool:
@@ -157,8 +158,9 @@ class _SearchTerm:
         return BACKSLASH in content and self._find_pattern(content, 0) >= 0
 
     def finder_for(self, content: bytes) -> Finder:
-        """The fastest finder that misses nothing in this content. The pattern is several times
-        slower than a search for plain bytes, and looking for a backslash costs almost nothing."""
+        """Return the fastest search function that finds every occurrence of the text in `content`.
+        The regular expression is several times slower than a search for plain bytes, so it scans
+        everything only if `content` has a JSON escape, which is cheap to check."""
         if self._has_escape(content):
             return self._find_pattern
         return self._find_plain if self._is_ascii else self._find_near_plain

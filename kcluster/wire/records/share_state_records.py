@@ -25,7 +25,8 @@ _SNAPSHOT: Final = 0
 _VERSION: Final = 0
 
 NO_START: Final = -1
-"""The start offset until the leader has chosen one by `share.auto.offset.reset`."""
+"""The placeholder for the start offset until the partition leader has chosen one according to
+`share.auto.offset.reset`."""
 
 
 class DeliveryState(enum.IntEnum):
@@ -71,7 +72,8 @@ class ShareSnapshotValue(Message):
     """The delivery state of ranges of records, in offset order. Offsets that are not listed were
     never delivered."""
     decision_offset: Annotated[Int64, versions("0+", tag=100, tagged="0+")] = -1
-    """The end of that group coordinator's log when it decided to initialize this state."""
+    """The log end offset of the group coordinator of `state_epoch` when it decided to initialize
+    this state."""
     writer_epoch: Annotated[Int32, versions("0+", tag=101, tagged="0+")] = -1
     """The epoch of the leader to whose log the offsets refer; -1 when no leader wrote them."""
 

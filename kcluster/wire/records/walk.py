@@ -46,7 +46,7 @@ Walked = tuple[int, int, int, int, bytes | None, bool]
 of a log."""
 
 Part = tuple[bytes, list[Walked]]
-"""(decompressed bytes, the records in them)"""
+"""One part of a batch, as (decompressed bytes, the records in them)."""
 
 NO_TIMESTAMP: Final = -1
 
@@ -186,7 +186,8 @@ def empty_batch(
 
 
 def starts_empty_before(batch: Buffer, offset: int) -> bool:
-    """Whether `batch` begins with an empty batch that begins before `offset`."""
+    """Return whether the first batch in the buffer `batch` has no records and a base offset below
+    `offset`."""
     header: Header = HEADER.unpack_from(batch)
     return header[Field.BASE_OFFSET] < offset and not header[Field.RECORD_COUNT]
 

@@ -1,8 +1,7 @@
 """The listening sockets of a broker.
 
-A broker may listen on several addresses and ports. Each accepted connection gets an
-`RequestOrigin`, which says where the client has connected to. Responses that contain broker
-addresses depend on it.
+A broker may listen on several addresses and ports. Each accepted connection gets a `RequestOrigin`,
+which says where the client has connected to. Responses that contain broker addresses depend on it.
 
 When the process has no file descriptor left, `accept` fails, and the client would wait in the
 backlog until it times out. So one descriptor is kept in reserve. It is closed to accept the

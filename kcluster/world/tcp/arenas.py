@@ -103,13 +103,13 @@ class ReceiveArena:
         self.end = 0
 
     def release(self) -> None:
-        """Record that the turn is over. The caller may still hold its events, so `make_room` checks
-        later whether the arena is free."""
+        """Note that the broker has handled the received requests, so the buffer may be reused. The
+        caller may still hold views of it, so `make_room` checks later whether it is free."""
         self._turn_over = True
 
     def make_room(self) -> None:
-        """Prepare for receiving. An arena that is free is filled from its start again. One that is
-        nearly full is replaced."""
+        """Ensure that the shared buffer has room for the next receive. A buffer that nothing refers
+        to is filled from its start again, and one that is nearly full is replaced."""
         if self._turn_over:
             self._turn_over = False
             if self.end:

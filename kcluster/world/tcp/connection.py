@@ -142,8 +142,9 @@ class TcpConnection:
     # --- in -------------------------------------------------------------------------------
 
     def read_if_allowed(self) -> None:
-        """Start reading if it is allowed. A reason not to read has usually gone by the end of the
-        turn. So reading is stopped only when bytes arrive in the meantime (`_on_readable`)."""
+        """Start reading from the socket, unless the connection is paused, closing, at its request
+        limit, or waiting to read or write. Such a reason is usually gone soon, so reading is
+        stopped only when bytes arrive in the meantime (`_on_readable`)."""
         if not self._stream.is_reading and self._may_read:
             self._stream.start_reading(self._on_readable)
 
@@ -163,7 +164,8 @@ class TcpConnection:
         self._stream.stop_reading()
 
     def unpause(self, now: float) -> None:
-        """Read again. The client could not continue during the pause, so all deadlines move."""
+        """Resume reading after a pause for lack of memory. The client could not send during the
+        pause, so its deadlines are extended by that time."""
         self.is_paused = False
         self.deadline += now - self.paused_at
         self._since += now - self.paused_at
@@ -244,8 +246,8 @@ class TcpConnection:
                 self._buffer_remainder(arenas.view[position:end])
 
     def resume(self) -> None:
-        """Continue with waiting frames, after a request got a response or memory has become
-        free."""
+        """Parse the buffered requests and continue to read, after a request has got its response or
+        memory has become free."""
         if self._buffer is not None and not self._is_at_request_limit and not self.is_closing:
             self._parse_buffered()
         self.read_if_allowed()

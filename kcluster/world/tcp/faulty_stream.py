@@ -30,8 +30,8 @@ class ClosedByFault(ConnectionError):
 
 
 def with_faults(stream: ByteStream, faults: Sequence[ClientFault], loop: Loop) -> ByteStream:
-    """The same connection with these faults and no others. `stream` may not be used any more if the
-    result is another object."""
+    """Wrap, update or unwrap `stream` so that it has exactly these faults, and return the stream to
+    use from now on. The old one may not be used any more if the result is another object."""
     if isinstance(stream, FaultyStream):
         if not faults:
             return stream.inner

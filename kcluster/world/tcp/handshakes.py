@@ -149,7 +149,8 @@ class HandshakeRunner(msgspec.Struct, eq=False):
         self._schedule_step()
 
     def _schedule_step(self) -> None:
-        """Let the loop begin the next step, unless one is under way."""
+        """Schedule the next step of a queued TLS handshake on the event loop, unless one is under
+        way."""
         if self._queue and not self._is_busy:
             self._is_busy = True
             self._loop.call_soon(self._begin_step)

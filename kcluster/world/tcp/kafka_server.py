@@ -186,8 +186,8 @@ class KafkaServer:
             self._schedule_unpause()
 
     def release(self) -> None:
-        """Free the frames of all posted requests, which the broker has now handled. Called
-        after a turn if there are `unhandled` ones."""
+        """Free the memory of all requests that were passed to the broker, which has now handled
+        them. This is called after each batch of events if `unhandled` is not empty."""
         self.arenas.release()
         for connection in self.unhandled.values():
             connection.mark_handled()
@@ -233,7 +233,8 @@ class KafkaServer:
             self._schedule_unpause()
 
     def _schedule_unpause(self) -> None:
-        """Memory may have become free. Resume the paused connections, once in each iteration."""
+        """Schedule an attempt to resume the connections that were paused for lack of memory, at
+        most once in each iteration of the loop."""
         if not self._is_unpausing:
             self._is_unpausing = True
             self.loop.call_soon(self._unpause)
@@ -253,8 +254,9 @@ class KafkaServer:
             connection.unpause(self.loop.time())
 
     def _close_slow_senders(self) -> None:
-        """Close all connections with slow frames, and not only as many as are needed right now.
-        Otherwise the waiting connections would be delayed again and again."""
+        """Close the connections whose requests arrive too slowly while memory is short. All of them
+        are closed, a few at a time, and not only as many as are needed right now: otherwise the
+        waiting connections would be delayed again and again."""
         now = self.loop.time()
         slow = [sender for sender in self.incomplete.values() if sender.is_slow(now)]
         for connection in slow[:CUTS_AT_ONCE]:

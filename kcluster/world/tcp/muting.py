@@ -21,7 +21,8 @@ class MuteState:
     __slots__ = ("_is_on", "_loop", "_over", "_until")
 
     def __init__(self, loop: Loop, over: Callable[[], None]) -> None:
-        """`over` is called each time that a mute ends."""
+        """Create the state of a connection that is not muted. `over` is called each time that a
+        mute ends."""
         self._loop = loop
         self._over = over
         self._is_on = False

@@ -24,7 +24,8 @@ PAUSE_S = 0.001
 
 
 class ReadingRounds:
-    """The queue of connections that read large frames."""
+    """Lets connections that receive large requests read one after another, so that they do not hold
+    up the event loop."""
 
     __slots__ = ("_is_armed", "_loop", "_queue", "_spent", "is_spent")
 

@@ -65,8 +65,8 @@ class TlsStream(WatchedSocket):
         outgoing: ssl.MemoryBIO,
         received: memoryview,
     ) -> None:
-        """`received` is memory of `RECEIVED_BYTES` for ciphertext. All connections of a loop can
-        share it, because nothing stays there."""
+        """Wrap a socket whose TLS handshake is complete. `received` is a buffer of `RECEIVED_BYTES`
+        for ciphertext. All connections of a loop can share it, because nothing stays there."""
         super().__init__(sock, loop)
         self._tls = tls
         self._incoming = incoming

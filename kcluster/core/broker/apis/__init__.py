@@ -42,5 +42,6 @@ def handler_of(api_key: int) -> Handler:
 
 
 def forward_to_controller(broker: BrokerContext, call: Call, request: Message, turn: Turn) -> None:
-    """The handler of each API whose requests only the controller decides."""
+    """Forward a request to the controller, and send its response to the client. This is the handler
+    of each API whose requests only the controller decides."""
     forward(broker.forwards, call, request, turn)

@@ -1,8 +1,8 @@
 """AlterShareGroupOffsets (key 91): set the start offsets of a share group without members.
 
 Version 0. The group is created if it does not exist. The partitions forget their records in flight
-and all delivery counts. With the offset -1, a partition begins by `share.auto.offset.reset` again.
-The response is sent when the new states are stored: see
+and all delivery counts. With the offset -1, `share.auto.offset.reset` decides again where a
+partition starts. The response is sent when the new states are stored: see
 `core/coordinators/groups/share/offsets.py`.
 """
 

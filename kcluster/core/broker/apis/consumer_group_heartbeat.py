@@ -6,7 +6,7 @@ create themselves (KIP-1082). The response is sent when the state that it descri
 is computed at once, without Kafka's `group.consumer.assignment.interval.ms`.
 
 Kafka 3.7 to 3.9 advertise this API and respond with UNSUPPORTED_VERSION, unless their early access
-to KIP-848 is turned on. So does a cluster that is like one of them.
+to KIP-848 is turned on. So does a cluster that imitates one of them with `--like-kafka`.
 """
 
 from __future__ import annotations

@@ -47,11 +47,12 @@ UNKNOWN: Final = -1
 
 
 class DelayedDeletion(DelayedResults):
-    """A request that has moved the log start here, and waits until the followers have, too."""
+    """A DeleteRecords request that has advanced the leader's log start offset, and waits until the
+    followers have advanced theirs."""
 
     state: BrokerState
     replicas: list[Replica]
-    """The replica of each result, by its index in the queues."""
+    """The replica of each partition in the response, at the index that `on_wait_ended` receives."""
 
     def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
         replica = self.replicas[index]
@@ -88,7 +89,8 @@ def _delete_records(
     delayed: DelayedDeletion,
     turn: Turn,
 ) -> None:
-    """Move the log start, and wait in the partition's queue until the followers have done so."""
+    """Advance the log start offset of one partition, and make the request wait until the followers
+    have advanced theirs."""
     if topic in INTERNAL_TOPICS:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION)
     replica, leader = leadership.require_leader(

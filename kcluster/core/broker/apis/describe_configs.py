@@ -220,7 +220,7 @@ def _config_layers(broker: BrokerContext) -> tuple[tuple[Mapping[str, str], int]
 
 
 def _cluster_layer(broker: BrokerContext) -> Mapping[str, str]:
-    """The settings for all brokers."""
+    """Return the cluster-wide settings, which apply to all brokers."""
     settings, overrides = (
         broker.state.settings,
         broker.state.image.config_overrides(BROKER_RESOURCE, ""),

@@ -170,8 +170,9 @@ class DelayedFetch(Waiter):
         self.broker.deadlines.add(turn, self.request.max_wait_ms, self)
 
     def respond(self, turn: Turn, reading: FetchAttempt) -> None:
-        """Respond now. If the response has records and an earlier request of the connection has
-        no response yet, read again when that is done: the files may change meanwhile."""
+        """Send the response that `reading` has built, or postpone it. It is postponed if it has
+        records and an earlier request of the connection has no response yet. The fetch then reads
+        again after that request, because the segment files may change meanwhile."""
         for role in self.roles:
             role.fetches.pop(self, None)
         self.roles = ()
@@ -223,14 +224,14 @@ class FetchAttempt:
     )  # fmt: skip
 
     def __init__(self, fetch: DelayedFetch, turn: Turn, *, is_last: bool = False) -> None:
-        """`is_last`: the fetch has waited long enough and gets a response with whatever is
-        found."""
+        """Read all partitions of the fetch and build the response. `is_last` means that the fetch
+        has waited long enough, and gets a response with whatever is found."""
         self._fetch = fetch
         self._is_last = is_last
         self._broker = fetch.broker
         self.size = 0
         self._found: list[tuple[str, int]] = []
-        """(topic, bytes)"""
+        """The topic and the number of bytes of each partition from which records were read."""
         self.has_news = False
         """The response has an error, a preferred replica or a diverging epoch: it is sent without
         waiting for records."""
@@ -238,7 +239,8 @@ class FetchAttempt:
         self._included: list[tuple[CachedPartition, PartitionData]] = []
         uses_session = fetch.request.uses_session
         self._may_read = self._broker.read_filter(fetch.call, turn) if uses_session else None
-        """None when `Authorization.authorize` has checked the topics."""
+        """Checks whether the client may read a topic. It is None when `Authorization.authorize` has
+        already checked the topics."""
         topics: list[FetchableTopicResponse] = []
         moved: set[int] = set()
         for name, topic in fetch.targets:
@@ -271,8 +273,8 @@ class FetchAttempt:
             )
 
     def _read_session(self, session: FetchSession, moved: set[int]) -> None:
-        """Read the partitions of a session that are not idle, and add those that have something new
-        to the response."""
+        """Read the partitions of a fetch session that may have changed, and add those with new
+        records, offsets or errors to the response."""
         self.response.session_id = session.id
         is_replaced = session.fetch is not self._fetch
         self.has_news = is_replaced or session.is_closed
@@ -327,8 +329,9 @@ class FetchAttempt:
         return part
 
     def _check_session_partition(self, name: str, topic_id: bytes, partition: int) -> None:
-        """Raise the errors that only a partition of a session gets here. Errors from injected
-        faults are among them, because the session has to know which partitions have failed."""
+        """Raise ApiError if a partition of a fetch session has an injected error, or if its topic
+        id is outdated. Injected errors are raised here because the session has to know which
+        partitions have failed."""
         faulty = self._fetch.call.faulty_response
         if faulty is not None and faulty.error_for(name, partition):
             raise ApiError(ErrorCode(faulty.error_for(name, partition)))
@@ -366,8 +369,8 @@ class FetchAttempt:
     def _read_as_follower(
         self, name: str, replica: Replica, wanted: FetchPartition, part: PartitionData
     ) -> None:
-        """Read as a follower: below the high watermark that it knows, its log equals the
-        leader's."""
+        """Read a partition that this broker follows (KIP-392). It reads only below the high
+        watermark that the follower knows, where its log equals the leader's."""
         follower = replica.follower
         if follower is None or self._fetch.call.header.api_version < FOLLOWERS_READ:
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -416,7 +419,8 @@ class FetchAttempt:
     def _read_records(
         self, name: str, replica: Replica, wanted: FetchPartition, part: PartitionData
     ) -> None:
-        """Read the records that the consumer may have."""
+        """Read record batches from the log into the partition's response `part`, within the size
+        limits. Stop at the high watermark, or for read_committed at the last stable offset."""
         offset = wanted.fetch_offset
         is_committed = part.aborted_transactions is not None
         upto = part.last_stable_offset if is_committed else part.high_watermark

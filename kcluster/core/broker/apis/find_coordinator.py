@@ -104,8 +104,8 @@ def _coordinator_error(key: str, code: ErrorCode, message: str) -> Coordinator:
 
 
 def _coordinator_id(broker: BrokerContext, topic: CoordinatorTopic[Any], key: str) -> int:
-    """The leader of the key's partition; NO_LEADER also when its process is known to have
-    exited."""
+    """Return the id of the broker that coordinates `key`: the leader of the key's partition. Return
+    NO_LEADER if there is none, or if its process is known to have exited."""
     partition = topic.partition_of(key)
     if partition is None:
         return NO_LEADER
@@ -118,7 +118,8 @@ def _coordinator_id(broker: BrokerContext, topic: CoordinatorTopic[Any], key: st
 def _have_coordinators(
     broker: BrokerContext, topic: CoordinatorTopic[Any], keys: list[str], doubtful: set[int]
 ) -> bool:
-    """Whether all keys have a coordinator that is not among the `doubtful` brokers."""
+    """Return whether every key has a coordinator, and none of them is among the `doubtful` brokers,
+    which may have failed."""
     if not topic.partition_count():
         return False
     leaders = {_coordinator_id(broker, topic, key) for key in keys}

@@ -165,8 +165,9 @@ def _single_group_request(request: OffsetFetchRequest) -> OffsetFetchRequestGrou
 def _single_group_response(
     request: OffsetFetchRequest, version: int, group: OffsetFetchResponseGroup
 ) -> OffsetFetchResponse:
-    """The response with the result for the only group. The partitions of all versions have the
-    same fields. Version 1 has no error for the whole group, so each partition gets it."""
+    """Convert the result for one group into a response of versions 1 to 7, which have only one
+    group. The partitions of all versions have the same fields. Version 1 has no error for the whole
+    group, so each partition gets it."""
     results = [(topic.name, topic.partitions) for topic in group.topics]
     error = ErrorCode(group.error_code)
     if error and version < TOP_LEVEL_ERROR_VERSION:

@@ -45,7 +45,7 @@ REQUEST_BYTES: Final = 512 * 1024
 CREATION_MS: Final = 5_000
 """How long the controller has for creating the topics, and the time between two attempts."""
 TEXT_MAX: Final = 2_000
-"""How many characters of names and reasons a response has."""
+"""The maximum length, in characters, of the topic names or failure reasons in an error message."""
 SOON_MS: Final = 500
 """The heartbeat interval while the topics are being created."""
 
@@ -54,7 +54,8 @@ def handle(
     broker: BrokerContext, call: Call, request: StreamsGroupHeartbeatRequest, turn: Turn
 ) -> None:
     def warn(later: Turn, text: str) -> None:
-        """Record why the application fails as a warning, because no API tells tools the reason."""
+        """Record a warning that says why the Streams application fails, because no API reports that
+        reason to tools."""
         if broker.groups.streams_warnings.allows(later.now_ms):
             later.trace(
                 traces.Warned(traces.shorten_text(f"streams group {request.group_id} {text}"))

@@ -128,7 +128,8 @@ def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, t
 
 
 def _verification_error(error: ErrorCode, version: int) -> ErrorCode:
-    """The error for the client when the transaction coordinator does not confirm."""
+    """Return the error code for the client when the transaction coordinator has not confirmed that
+    the group's partition is in the transaction."""
     if error in UNCERTAIN:
         return ErrorCode.COORDINATOR_NOT_AVAILABLE
     if error == ErrorCode.PRODUCER_FENCED:

@@ -68,10 +68,10 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 REPORTED_MAX: Final = 10
-"""How many refused things of one request are reported."""
+"""The maximum number of denied resources that are reported for one request."""
 
 _UNDECLARED: Final = ApiPermissions(Need(Operation.CLUSTER_ACTION, Resource.CLUSTER))
-"""For an API without a row in `required_permissions.py`."""
+"""The permission that an API needs if it has no row in `required_permissions.py`."""
 
 _COORDINATOR_TYPES: Final = {0: Resource.GROUP, 1: Resource.TRANSACTIONAL_ID}
 """The types of keys in FindCoordinator."""

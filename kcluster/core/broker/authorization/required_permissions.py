@@ -1,6 +1,6 @@
 """The permissions that a client needs for each API. `authorizer.py` enforces this table.
 
-    "OffsetCommit": Needs(
+    "OffsetCommit": ApiPermissions(
         Need(READ, GROUP, "group_id"),     a name: without the permission, the request is refused
         Need(READ, TOPIC, "topics"),       a list: things without the permission get an
     )                                      error, and the handler gets the others
@@ -64,11 +64,11 @@ class Need(msgspec.Struct, frozen=True):
     only_new: bool = False
     """The permission is only needed for topics that the request would create."""
     only_unknown: bool = False
-    """This is about topic ids that the broker does not know. The controller may know them already,
-    and it checks no permissions. So they do not reach it."""
+    """Whether this entry refuses only topic ids that the broker does not know. They must not reach
+    the controller, which may know them already and checks no permissions."""
     only_missing: bool = False
-    """This is about names that no topic has. A client that lacks the permission, but may describe
-    the topic, is told that it is missing."""
+    """Whether this entry applies only to topics that do not exist. A client that lacks the
+    permission, but may describe the topic, is told that the topic is missing."""
     is_refused: bool = False
     """Items in a list of the response that lack the permission get an error, and are not left
     out."""

@@ -123,7 +123,9 @@ class FetchTemplate:
         self, correlation_id: int, session_id: int, numbers: tuple[int, int, int],
         spans: list[FileSpan], size: int,
     ) -> list[Part]:  # fmt: skip
-        """The parts of the whole response with its length prefix. `size` is that of all spans."""
+        """Encode a Fetch response from this template, and return its parts, beginning with the
+        length prefix. `numbers` are the high watermark, last stable offset and log start offset.
+        `size` is the number of bytes in `spans`, which hold the records."""
         encoded_size = varint.encode_unsigned(size + 1) if self._is_flexible else SIZE.pack(size)
         total = self._fixed_bytes + len(encoded_size) + size
         before = self._before

@@ -86,7 +86,7 @@ class ProduceTemplate:
         return ProduceResponse(responses=[topic])
 
     def encode_response(self, correlation_id: int, appended: LogAppendInfo) -> bytes:
-        """The whole frame of the response."""
+        """Encode the whole frame of a successful Produce response from this template."""
         return self._layout.pack(
             self._size,
             correlation_id,

@@ -112,8 +112,8 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
 def _only_changed_partition(
     broker: BrokerContext, connection: Connection, template: FetchTemplate, frame: memoryview
 ) -> CachedPartition | None:
-    """The partition of an incremental fetch, if its session expects this request and has nothing
-    else to read."""
+    """Return the fetch session's entry for the template's partition, if the session expects this
+    incremental fetch and no other of its partitions has changed. Otherwise return None."""
     id, epoch = SESSION.unpack_from(frame, template.session_at)
     session = broker.fetch_sessions.find(id, connection.user)
     if session is None or session.fetch or session.epoch != epoch or session.view != template.view:
@@ -126,7 +126,8 @@ def _only_changed_partition(
 def remember_template(
     broker: BrokerContext, call: Call, frame: memoryview, request: FetchRequest, turn: Turn
 ) -> None:
-    """Remember the template of a request, if it is new and later ones can be served here."""
+    """Store a Fetch request as a template of its connection, so that repetitions of it can take the
+    fast path. Do nothing if it already has a template, or is not suitable for the fast path."""
     connection, version = call.connection, call.header.api_version
     if (
         version < FIRST_VERSION

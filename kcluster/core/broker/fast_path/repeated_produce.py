@@ -50,8 +50,8 @@ tagged fields."""
 
 
 class FastProduce(Waiter):
-    """A request whose batch is appended, and which waits until it is committed. It takes the place
-    of a `Call` in its connection."""
+    """A Produce request on the fast path whose batch is appended, and which waits until the batch
+    is committed. It takes the place of a `Call` in its connection."""
 
     when_next = None
     mute_ms = 0
@@ -130,8 +130,9 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
 def remember_template(
     connection: Connection, frame: memoryview, version: int, request: ProduceRequest
 ) -> None:
-    """Remember the template of a request that was accepted, if it is new and later ones can be
-    served here."""
+    """Store an accepted Produce request as a template of its connection, so that repetitions of it
+    can take the fast path. Do nothing if it already has a template, or is not suitable for the fast
+    path."""
     if (
         version < FIRST_VERSION
         or request.acks != produce.ALL

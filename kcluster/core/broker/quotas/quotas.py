@@ -102,8 +102,9 @@ class QuotaMeter:
             self.request.add(call.spent_ns * PERCENT_PER_NS, now_ms)
 
     def throttle(self, call: MeteredCall, response: Message, now_ms: int) -> Message:
-        """The response to send instead of `response`. It has the throttle time, and may lack the
-        records of a Fetch. Sets `call.mute_ms` when the client is throttled."""
+        """Count a request against the client's quotas, and return the response to send. If a quota
+        is exceeded, the response has the throttle time and may lack the records of a Fetch, and
+        `call.mute_ms` is set."""
         key = call.header.api_key
         bytes_ms = 0
         size = 0

@@ -25,9 +25,9 @@ A record takes this path:
    reads the state, which fences earlier leaders.
 4. `selection.select_records` chooses free records, which are locked for the member.
 5. The member acknowledges them, usually with its next fetch.
-6. `ShareStateShard.execute_commands` in `core/coordinators/share_state.py` appends the whole state
-   to
-   `__share_group_state`. When that is committed, the member gets its response. This is also step 3
+6. `ShareStateShard.execute_commands` in `core/coordinators/share_state.py` appends the partition's
+   whole state to `__share_group_state`. When that is committed, the member gets its response. This
+   is also step 3
    of that fetch, which therefore waits only once.
 
 The members of a group are in `core/coordinators/groups/share/`. A broker imports all this with the

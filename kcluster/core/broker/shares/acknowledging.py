@@ -53,8 +53,8 @@ def acknowledge(
     *,
     renews: bool,
 ) -> None:
-    """Apply acknowledgements, and call `done` when all have a result. `renews`: the request says
-    that it renews locks."""
+    """Apply a share consumer's acknowledgements, and call `done` when each partition has its
+    result. `renews` is whether the request may renew acquisition locks (KIP-1222)."""
     combined: CombinedResponse[ApiError | None] = CombinedResponse(
         turn, len(batches), lambda later, got: done(later, dict(zip(batches, got, strict=True)))
     )

@@ -18,7 +18,8 @@ if TYPE_CHECKING:
     from kcluster.core.log.partition_log import PartitionLog
 
 ROUND_BYTES: Final = 1 << 20
-"""A batch gets no further letter when it has this size, or when so much was read for it."""
+"""No further dead letter is added to a batch when it has this size, or when this many bytes were
+read from the source log for it."""
 
 _REJECTED: Final = "Offset rejected by client."
 _DELIVERED_TOO_OFTEN: Final = "Offset delivery count exceeded the threshold."
@@ -69,9 +70,9 @@ def build_batch(
     *,
     copies: bool,
 ) -> tuple[bytearray, list[ArchivingRange]]:
-    """Build a batch with the dead letters for the first records of `runs`. Return it with the runs
-    that it covers. It exceeds `max_bytes` only if the headers of one dead letter do. Raises
-    CorruptLogError."""
+    """Build a batch of dead letters for as many records of the offset ranges `runs` as fit. Return
+    it with the ranges that it covers. It exceeds `max_bytes` only if the headers of one dead letter
+    do. Raises CorruptLogError."""
     builder, originals = BatchBuilder(), SourceRecordReader(log, max_bytes)
     covered: list[ArchivingRange] = []
     for run in runs:
@@ -110,7 +111,7 @@ def _dead_letter_headers(
 
 
 def _dead_letter_size(index: int, original: Record, headers: list[tuple[str, bytes]]) -> int:
-    """How many bytes a letter takes at this index of a batch."""
+    """Return how many bytes a dead letter takes at this index of a batch."""
     alone = BatchBuilder()
     alone.append(0, original.key, original.value, headers, index)
     return alone.size - HEADER_BYTES

@@ -206,8 +206,9 @@ class DeadLetterWriter:
         partition: int = -1,
         offset: int = -1,
     ) -> None:
-        """Report that the letters for `runs` begin at this offset of the partition, or that they
-        are given up."""
+        """End an attempt to write the dead letters for the offset ranges `runs`: record the outcome
+        as an event, and tell the share-partition. They were written at `offset` of `partition`, or
+        were given up for the reason `failure`."""
         if failure and letters.done is None:
             return  # The next leader tries again.
         for run in runs:

@@ -100,9 +100,10 @@ class DelayedShareFetch(Waiter):
     def _find_ready_partitions(
         self, turn: Turn, errors: dict[Part, ApiError]
     ) -> tuple[dict[Part, tuple[SharePartition, list[AvailableRange]]], bool]:
-        """The partitions that can deliver now, with their free records, and whether the fetch has
-        to wait for the coordinator. Only as many states are confirmed as it needs for its
-        records."""
+        """Return the partitions that can deliver now, with their available records, and whether the
+        fetch has to wait until the share coordinator has confirmed that a partition's state is
+        current. Confirmations are requested only for as many partitions as the fetch needs for its
+        records. Errors are added to `errors`."""
         shares, session = self._shares, self._session
         ready: dict[Part, tuple[SharePartition, list[AvailableRange]]] = {}
         is_confirming = False

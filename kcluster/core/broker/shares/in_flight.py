@@ -45,7 +45,7 @@ class RecordLock(Waiter):
     holder: LockHolder
     until_ms: int
     give_back: Callable[[RecordLock, str, Turn], None]
-    """Ends the lock, for a cause of `traces.Returned`."""
+    """Ends the lock and releases its records. The string is the cause, one of `traces.Returned`."""
     records: int = 0
     """How many records it still locks."""
 
@@ -66,9 +66,11 @@ class InFlightRange(msgspec.Struct):
     """The length of the longest range of delivered records from which this one was split off. It is
     not stored."""
     is_rejected: bool | None = None
-    """Why archiving records need a dead letter. It is not stored, so a new leader has None."""
+    """Whether records that are being archived were rejected (True) or reached the delivery limit
+    (False). It is not stored, so a new leader has None."""
     since: int = 0
-    """The moment at which the records have become archiving; 0 if they were read as such."""
+    """The sequence number (`ShareContext.moments`) of the change that began to archive these
+    records; 0 if they were loaded in that state."""
 
 
 class ArchivingRange(NamedTuple):
@@ -107,8 +109,9 @@ class InFlightRecords:
         return self.ranges[-1].end if self.ranges else self.start
 
     def to_state_batches(self) -> list[StateBatch]:
-        """The batches of a snapshot. Locks are not stored, so acquired records are available there,
-        and their present delivery does not count."""
+        """Convert the ranges to the state batches that the share coordinator stores. Locks are not
+        stored, so acquired records are stored as available, without counting their current
+        delivery."""
         batches = []
         for run in self.ranges:
             state, count = run.state, run.count
@@ -127,8 +130,9 @@ class InFlightRecords:
             yield AvailableRange(self.end, upto, 0)
 
     def archiving_ranges(self, before: int, delivery_limit: int) -> list[ArchivingRange]:
-        """The records that have become archiving before this moment. Where the cause is not known,
-        the delivery count decides, as in Kafka's `SharePartition.maybeResumeDlqArchiving`."""
+        """Return the ranges of records whose archiving began before the sequence number `before`,
+        and which need dead letters. If it is not known whether they were rejected, the delivery
+        count decides, as in Kafka's `SharePartition.maybeResumeDlqArchiving`."""
         return [
             ArchivingRange(
                 run.first, run.end, run.count,
@@ -139,7 +143,8 @@ class InFlightRecords:
         ]  # fmt: skip
 
     def is_held(self, first: int, end: int, holder: LockHolder) -> bool:
-        """Whether this member has acquired all these records, as far as they are in flight."""
+        """Return whether `holder` has acquired all records from `first` to `end` (exclusive).
+        Records before the start offset are ignored."""
         if end > self.end:
             return False
         return all(
@@ -148,8 +153,10 @@ class InFlightRecords:
         )
 
     def ranges_between(self, first: int, end: int) -> list[InFlightRange]:
-        """The ranges of exactly these offsets, without those before the start. Offsets beyond the
-        end are added as available. Call `merge_ranges` when the ranges have been changed."""
+        """Return the ranges that cover exactly the offsets from `first` to `end` (exclusive),
+        splitting ranges where needed. Offsets before the start offset are left out, and those
+        beyond the last range are added as available. Call `merge_ranges` after changing the
+        ranges."""
         if end <= self.start:
             return []
         if end > self.end:
@@ -157,7 +164,8 @@ class InFlightRecords:
         return self.ranges[self._split_at(max(first, self.start)) : self._split_at(end)]
 
     def _split_at(self, offset: int) -> int:
-        """Let a range begin at this offset, unless it is the end. Returns its index."""
+        """Split the range that contains `offset`, so that a range begins there, and return the
+        index of that range. For the end of the last range, return the number of ranges."""
         index = bisect_right(self.ranges, offset, key=_FIRST) - 1
         run = self.ranges[index]
         if offset == run.first:
@@ -170,8 +178,9 @@ class InFlightRecords:
         return index + 1
 
     def merge_ranges(self) -> None:
-        """Move the start past final records, and join equal ranges. Archiving ones stay apart,
-        because each has its own cause and moment."""
+        """Advance the start offset past acknowledged and archived records, and merge adjacent
+        ranges with the same state. Ranges that are being archived are not merged, because each has
+        its own cause and sequence number."""
         joined: list[InFlightRange] = []
         for run in self.ranges:
             if not joined:

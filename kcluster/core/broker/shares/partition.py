@@ -76,22 +76,22 @@ class PendingDeadLetters(msgspec.Struct, eq=False):
     replica: Replica
     runs: list[ArchivingRange]
     done: Callable[[Sequence[ArchivingRange]], None] | None
-    """Called once, with the first of the runs: their letters are written or given up. None when the
-    share-partition no longer waits."""
+    """Called once, with the leading part of `runs` whose dead letters are written or given up. None
+    when the share-partition no longer waits."""
     topic: str = ""
     """The dead-letter topic at the last attempt."""
     failures: int = 0
 
 
 class ShareContext(msgspec.Struct):
-    """What all share-partitions of a broker use."""
+    """The services and settings that all share-partitions of a broker use."""
 
     pending_work: PendingWork
     states: ShareStateTopic
     deadlines: Deadlines
     locks: Deadlines
-    """These deadlines are postponed when the broker has stood still, so that acknowledgements that
-    have arrived meanwhile are served first."""
+    """The deadlines of acquisition locks. They are postponed when the broker's process has stalled,
+    so that acknowledgements that have arrived meanwhile are served first."""
     write_timeout_ms: int
     settings_of: Callable[[str], ShareSettings]
     unused: Callable[[SharePartition], None]
@@ -100,7 +100,8 @@ class ShareContext(msgspec.Struct):
     """Whether the records that a group archives get dead letters."""
     write_letters: Callable[[PendingDeadLetters], None]
     moments: Iterator[int] = msgspec.field(default_factory=lambda: itertools.count(1))
-    """Rising numbers, which order the requests and changes also within one turn."""
+    """A counter of sequence numbers, called moments, which order requests and state changes even
+    when they have the same time."""
     traced: tuple[EventRateLimit, EventRateLimit] = msgspec.field(
         default_factory=lambda: (EventRateLimit(), EventRateLimit())
     )
@@ -144,16 +145,19 @@ class SharePartition:
 
         self._is_asking = False
         self._confirmed = 0
-        """The moment at which the last successful command was sent."""
+        """The sequence number (`ShareContext.moments`) at which the last successful command to the
+        share coordinator was sent."""
         self._confirmed_ms = 0
         self._changed = 0
-        """The moment of the last change that has to be stored."""
+        """The sequence number of the last change that has to be stored."""
         self._doubted = 0
-        """No record is delivered until a command after this moment has succeeded."""
+        """No record is delivered until a command with a higher sequence number than this has
+        succeeded."""
         self._awaited = 0
-        """A command has to be sent after this moment."""
+        """A command has to be sent to the share coordinator after this sequence number."""
         self._commits: list[tuple[int, CommitTimeout]] = []
-        """The acknowledgements that wait until the change of their moment is stored."""
+        """The acknowledgements that wait until their change is stored, each with the sequence
+        number of that change."""
         self._letters: PendingDeadLetters | None = None
 
     @property
@@ -163,7 +167,9 @@ class SharePartition:
     # --- readers --------------------------------------------------------------------------
 
     def add_reader(self, holder: LockHolder) -> None:
-        """A member begins to read. The group may have been reset before it joined."""
+        """Add a member whose session reads this share-partition. The state has to be confirmed by
+        the share coordinator again, because the group's offsets may have been reset before the
+        member joined."""
         self.readers.add(holder)
         self._doubted = next(self._context.moments)
 
@@ -178,7 +184,8 @@ class SharePartition:
             self._context.unused(self)
 
     def close(self, turn: Turn) -> None:
-        """This broker no longer leads the partition in this epoch."""
+        """Close this share-partition, because this broker no longer leads the partition in this
+        epoch. Acknowledgements that are not stored yet get NOT_LEADER_OR_FOLLOWER."""
         self.is_closed = True
         self._drop_state(turn, ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
@@ -212,7 +219,8 @@ class SharePartition:
         return list(flight.available_ranges(min(self._readable_end(), self.window_end(flight))))
 
     def window_end(self, flight: InFlightRecords) -> int:
-        """The first offset that may not be in flight yet (SHR-6)."""
+        """Return the exclusive end of the offsets that may be in flight: the start offset plus the
+        limit on record locks (SHR-6)."""
         return flight.start + self.settings.lock_limit
 
     def _readable_end(self) -> int:
@@ -241,25 +249,30 @@ class SharePartition:
         return self._confirmed <= self._doubted or turn.now_ms - self._confirmed_ms > DOUBT_MS
 
     def is_idle(self, turn: Turn, *, wants_records: bool) -> bool:
-        """Whether a fetch has nothing to do here. This is a quick test for large sessions."""
+        """Return whether a fetch can skip this share-partition: its state needs no confirmation,
+        and it has no records to deliver or the fetch wants no more. This is a quick test for large
+        sessions."""
         flight = self.flight
         if flight is None or self.needs_confirmation(turn):
             return False
         return not wants_records or flight.start >= self.replica.log.high_watermark
 
     def is_confirmed(self, since: int) -> bool:
-        """Whether the coordinator has confirmed the state after this moment."""
+        """Return whether the share coordinator has confirmed, after the sequence number `since`,
+        that this leader's state is current."""
         return self._confirmed > max(since, self._doubted)
 
     def request_confirmation(self, since: int) -> None:
-        """Let the coordinator confirm the state after this moment. `fetches` are woken then."""
+        """Have the share coordinator confirm, after the sequence number `since`, that this leader's
+        state is current. The waiting fetches are woken when it responds."""
         self._awaited = max(self._awaited, since, self._doubted)
         self._context.pending_work.wake(self)
 
     def acquire(
         self, holder: LockHolder, free: Sequence[AvailableRange], wanted: FetchLimits, turn: Turn
     ) -> ShareDelivery:
-        """Lock some of the `free` records for a member. Raises CorruptLogError."""
+        """Lock some of the `free` records for a member, and return them for delivery. Raises
+        CorruptLogError."""
         flight, log = self.flight, self.replica.log
         assert flight is not None
         selected = select_records(log, free, flight.end, wanted, self.settings)
@@ -338,7 +351,8 @@ class SharePartition:
         del lock.holder.locks[lock]
 
     def give_back(self, lock: RecordLock, cause: str, turn: Turn) -> None:
-        """End a lock whose records the member has not acknowledged (SHR-4, SHR-9)."""
+        """End an acquisition lock whose records the member has not acknowledged. They become
+        available again, or are archived if they have reached the delivery limit (SHR-4, SHR-9)."""
         assert self.flight is not None
         for run in self.flight.ranges:
             if run.lock is lock:
@@ -346,7 +360,8 @@ class SharePartition:
         self._mark_changed()
 
     def _release_or_archive(self, held: InFlightRange, cause: str, turn: Turn) -> None:
-        """Make acquired records available, or archive them."""
+        """Make acquired records available again, or archive them if they were rejected or have
+        reached the delivery limit."""
         assert held.lock is not None
         holder, limit = held.lock.holder, self.settings.delivery_limit
         is_archived = cause == Returned.REJECTED or held.count >= limit
@@ -374,8 +389,8 @@ class SharePartition:
     # --- dead letters ---------------------------------------------------------------------
 
     def _write_dead_letters(self) -> None:
-        """Begin to write the letters of the records that are stored as archiving. Only one batch is
-        under way at a time, so a new leader repeats few letters."""
+        """Begin to write the dead letters for the records whose archiving state is stored. Only one
+        batch is in flight at a time, so a new leader repeats few of them."""
         if self.flight is None or self._letters is not None:
             return
         if runs := self.flight.archiving_ranges(self._confirmed, self.settings.delivery_limit):
@@ -401,8 +416,9 @@ class SharePartition:
         return self._changed
 
     def retry(self, turn: Turn) -> None:
-        """Send a Read or Write command to the share coordinator if one is needed. It has all
-        changes of this turn. Only one is in flight at a time."""
+        """Send a Read or Write command to the share coordinator, if the state has to be loaded,
+        stored or confirmed. A Write includes all changes so far. Only one command is in flight at a
+        time."""
         if self._is_asking or self.is_closed or self._confirmed > self._awaited:
             return
         self._is_asking = True
@@ -467,7 +483,8 @@ class SharePartition:
             commit.complete(turn, error)
 
     def _load_snapshot(self, snapshot: ShareSnapshotValue) -> None:
-        """Take over the stored state, as far as the log still has the records that it is about.
+        """Load the state that the share coordinator has stored, without the offsets that the log
+        has lost since.
 
         After an unclean election, the log may have other records at these offsets. Kafka 4.3 skips
         them."""

@@ -89,8 +89,8 @@ def select_records(
 
 
 def limit_redeliveries(deliveries: int, count: int, limit: int) -> int:
-    """How many of `count` records with so many deliveries a fetch gets, with no others of their
-    partition; 0 when there is no such limit.
+    """Return how many of `count` records one fetch may get when they have already been delivered
+    `deliveries` times, or 0 for no limit. A limited fetch gets no other records of their partition.
 
     From half the delivery limit on, each attempt has fewer records, and the last one a single
     record. So a record that makes its member fail does not take others with it (KAFKA-17541).

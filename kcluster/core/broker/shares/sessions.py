@@ -28,8 +28,8 @@ _LAST_EPOCH: Final = 2**31 - 1
 
 class WaitingFetch(Protocol):
     def stop_waiting(self, connection: Connection | None = None) -> None:
-        """Do not wait for new records any longer. With a `connection`, only if the fetch has
-        arrived on it."""
+        """Make the fetch respond without waiting for new records any longer. If `connection` is
+        given, do so only if the fetch arrived on it."""
 
 
 class MemberShareSession(LockHolder):
@@ -41,15 +41,16 @@ class MemberShareSession(LockHolder):
         self.epoch = OPENS
         """The epoch of the last request."""
         self.partitions: dict[Part, SharePartition | None] = {}
-        """Each with the share-partition that was last found for it. Those that have waited longest
-        for a delivery come first."""
+        """The partitions of the session, each with its `SharePartition` once that has been looked
+        up. Those that have waited longest for a delivery come first."""
         self.fetch: WaitingFetch | None = None
         """The only fetch that may acquire records for the member."""
         self.idleness: DelayedCall | None = None
         """Ends a session on ZeroMQ, where nobody reports the end of a connection."""
 
     def advance_epoch(self, epoch: int) -> None:
-        """Take the epoch of a further request. Raises ApiError when it is not the next one."""
+        """Set the session epoch to that of a new request. Raise ApiError unless it is the next
+        epoch, or the one that closes the session."""
         if epoch not in (self.epoch % _LAST_EPOCH + 1, CLOSES):
             raise ApiError(ErrorCode.INVALID_SHARE_SESSION_EPOCH)
         self.epoch = epoch

@@ -47,7 +47,7 @@ IDLE_MS: Final = 60_000
 
 class SharePartitions:
     """Keeps the share sessions and share-partitions of this broker. It implements
-    `core.coordinators.groups.share.table.Broker`."""
+    `core.coordinators.groups.share.table.ShareGroupHost`."""
 
     def __init__(
         self,
@@ -179,7 +179,8 @@ class SharePartitions:
             raise ApiError(ErrorCode.SHARE_SESSION_LIMIT_REACHED, text)
 
     def remove_partitions(self, session: MemberShareSession, parts: Iterable[Part]) -> None:
-        """Remove partitions from a session. The member keeps the records that it has of them."""
+        """Remove partitions from a share session. The member keeps the records that it has acquired
+        from them."""
         for part in parts:
             if part in session.partitions:
                 partition = session.partitions.pop(part)

@@ -85,7 +85,9 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         )
 
     def _state_partition(self, key: ShareKey) -> int | None:
-        """The partition that stores a state, as in Kafka's `SharePartitionKey.asCoordinatorKey`."""
+        """Return the partition of `__share_group_state` that stores the state of a share-partition,
+        as in Kafka's `SharePartitionKey.asCoordinatorKey`. Return None while that topic does not
+        exist."""
         asked = key, self.partition_count()
         if asked not in self._places:
             if len(self._places) >= PLACES_MAX:
@@ -112,14 +114,15 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         commands: Sequence[Command],
         done: Callable[[Turn, list[ShareCommandResult]], None],
     ) -> None:
-        """Like `send_command`, for several commands. `done` gets their results in the same
+        """Send several commands to their share coordinators. `done` gets all results, in the same
         order."""
         combined = CombinedResponse(turn, len(commands), done)
         for index, command in enumerate(commands):
             self.send_command(turn, command, combined.part_callback(index))
 
     def retry(self, turn: Turn) -> None:
-        """Send the commands of this turn: one request for each partition of the topic."""
+        """Send the queued commands to the share coordinators, in one request for each partition of
+        `__share_group_state`."""
         queued, self._queued = self._queued, {}
         for place, commands in queued.items():
             self._send_commands(turn, place, commands)
@@ -167,7 +170,8 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
     # --- serving commands -----------------------------------------------------------------
 
     def on_share_request(self, message: bus.ShareRequest, received: Received, turn: Turn) -> None:
-        """Serve the commands of a request, which all belong to one partition of the topic."""
+        """Execute the share coordinator commands that a broker has sent, and respond with their
+        results. They all belong to one partition of `__share_group_state`."""
         commands = share_commands.decode_commands(received.payload[0])
         source = received.source
 

@@ -2,7 +2,7 @@
 
 Each ACL has its own result. To create one that exists changes nothing. The checks are those of
 Kafka's `AclApis` and `AclControlManager`, and in addition a principal needs a type. Kafka accepts
-one without, and fails when it comes across it.
+one without, and fails later, when it uses that ACL.
 """
 
 from __future__ import annotations

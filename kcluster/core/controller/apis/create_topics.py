@@ -59,8 +59,8 @@ def _error_result(topic: CreatableTopic, error: ApiError) -> CreatableTopicResul
 
 
 class ConfigResults:
-    """The settings of topics in the response. Topics with equal settings share one list, because a
-    request may create thousands of topics."""
+    """Builds the list of a new topic's settings for a CreateTopics response. Topics with equal
+    settings share one list, because a request may create thousands of topics."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings

@@ -1,5 +1,4 @@
-"""Responds to DescribeQuorum: shows this controller as the leader and only voter of the metadata
-log.
+"""Responds to DescribeQuorum, with this controller as the metadata log's leader and only voter.
 
 The log is the partition `__cluster_metadata-0`; any other is refused with
 UNKNOWN_TOPIC_OR_PARTITION. The controller's node id is 0, or the largest possible id if a broker

@@ -29,7 +29,8 @@ CONSUMER_VERSION: Final = 9
 """The first version of OffsetCommit in which a request has a member epoch."""
 
 UNSTABLE: Final = OffsetAndMetadata(-1, -1, "", -1)
-"""Stands for an offset that an open transaction may still change."""
+"""The placeholder that `fetch_offsets` returns for an offset that an open transaction may still
+change."""
 
 _OLD_GENERATION: Final = (ErrorCode.STALE_MEMBER_EPOCH, ErrorCode.REBALANCE_IN_PROGRESS)
 """Transactional producers get ILLEGAL_GENERATION in place of these errors. They then abort the

@@ -160,7 +160,8 @@ def join_error(error: ErrorCode, member_id: str) -> JoinGroupResponse:
 def add_repetition(
     asked: Callable[[Turn, R], None] | None, more: Callable[[Turn, R], None]
 ) -> RepeatedRequest[R]:
-    """Return a callback that responds to a waiting request and then to its repetition."""
+    """Return a callback that sends one response both to a waiting JoinGroup or SyncGroup (`asked`),
+    and to the member's repetition of that request (`more`)."""
     assert not is_repeated_too_often(asked)
     if isinstance(asked, RepeatedRequest):
         return RepeatedRequest([*asked.responders, more])
@@ -235,10 +236,10 @@ class ClassicGroup:
         """Whether this is the first join phase of an empty group, which waits for further
         members."""
         self.member_writes = 0
-        """How many records that say who has left are appended, but not committed yet."""
+        """How many group records that were written because members left are not committed yet."""
         self.has_unwritten_leave = False
-        """Whether a member has left while such a record was pending. That is written when the
-        record is committed."""
+        """Whether another member has left while such a group record was not committed yet. The next
+        record is written when that one is committed."""
         self.handovers: RebalanceTracker | None = None
         self.offsets = GroupOffsetStore()
         self.outlives_offsets = False

@@ -1,4 +1,5 @@
-"""Traces who changes a group, which partitions move, and for how long nobody reads them.
+"""Traces which members cause a rebalance, which partitions move, and for how long nobody reads
+them.
 
     a member gives a partition up     --stop-->  nobody reads it  --resume-->  a member has it
     or sends its last request                           '--settle--> no member wants it
@@ -20,9 +21,10 @@ from kcluster.core.turn import Turn
 from kcluster.wire.messages.leave_group import BY_AN_ADMIN
 
 CHANGES_MAX: Final = 20
-"""How many changes of each kind have a trace in one rebalance. The others are counted."""
+"""How many member changes of each kind are traced in one rebalance. Further ones are only
+counted."""
 MOVES_MAX: Final = 40
-"""How many `PartitionsMoved` one rebalance has. The partitions of further ones are counted."""
+"""How many `PartitionsMoved` traces one rebalance may have. Further moves are only counted."""
 NUMBERS_MAX: Final = 100
 """How many partitions one `PartitionsMoved` lists."""
 
@@ -87,7 +89,8 @@ class RebalanceTracker:
     def trace_change(
         self, turn: Turn, member: TracedMember, kind: str, detail: str = "", waited_ms: int = -1
     ) -> None:
-        """Trace what a member has done: see `traces.MemberChanged`."""
+        """Trace that a member has joined, left or otherwise changed, unless `CHANGES_MAX` changes
+        of this kind are traced already. See `traces.MemberChanged`."""
         self._changes[kind] += 1
         if self._changes[kind] <= CHANGES_MAX:
             id, detail = traces.shorten_text(member.id), traces.shorten_text(detail)

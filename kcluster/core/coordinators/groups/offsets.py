@@ -86,13 +86,14 @@ class GroupOffsetStore:
         self.committed_offset(partition, high_watermark)
 
     def delete(self, partition: TopicAndPartition, log_offset: int, high_watermark: int) -> None:
-        """Apply a deletion, whose record is at `log_offset`."""
+        """Delete a partition's committed and pending offsets. `log_offset` is the offset of the
+        tombstone in `__consumer_offsets`."""
         self._pending.pop(partition, None)
         self.replay(partition, deletion_entry(log_offset), high_watermark)
 
     def load(self, partition: TopicAndPartition, entry: OffsetAndMetadata) -> None:
-        """Set the last entry of a partition that the log has. It is committed before the shard
-        serves requests."""
+        """Set a partition's committed offset from the last record for it, while the log of
+        `__consumer_offsets` is loaded. That record is committed before requests are served."""
         self._slots[partition] = [entry]
 
     def committed_offset(

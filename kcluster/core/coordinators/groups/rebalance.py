@@ -106,7 +106,7 @@ def _cancel_deadline(shard: GroupTable, group: ClassicGroup) -> None:
 
 
 def renew_session(shard: GroupTable, member: ClassicMember, turn: Turn) -> None:
-    """Begin a new session, because the member has sent a request."""
+    """Restart the member's session timeout, because it has sent a request."""
     member.heard_ms = turn.now_ms
     shard.deadlines.remove(member)
     silence_ms = shard.deadlines.remaining_session_ms(

@@ -32,7 +32,8 @@ class SessionsExpired(Expired):
 
 
 LOOK: Final = SessionsExpired(0)
-"""An event without sessions, by which the broker checks whether it may serve requests again."""
+"""The timer event with which a broker that was stalled checks whether it may serve requests again.
+It expires no session."""
 
 
 class SessionDeadlines(Deadlines):
@@ -61,7 +62,8 @@ class SessionDeadlines(Deadlines):
         self.expire_due(event, turn)
 
     def are_requests_fresh(self, turn: Turn) -> bool:
-        """Whether a request that arrives now proves that its member is running now."""
+        """Whether a request that arrives now proves that its member is running. It does not shortly
+        after this broker was stalled, because it may have been sent before that."""
         return turn.now_ms >= self._sure_from_ms
 
     def remaining_session_ms(self, turn: Turn, session_ms: int, heartbeat_ms: int) -> int:

@@ -37,7 +37,8 @@ if TYPE_CHECKING:
     from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 
 EXPIRED_PER_TURN: Final = 200
-"""From how many groups something is deleted in one turn. Clients are served between turns."""
+"""The most groups whose expired offsets are deleted in one pass of the event loop, so that clients
+are served in between."""
 
 TOMBSTONES: Final = 1000
 """How many offsets one batch deletes, so that it does not exceed the size limit of the log."""
@@ -117,7 +118,8 @@ class GroupShard(GroupTable):
         transitions.deadline_missed(self, clock, turn)
 
     def renew_sessions(self, turn: Turn) -> None:
-        """Begin a new session for each member."""
+        """Restart the session timeouts of the members of all classic, consumer and streams
+        groups."""
         for group in self.classic_groups():
             for member in group.members.values():
                 if not member.is_new:

@@ -1,7 +1,7 @@
 """The groups of one partition of `__consumer_offsets`, by id.
 
-The functions that handle the requests of members get it as their `shard`. `GroupShard` adds what
-calls these functions.
+The functions that handle the requests of members get it as their `shard`. Its subclass `GroupShard`
+adds the methods that call these functions.
 """
 
 from __future__ import annotations
@@ -175,7 +175,8 @@ class GroupTable(Shard):
         places[place] = None
 
     def end_transaction(self, producer_id: int, marker_offset: int, *, commits: bool) -> None:
-        """Apply a marker that was appended to the log of this shard."""
+        """Commit or abort the pending offsets of a producer's transaction, after its marker was
+        appended to this partition of `__consumer_offsets`."""
         places = self._transactions.pop(producer_id, {})
         self._pending_offsets -= len(places)
         for group_id, partition in places:

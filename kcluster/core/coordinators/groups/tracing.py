@@ -115,8 +115,7 @@ def trace_assignment(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None
 
 
 def _record_stop(member: ClassicMember, at_ms: int, kept: Iterable[TopicPartition] = ()) -> None:
-    """Record that the member has read until `at_ms`, and goes on only with the partitions
-    `kept`."""
+    """Record that the member stopped reading its partitions at `at_ms`, except those in `kept`."""
     reads = member.reads
     if reads is None:
         reads = _decode_or_empty(

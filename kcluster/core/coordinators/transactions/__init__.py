@@ -13,8 +13,8 @@ A transaction takes these steps:
 1. `TransactionShard.initialize` gives a producer its id and epoch. The producer adds each partition
    to its transaction before it writes there.
 2. At the first batch in a partition, `verify` in `core/broker/transaction_verification.py` asks the
-   transaction
-   coordinator whether the partition is in the transaction. With version 2 of the protocol, that
+   transaction coordinator whether the partition belongs to the transaction. With version 2 of the
+   protocol, that
    request also adds it.
 3. The producer may add the offsets of a consumer group, which stay pending: `commit_in_transaction`
    in `core/coordinators/groups/commits.py`.

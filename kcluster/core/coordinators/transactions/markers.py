@@ -86,7 +86,8 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
         return frozenset(decided.unsent | decided.sent) if decided is not None else None
 
     def close(self) -> None:
-        """Send nothing more: another broker coordinates these transactions now."""
+        """Stop sending transaction markers, because another broker coordinates these transactions
+        now."""
         self._is_closed = True
         self._decided.clear()
         self._due.clear()

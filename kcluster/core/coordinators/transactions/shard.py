@@ -139,11 +139,13 @@ class TransactionShard(Shard):
             self.abort_overdue(turn, ABORTED_AT_LOAD)
 
     def _rewrite_decision(self, turn: Turn, id: str) -> None:
-        """Store a loaded decision again. Its markers are sent when that is committed (TXN-1).
+        """Write the commit or abort decision of a loaded transaction to the log again. Its markers
+        are sent when that record is committed (TXN-1).
 
         The previous coordinator may have an uncommitted record that completes the transaction.
         Until this epoch has a committed record, that broker can lead again and commit it. A late
-        marker from here could then end the producer's next transaction."""
+        marker from here could then end the producer's next transaction.
+        """
         if self.phase is not ShardPhase.ACTIVE:
             return
         try:
@@ -213,8 +215,9 @@ class TransactionShard(Shard):
         again: Callable[[Turn, TransactionShard, int], None],
         respond: OnProducer,
     ) -> None:
-        """Repeat the request when there is a new producer id. The state may have changed by
-        then."""
+        """Request a new producer id, and handle the client's request anew with it by calling
+        `again`, because the transaction's state may have changed meanwhile. Errors go to
+        `respond`."""
 
         def refuse(later: Turn, error: ErrorCode) -> None:
             respond(later, error, None)
@@ -236,8 +239,8 @@ class TransactionShard(Shard):
         done: Done,
         version: int = 0,
     ) -> None:
-        """Add partitions to the transaction, which this may begin. `version` is that of the
-        client's protocol. Raises ApiError."""
+        """Add partitions to a producer's transaction, and begin one if none is ongoing. `version`
+        is the client's version of the transaction protocol. Raises ApiError."""
         old = transaction.check_producer(self._committed_state(id, producer), producer)
         self.entries[id].has_next = old.state >= State.PREPARE_COMMIT
         new = transaction.add_partitions(old, partitions, turn.wall_ms, version)
@@ -381,8 +384,8 @@ class TransactionShard(Shard):
     # --- decisions ------------------------------------------------------------------------
 
     def _protocol_version(self) -> int:
-        """Return the version of the transaction protocol for what the coordinator does on its
-        own."""
+        """Return the cluster's `transaction.version`. It applies when the coordinator itself aborts
+        a transaction, after a timeout or for InitProducerId."""
         return feature_levels(self._image().features, self.settings.like_kafka).get(
             TRANSACTION_VERSION, 1
         )

@@ -1,4 +1,4 @@
-"""The state of a transactional id, and what each event makes of it.
+"""The state of a transactional id, and how each event changes it.
 
     Empty --add--> Ongoing --end--> Prepare* --all markers written--> Complete* --add--> Ongoing ...
 
@@ -184,9 +184,9 @@ def init_producer(
     """Return the state after InitProducerId, which fences all earlier producers of the id. An
     ongoing transaction is aborted first, and the client has to repeat its request.
 
-    `expected` is what a producer names that goes on after an error. It must be the current one, so
-    that a fenced producer cannot end the transaction of its successor. Returns None when a new
-    producer id is needed, and `new_id` is None."""
+    `expected` is the id and epoch that a producer sends when it continues after an error. It must
+    be the current one, so that a fenced producer cannot end the transaction of its successor.
+    Returns None when a new producer id is needed, and `new_id` is None."""
     if old is None:
         if new_id is None:
             return None

@@ -419,7 +419,8 @@ class CleanedSegment:
         )
 
     def add(self, header: Header, data: bytes) -> None:
-        """Add `data`, which replaces the batch with this `header`."""
+        """Append a batch to the compacted segment. `data` is what compaction has left of the batch
+        with this `header`."""
         self._append_empty_batch()
         # Compaction may have changed the largest timestamp, so it is read from `data`.
         max_timestamp = HEADER.unpack_from(data)[Field.MAX_TIMESTAMP]
@@ -466,7 +467,8 @@ class CleanedSegment:
             yield Append(self.paths[2], self.segment.size - size, NOBODY, buffers, size)
 
     def finish(self) -> Operations:
-        """Write the rest, and sync the files."""
+        """Write the remaining batches and the indexes of the compacted segment, and sync its log
+        file."""
         self._append_empty_batch()
         yield from self.write_buffered()
         offsets, times = self.segment.indexes.encode()
@@ -476,8 +478,8 @@ class CleanedSegment:
 
 
 class NoAppendOwner:
-    """A placeholder for the owner of appends in a compactor, which reports errors in another
-    way."""
+    """A placeholder for the `AppendOwner` that each `Append` needs. It is never called, because the
+    compactor process handles write errors itself."""
 
     def written(self, turn: Turn, append: Append) -> None:
         raise AssertionError("a compactor has no turns")

@@ -92,7 +92,8 @@ def plan_compaction(log: PartitionLog, turn: Turn) -> CompactionPlan | None:
 
 
 def waits_for_sync(log: PartitionLog) -> bool:
-    """Whether the log may be due as soon as a running sync has ended."""
+    """Whether the log's last closed segment is still being synced. The log may become due for
+    compaction when that has ended."""
     items = log.chain.items
     return (
         bool(log.syncs.under_way) and len(items) > 1 and items[-2].synced_end < items[-2].end_offset

@@ -137,8 +137,9 @@ class SegmentSwap:
     # --- replace --------------------------------------------------------------------------
 
     def replace_files(self, turn: Turn) -> None:
-        """Rename the files, as the last disk operations of a round. A crash in between is harmless,
-        because the `.swap` file has all offsets of the old segments."""
+        """Rename the old segment files to `*.deleted`, and the compacted `*.swap` files to their
+        final names. No other disk operation may follow before `replace_segments`. A crash in
+        between is harmless, because the `.swap` file has all offsets of the old segments."""
         assert self.stage is SwapStage.READY
         self.stage = SwapStage.REPLACING
         for group in self.outcome.groups:

@@ -222,7 +222,8 @@ class LogRecovery:
         return kept
 
     def _is_damage(self, segment: Segment, size: int, is_last: bool) -> bool:
-        """Whether a scan after a crash has stopped at more than an unfinished write."""
+        """Whether the invalid bytes at which a segment's scan stopped are real damage, and not just
+        a write that a crash left unfinished."""
         return not is_last or not damage.is_torn(
             segment.files, segment.path, segment.size, size, segment.end_offset
         )

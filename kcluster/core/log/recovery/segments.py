@@ -18,8 +18,9 @@ from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
 def open_trusted(
     segment: Segment, epochs: RecoveredEpochs, repairs: list[str]
 ) -> CorruptLogError | None:
-    """Find the end of a trusted segment by reading only the headers from the last index entry on.
-    The last epoch is compared with the cache."""
+    """Find the end of a segment that is known to be durable, by reading only the batch headers from
+    its last index entry on. Its last leader epoch is compared with the epoch cache. Returns the
+    damage that was found, or None."""
     indexes = segment.indexes
     problem: CorruptLogError | None = None
     size = segment.written_size

@@ -35,7 +35,7 @@ class FaultPeriod(msgspec.Struct, frozen=True):
     end_ms: int | None
     """When the fault ended, or None if it outlasted the load."""
     times: int = 1
-    """How many faults of the same subject it stands for."""
+    """How many faults of the same subject were merged into this period."""
     kind: str = ""
     """down, paused, clock, or the kind of a `kcluster fault`, such as link. Earlier releases did
     not store this and `target`."""

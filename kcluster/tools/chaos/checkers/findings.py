@@ -99,7 +99,8 @@ class AnomalyFinding(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class ProducerGuarantees:
-    """These settings of a producer decide what may happen to its records."""
+    """The settings of a producer that decide whether its records may be lost, duplicated or
+    reordered."""
 
     acks: int
     is_idempotent: bool
@@ -114,9 +115,10 @@ def explain_anomalies(
     clock: Clock,
     faults: Sequence[FaultPeriod] = (),
 ) -> list[AnomalyFinding]:
-    """Return the findings, those with most records first. `events` is the journal, and empty if it
-    cannot be read. `begun_ms`: the beginning of the load by the wall clock. `faults` has what was
-    broken during the load."""
+    """Find the cause of each anomaly, and return the findings, those with the most records first.
+    `events` is the cluster's journal, and is empty if that cannot be read. `begun_ms` is the
+    beginning of the load by the wall clock. `faults` has the faults that were active during the
+    load."""
     partitions = {partition for _, partition, _ in verdict.runs if partition >= 0}
     tps = [TopicPartition(topic, partition) for partition in partitions]
     histories = explain_partitions(events, tps, clock) if tps else {}
@@ -164,13 +166,15 @@ class _Cause(NamedTuple):
     chain: tuple[str, ...] = ()
     """The causes, the nearest first. Empty if they are not known."""
     is_event: bool = False
-    """Whether it is a single event, to which all these records belong."""
+    """Whether the cause is a single event, such as an election, so that its records form one
+    finding."""
 
 
 def _merge_runs(
     explained: Iterable[tuple[AnomalyRange, _Cause]],
 ) -> Iterator[tuple[AnomalyRange, _Cause]]:
-    """Join runs that one event has caused, and others with the same cause if their offsets meet."""
+    """Merge the offset ranges that a single event has caused. Other ranges with the same cause are
+    merged only if they are adjacent or overlap."""
     by_cause: dict[_Cause, list[AnomalyRange]] = {}
     for run, cause in explained:
         by_cause.setdefault(cause, []).append(run)

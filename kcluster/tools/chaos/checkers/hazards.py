@@ -55,8 +55,8 @@ class Hazard(msgspec.Struct, frozen=True):
 
 
 class ClientWatch:
-    """Collects the producers of a cluster during a `with` block. Records and commits that existed
-    when this object was created are ignored."""
+    """Polls the brokers for their producer connections during a `with` block, for `find_hazards`.
+    Records and commits that existed when this object was created are ignored."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster

@@ -68,7 +68,8 @@ class PartitionEnd:
 
 @dataclass(frozen=True, slots=True)
 class FinishedLoad:
-    """What a load has sent and received. `begins`, `ends` and both `seen` are by partition."""
+    """Everything that a load has sent and received, as the input of the checkers. `begins`, `ends`,
+    `seen` and `seen_again` have one entry for each partition."""
 
     plan: LoadPlan
     settings: LoadSettings
@@ -164,8 +165,8 @@ def judge_load(
 def _check_replicas(
     load: FinishedLoad, admin: Admin | None, judge: RecordChecker, *, is_drained: bool
 ) -> tuple[list[ReplicaReport], list[Sequence[int]]]:
-    """Return what was read of each replica. With a share group, also return the tokens of each
-    partition by offset."""
+    """Read and check every replica, and return a report for each. With a share group, also return
+    for each partition which sent record is at each offset."""
     reports: list[ReplicaReport] = []
     logs: list[Sequence[int]] = []
     directories = _broker_directories(load.local_cluster) if load.local_cluster else {}

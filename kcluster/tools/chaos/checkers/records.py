@@ -117,9 +117,10 @@ class RecordChecker:
         *,
         is_drained: bool = False,
     ) -> Sequence[int]:
-        """Check one partition, and return the token at each offset from `begin_offset` on, which is
-        its end before the load. `is_drained`: the readers have reached the end, so a record that
-        they did not receive is an anomaly."""
+        """Check the replicas of one partition. Return the token (the id of a sent record) at each
+        offset from `begin_offset` on, which is the log end offset before the load. `is_drained`
+        means that the readers have reached the end, so a record that they did not receive is an
+        anomaly."""
         case = _PartitionChecker(self, tp, begin_offset, log_start_offset)
         if seen is not None:
             case.expired = seen.tokens_below(log_start_offset)
@@ -163,9 +164,11 @@ class _PartitionChecker:
         self.flags = {stream: bytearray(len(sends)) for stream, sends in self.streams.items()}
         """The part of `RecordChecker.flags` for this partition."""
         self.held: array[int] | None = None
-        """Tokens of the first replica that could be read, by offset from `begin` on."""
+        """The id (token) of the record at each offset from `begin` on, in the first replica that
+        could be read."""
         self.expired: array[int] = array("q")
-        """Tokens that the readers received below the log start, by offset from `begin` on."""
+        """The ids (tokens) of the records that the readers received below the log start offset, by
+        offset from `begin` on."""
         self.headers = _BatchHeaders()
         """The batch headers of the first replica that could be read."""
         self.first_broker = -1
@@ -243,7 +246,8 @@ class _PartitionChecker:
             self._check_writes(self.held, self.equal)
 
     def _read_tokens(self, held: array[int], batch: ReplicaBatch) -> None:
-        """Add the token of each record of the batch to `held`."""
+        """Decode the batch, and append to `held` the integer that identifies each record (its
+        token). Offsets without a record get EMPTY."""
         if batch.last_offset < self.begin:
             return
         token, begin = self.workload.token, self.begin
@@ -303,7 +307,8 @@ class _PartitionChecker:
     def _check_stream(
         self, where: str, here: AnomalyLocation, stream: int, offsets: array[int], held: array[int]
     ) -> None:
-        """Check the records of a stream. `offsets` has the first offset of each; -1 if missing."""
+        """Check the records that one producer sent with one key for loss, wrong order and wrong
+        offsets. `offsets` has the first offset of each record, or -1 if it is missing."""
         sends = self.streams[stream]
         flags = self.flags[stream]
         last = -1

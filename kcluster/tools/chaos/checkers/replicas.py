@@ -57,7 +57,7 @@ class ReplicaBatch(NamedTuple):
     crc: int
     """The CRC covers the whole content, so two batches with these four values are identical."""
     read: Callable[[], Buffer]
-    """Reads the bytes of the batch."""
+    """A function that returns the bytes of the batch."""
 
 
 # --- files ----------------------------------------------------------------------------------

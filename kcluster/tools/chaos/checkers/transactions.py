@@ -72,8 +72,9 @@ def check_transactions(
     log_starts: Sequence[int],
     flags: Mapping[int, bytearray],
 ) -> None:
-    """Add the anomalies to `verdict`. `log_starts` has the log start offset of each partition, and
-    `flags` what is known about each record; see `RecordChecker.flags`."""
+    """Compare the outcomes of the transactions with what the consumers received, and add the
+    anomalies to `verdict`. `log_starts` has the log start offset of each partition, and `flags`
+    what is known about each record; see `RecordChecker.flags`."""
     lost: set[int] = set()
     for reading in readings:
         case = _TransactionChecker(verdict, workload, histories, reading)
@@ -114,7 +115,8 @@ class _TransactionChecker:
         """For each sent record, by stream: 1 if it was received."""
 
     def check_records(self) -> None:
-        """Check each received record on its own."""
+        """Report each received record that was never sent, is out of order, or belongs to an
+        aborted transaction."""
         workload, who = self._workload, self._reading.who
         for partition, seen in enumerate(self._reading.seen):
             tp = TopicPartition(workload.topic, partition)

@@ -1,6 +1,6 @@
 """The anomalies that the checkers have found, with the places where they are.
 
-A `AnomalyRange` stands for records at neighbouring offsets, so thousands of lost records take
+An `AnomalyRange` stands for records at neighbouring offsets, so thousands of lost records take
 little memory.
 """
 
@@ -12,7 +12,8 @@ from typing import Final, NamedTuple
 from kcluster.check.anomalies import Anomalies
 
 RUNS_MAX: Final = 100_000
-"""Maximum number of runs. Further anomalies are counted, but their places are not kept."""
+"""Maximum number of `AnomalyRange` entries. Further anomalies are counted, but their places are not
+kept."""
 
 
 class AnomalyLocation(NamedTuple):

@@ -1,8 +1,8 @@
 """The records that the readers received: one number of eight bytes for each offset.
 
 Each reader has its own next offset in each partition that it reads. A lower offset was received
-again; a higher one leaves a gap. the checkers later checks if the log has records in the gap. All
-reader threads share a `ConsumedRecords`, which has a lock.
+again; a higher one leaves a gap. The checkers later find out whether the log has records in the
+gap. All reader threads share a `ConsumedRecords`, which has a lock.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from typing import Final
 from kcluster.tools.chaos.load.workload import EMPTY
 
 NOTES_MAX: Final = 1_000
-"""Maximum number of notes of one kind for a partition."""
+"""Maximum number of gaps, backward jumps or changed records that are kept for a partition, of each
+kind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +38,7 @@ class ConsumedRecords:
         self.tokens = array("q")
         """The token (see `workload`) of the record at each offset; EMPTY if none was received."""
         self.next_offset = begin_offset
-        """Readers have received all records below this offset, as far as they may."""
+        """All records below this offset that the readers are allowed to see have been received."""
         self.repeated = 0
         """Records received again. At-least-once delivery allows that after a rebalance."""
         self.backwards: list[OffsetJump] = []
@@ -78,12 +79,14 @@ class ConsumedRecords:
             self._store_token(offset - self.begin_offset, token)
 
     def record_unordered(self, offset: int, token: int) -> None:
-        """Note that a member of a share group received this record. They come in any order."""
+        """Store a record that a member of a share group received. The order is not checked, because
+        a share group delivers records in any order."""
         with self._lock:
             self._store_token(offset - self.begin_offset, token)
 
     def tokens_below(self, end_offset: int) -> array[int]:
-        """The token that was received last at each offset from `begin_offset` to `end_offset`."""
+        """Return the id (token) of the record that was received last at each offset from
+        `begin_offset` to `end_offset` (exclusive)."""
         tokens = self.tokens[: max(end_offset - self.begin_offset, 0)]
         for offset, _, token in self.changed:
             if offset < end_offset:

@@ -27,10 +27,11 @@ class PartitionDeliveries:
         self.acceptances = bytearray()
         """How many acceptances were sent and not refused."""
         self.confirmed = array("Q")
-        """The moment at which an acceptance was first confirmed; 0 if none was."""
+        """The sequence number that `DeliveryTracker` gave to the first confirmation of an
+        acceptance; 0 if there was none."""
         self.came_again = bytearray()
-        """1 if a fetch has returned the record, and was sent after that moment or with the
-        acceptance."""
+        """1 if the record was delivered again by a fetch that was sent after its acceptance was
+        confirmed, or that carried the acceptance."""
         self.without_response = 0
         """The number of fetches without a response. Each may have used up one delivery of any
         record."""

@@ -1,9 +1,9 @@
 """Writes and reads records while faults happen. `checkers/load.py` then checks every replica.
 
-    Load(plan, cluster)
+    CheckedLoad(plan, cluster)
       .prepare()      creates the topic, and notes the current end of each partition
       .start()        starts the writer and reader threads
-      .tick()         returns the current figures
+      .take_figures()         returns the current figures
       .finish()       ends the writing; waits for acknowledgements, full ISRs and the readers
       .check_replicas()        reads every replica from the log start to the high watermark ->
                                Report
@@ -93,7 +93,7 @@ class CheckedLoad:
         self._command = command
         self._publication: LoadPublisher | None = None
         self._figures: LoadFigures | None = None
-        """The figures that `tick` returned last."""
+        """The figures that `take_figures` returned last."""
         self._published: LoadFigures | None = None
 
     # --- before
@@ -180,7 +180,8 @@ class CheckedLoad:
         return not any(writer.is_alive() for writer in self._writers)
 
     def tick(self) -> LoadFigures:
-        """Return the current figures: latencies since the last call, and totals."""
+        """Return the current figures of the load: the latencies since the last call, and the total
+        record counts."""
         recent = self.meter.take_recent()
         meter = self.meter
         self._figures = LoadFigures(

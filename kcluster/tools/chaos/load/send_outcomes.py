@@ -125,8 +125,8 @@ class LoadMetrics:
             self._acknowledged_ns = self._partition_ns[partition] = now_ns
 
     def record_final_gap(self, partition: int, since_ns: int, now_ns: int) -> None:
-        """Count the time since `since_ns` as a gap: the writer has ended, and the records that it
-        sent then were never acknowledged."""
+        """Count the time since `since_ns` as a period without acknowledgements. The writer has
+        given up on the records that it sent at that time."""
         with self._lock:
             self._close_gaps(partition, since_ns, now_ns)
 

@@ -37,8 +37,8 @@ class LoadShareGroup:
         self._settings = {"share.auto.offset.reset": "earliest"}
 
     def prepare(self, isolation_level: str) -> None:
-        """Let the group begin at the earliest record of the load. Raises UsageError when the
-        cluster refuses that."""
+        """Configure the share group so that it begins at the first record of the load. Raises
+        UsageError when the cluster refuses that."""
         self._settings["share.isolation.level"] = isolation_level
         try:
             with connect_admin(self._target) as admin:
@@ -74,7 +74,8 @@ class LoadShareGroup:
     def _has_reached_ends(
         self, high_watermarks: Sequence[int], starts: share_operations.Starts
     ) -> bool:
-        """Update `start_offsets`, and return whether they have reached these ends."""
+        """Update `start_offsets`, and return whether the group's start offset has reached the high
+        watermark in every partition."""
         for tp, end in zip(self._tps, high_watermarks, strict=True):
             offset, lag = starts.get(tp, (None, None))
             if offset is not None:

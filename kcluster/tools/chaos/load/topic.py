@@ -82,7 +82,7 @@ class LoadTopic:
             try:
                 return [end.offset for end in admin.do(ops.offsets(tps), READY_MS).values()]
             except ApiError as error:
-                # A broker may not know a new topic yet, and `offset_bounds` reports that at once.
+                # A broker may not know a new topic yet, and `ops.offsets` reports that at once.
                 if error.code not in RETRIABLE or time.monotonic() > deadline:
                     what = f"topic {self.name} cannot be written to"
                     raise Unhealthy(what, error.with_code, "kcluster status") from None

@@ -36,7 +36,8 @@ class _IntentionalAbort(Exception):
 
 
 class TransactionWriter(WriterThread):
-    """Writes transactions. At the end, it ends one that a failed client has left open."""
+    """A thread that writes records in transactions. Before it exits, it ends any transaction that a
+    failed client has left open."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -80,8 +81,8 @@ class TransactionWriter(WriterThread):
                 return
 
     def _run_transaction(self, producer: Producer, count: int) -> bool:
-        """Write `count` records in a transaction. Returns whether a successor has fenced the
-        producer."""
+        """Write `count` records in a transaction. Return whether a second producer with the same
+        transactional id was started on purpose, which fences this one."""
         number = self.history.begin()
         first = [len(stream) for stream in self._streams]
         began_ns = time.monotonic_ns()

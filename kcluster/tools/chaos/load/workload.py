@@ -29,7 +29,8 @@ VALUE_BYTES_MIN: Final = 40
 
 
 def token_of(stream: int, sequence: int) -> int:
-    """The token of a record that was sent; 0 or higher."""
+    """Pack a record's stream (its producer and key) and its sequence number into one integer, the
+    token that identifies the record. It is 0 or higher."""
     return stream << SEQUENCE_BITS | sequence
 
 
@@ -87,7 +88,8 @@ class RecordGenerator:
         return token_of(stream, sequence)
 
     def describe(self, token: int) -> str:
-        """Describe the record that a token stands for, for messages."""
+        """Return words for the record with this id, such as "record 7 of key K", for use in
+        messages."""
         match token:
             case _ if token >= 0:
                 return f"record {sequence_of(token)} of key {self.key(stream_of(token)).decode()}"

@@ -36,8 +36,8 @@ ROWS_MAX: Final = 100
 """Maximum number of rows in each list."""
 
 OPEN_MAX: Final = 6
-"""How many findings of an anomaly can be seen at once. The others are folded up, so that the time
-line stays in sight."""
+"""How many findings of an anomaly are shown directly. The others are in a collapsed section, so
+that the timeline stays visible."""
 
 TITLES: Final = {
     "ok": "Nothing was lost",

@@ -99,15 +99,16 @@ class TransactionCounts(msgspec.Struct, frozen=True):
 
 
 class ShareCounts(msgspec.Struct, frozen=True):
-    """The records of the load by what became of them in its share group."""
+    """Counts the records of a load by their outcome in its share group."""
 
     delivery_limit: int
     accepted: int = 0
-    """A broker has confirmed the acceptance."""
+    """Records whose acceptance a broker has confirmed."""
     archived: int = 0
-    """A member has seen the last permitted delivery."""
+    """Records whose last permitted delivery a member has seen."""
     probably_accepted: int = 0
-    """The result of the acceptance is unknown, and the group's start offset has passed them."""
+    """Records whose acceptance has an unknown result, and that the group's start offset has
+    passed."""
     probably_archived: int = 0
     """Members release these records every time, and have not seen the last permitted delivery. It
     may have been in a response that was lost."""
@@ -115,7 +116,7 @@ class ShareCounts(msgspec.Struct, frozen=True):
     """The start offset has passed them, though no member has accepted them or seen their last
     permitted delivery. Enough responses were lost that this may be correct."""
     unfinished: int = 0
-    """The start offset has not passed them."""
+    """Records that the group's start offset has not passed."""
 
     @property
     def is_complete(self) -> bool:

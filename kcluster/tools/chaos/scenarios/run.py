@@ -141,7 +141,7 @@ def run_scenario(
 def run_scenario_to_json(
     options: ScenarioOptions, on_progress: Callable[[Progress], None], interrupts: Interrupts
 ) -> dict[str, object]:
-    """Like `run_scenario`, but return the report in the plain values of its JSON output."""
+    """Call `run_scenario`, and return its report as a dict with the values of the JSON output."""
     report = run_scenario(options, on_progress, interrupts)
     return dict(msgspec.to_builtins(as_json(report)))
 
@@ -184,8 +184,9 @@ class _EndWatcher:
         """When the run ended, by the wall clock, or None while it goes on."""
 
     def watch(self, is_over: Callable[[], bool]) -> None:
-        """Poll `is_over` in a thread. `at_ms` becomes the last time at which the run was still
-        going on, so that a delayed thread never lets a late fault count."""
+        """Start a thread that polls `is_over`, and then sets `at_ms` to the last time at which the
+        run was still going on. So a fault after the end never counts, even if the thread is
+        delayed."""
 
         def wait_for_end() -> None:
             seen_ms, now_ms = 0, wall_ms()

@@ -98,7 +98,7 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     steps: list[ScenarioStep]
     about: str = ""
     duration: str = "30s"
-    """How long it lasts if the command does not say it."""
+    """How long the scenario runs if the command line gives no duration."""
     config: dict[str, str | int | float | bool] = {}
     """Settings of the brokers, if a cluster is started for it. By default, `min.insync.replicas` is
     2."""

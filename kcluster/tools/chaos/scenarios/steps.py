@@ -75,7 +75,8 @@ def find_command_error(scenario: Scenario) -> UsageError | None:
 
 
 def _step_error(refused: bytes, exit_code: int) -> UsageError | None:
-    """Return the error of a process of `kcluster.cli.step` that has printed `refused`."""
+    """Return the error that the child process for a scenario's command has reported, or None if the
+    command succeeded. `refused` is its standard output."""
     if refused:
         return _REFUSED.decode(refused).to_error()
     return UsageError(f"exit code {exit_code}") if exit_code else None
@@ -102,9 +103,9 @@ class StepRunner:
         note: Callable[[int, str, str], None],
         is_writing: Callable[[], bool],
     ) -> None:
-        """`note` is called for each command: with the wall clock time in ms at which it took
-        effect, its text, and why it failed, or an empty text. `is_writing` says whether a record of
-        the load was acknowledged."""
+        """Prepare to run the steps of a scenario. `note` is called for each command with the wall
+        clock time in ms at which it took effect, its text, and why it failed (or ""). `is_writing`
+        says whether a record of the load was acknowledged."""
         self._cluster = cluster
         self._topic = topic
         self._random = Random(seed)
@@ -170,7 +171,8 @@ class StepRunner:
         return request_snapshot(self._connections.control, self._connections.servers)
 
     def _run_step_command(self, text: str, is_over: Callable[[], bool]) -> set[int]:
-        """Run one command of a step. Returns the brokers that have exited silently meanwhile."""
+        """Run one command of a step. Returns the brokers that have exited meanwhile without the
+        cluster being told."""
         started_ms = wall_ms()
         try:
             state = self._cluster_state()
@@ -206,7 +208,7 @@ class StepRunner:
         return [number for number, due in enumerate(self._due, 1) if not due.has_run]
 
     def failures(self) -> list[str]:
-        """Return why the run did not do what the scenario says; nothing if it did.
+        """Return a message for each step that could not be carried out.
 
         A command may fail now and then, as when its broker is down already. It counts only if it
         never succeeded, and either is wrong in itself, or no other command succeeded either."""

@@ -26,7 +26,8 @@ class MaskingError(Exception):
 
 
 class FieldMasker:
-    """Masks one record, and notes what the rules have found in it."""
+    """Replaces the fields of one record that the masking rules name, and records which rules
+    matched which fields."""
 
     def __init__(self, pseudonyms: Pseudonymizer, *, lists_fields: bool = False) -> None:
         """With `lists_fields`, the masker visits all fields to fill `clear` and `replaced`."""
@@ -48,8 +49,8 @@ class FieldMasker:
         """The ids of the schemas with which the key and the value were decoded."""
 
     def match_rule(self, searches: list[FieldSearch], place: FieldPath) -> FieldSearch | None:
-        """Record the rules whose path ends at this field, and return the search of the one that
-        applies."""
+        """Return the search of the masking rule that applies to the field at `place`, or None if no
+        rule's path ends there. Also record which rules have matched."""
         if not (arrived := [search for search in searches if not search.rest]):
             return None
         self.found.update(match.rule for match in arrived if match.way is not MatchKind.ELSEWHERE)

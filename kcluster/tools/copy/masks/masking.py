@@ -70,7 +70,7 @@ class _BoundedPathSet(dict[FieldPath, None]):
 
 @dataclass(slots=True)
 class _RuleUsage:
-    """What a rule has found in one topic."""
+    """Records whether and where a masking rule has matched a field in one topic."""
 
     is_found: bool = False
     has_parent: bool = False
@@ -92,7 +92,7 @@ class _TopicMaskState:
     schema_ids: set[tuple[str, int | str]] = field(default_factory=set)
     """The schemas of keys and of values that were compared with their neighbouring versions."""
     doubts: dict[MaskWarning, None] = field(default_factory=dict)
-    """The doubts about its schemas, and about records that cannot be masked."""
+    """The warnings about its schemas, and about records that cannot be masked."""
     twins: _BoundedPathSet = field(default_factory=_BoundedPathSet)
     """The fields without a rule that have the name or the value of a masked one."""
 
@@ -142,7 +142,8 @@ class TopicMasker:
     # --- the plan
 
     def try_record(self, name: str, record: Record) -> None:
-        """Try the rules of a topic on a record of its sample."""
+        """Apply the topic's masking rules to a sampled record as a dry run, to collect warnings and
+        learn which rules match."""
         topic = self._topic_state(name)
         masker = RecordMasker(self._pseudonyms, self._values, lists_fields=True)
         try:
@@ -289,7 +290,9 @@ class TopicMasker:
     # --- schemas
 
     def _try_schemas(self, topic: _TopicMaskState, part: str, id: int | str | None) -> None:
-        """Try the rules on all versions of the subjects with this id, or of the topic's own."""
+        """Apply the masking rules to the fields of each schema version, to find rules that match
+        nothing and fields that were renamed. This uses the subjects that have the schema `id`, or
+        else the topic's own subject."""
         searches, own = initial_searches(part, list(topic.uses)), f"{topic.name}-{part}"
         if self._registry is None or not any(search.rest for search in searches):
             return

@@ -20,7 +20,8 @@ PART_LENGTH_MIN: Final = 4
 def nearest_field(
     rule: MaskRule, fields: Iterable[FieldPath], *, has_parent: bool
 ) -> FieldPath | None:
-    """Return the field, or the object around one, whose name is most like that of the rule.
+    """Return the field or enclosing object that a rule without a match was probably meant for,
+    judging by its name, or None.
 
     `has_parent` says that the source has the object in which the rule looks. A field of another
     object, such as `shop.phone` for the rule `customer.phone`, is then no sign of a mistake."""

@@ -41,7 +41,8 @@ class RecordMasker(FieldMasker):
     def __init__(
         self, pseudonyms: Pseudonymizer, values: ValueDecoder | None, *, lists_fields: bool
     ) -> None:
-        """`values` decodes with the registry of the source, if that has one."""
+        """Create a masker for one record. `values` decodes with the source's schema registry, and
+        is None if there is none."""
         super().__init__(pseudonyms, lists_fields=lists_fields)
         self._values = values
 

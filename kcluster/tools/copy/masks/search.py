@@ -64,7 +64,8 @@ class FieldSearch(NamedTuple):
 def searches_by_field(
     searches: list[FieldSearch], fields: Mapping[str, Any]
 ) -> dict[str, list[FieldSearch]]:
-    """Return the searches that go on in each field of an object."""
+    """Return for each field of an object the masking rules that still have to be followed into it,
+    as searches."""
     inner = {name: searches_for_field(searches, name, fields) for name in fields}
     for search in searches:
         if search.rule.keeps_value:
@@ -84,7 +85,8 @@ def searches_by_field(
 def searches_for_field(
     searches: Iterable[FieldSearch], name: str, fields: Mapping[str, Any]
 ) -> list[FieldSearch]:
-    """Return the searches whose next name is the field `name`, which is one of `fields`."""
+    """Advance the searches of the masking rules into the field `name`, which is one of `fields`,
+    and return those that match it."""
     steps = [step for search in searches for step in _step_into_field(search, name, fields)]
     return steps and [
         x for x in dict.fromkeys(steps) if not _yields_to_exact_rule(x, steps, name, fields)
@@ -92,8 +94,8 @@ def searches_for_field(
 
 
 def winning_search(arrived: list[FieldSearch]) -> FieldSearch:
-    """Choose among the searches that have arrived at a field. The last rule that applies as written
-    counts, unless it keeps the field only through `*`."""
+    """Choose which masking rule applies when the paths of several end at the same field. The last
+    rule that matches as written wins, unless it is a `keep` rule that matches only through `*`."""
     written = [search for search in arrived if search.way is MatchKind.AS_WRITTEN]
     others = [search for search in arrived if search.way is not MatchKind.AS_WRITTEN]
     if written and not (others and written[-1].rule.keeps_value and not written[-1].is_named):
@@ -108,7 +110,8 @@ def looks_like_json(value: object) -> bool:
 
 
 def text_has_field(search: FieldSearch, text: str) -> bool:
-    """Whether a text seems to hold the field, as `Customer(email=...)`, XML or base64 can."""
+    """Whether a string seems to contain the field that a masking rule names, for example as
+    `Customer(email=...)`, in XML or in base64."""
     if text.startswith(("eyJ", "W3si")):  # JSON that begins with {" or [{" in base64
         with contextlib.suppress(ValueError):
             text = base64.urlsafe_b64decode(text + "==").decode(errors="replace")
@@ -167,7 +170,8 @@ def _search_elsewhere(search: FieldSearch, name: str) -> FieldSearch:
 
 
 def _finds_field(search: FieldSearch, value: Any) -> bool:
-    """Whether the search finds its field in a value without looking elsewhere."""
+    """Whether `value` has the field of a masking rule at the rule's path or an equivalent one.
+    Matches of the kind ELSEWHERE do not count."""
     if not search.rest:
         return True
     if isinstance(value, list | UnionBranch):
@@ -184,8 +188,9 @@ def _finds_field(search: FieldSearch, value: Any) -> bool:
 def _yields_to_exact_rule(
     search: FieldSearch, searches: list[FieldSearch], name: str, fields: Mapping[str, Any]
 ) -> bool:
-    """Whether a rule leaves the field `name` to one that spells it exactly, as `id` leaves `_id`.
-    In a doubtful case, the rule that masks stays."""
+    """Whether a rule must not apply to the field `name`, because another rule spells that name
+    exactly: a rule for `id` also matches `_id`, unless `_id` has its own. In case of doubt, the
+    rule that masks applies."""
     rule = search.rule
     if search.way is not MatchKind.AS_WRITTEN or not search.is_named:
         return False

@@ -60,8 +60,8 @@ Tried = tuple[VersionFields, FieldMasker]
 
 
 def find_renamed_fields(versions: list[Tried]) -> Iterator[tuple[MaskRule, str, FieldPath]]:
-    """Find the fields that are masked in one version, and pass in clear under another name in
-    another version. Yields the rule, a sentence, and the path that lacks a rule."""
+    """Find the fields that are masked in one schema version, and stay unmasked under another name
+    in another version. Yield the rule, a warning, and the path that lacks a rule."""
     reported = set()
     for rule, one, path, other, new in (
         *_renames_by_identity(versions),
@@ -77,7 +77,8 @@ _Renaming = tuple[MaskRule, VersionFields, FieldPath, VersionFields, FieldPath]
 
 
 def _renames_by_identity(versions: list[Tried]) -> Iterator[_Renaming]:
-    """Follow each masked field into the versions before and after its own."""
+    """Yield the masked fields that an adjacent schema version has under another name, without a
+    rule."""
     pairs = (*itertools.pairwise(versions), *itertools.pairwise(reversed(versions)))
     for (one, ours), (other, theirs) in pairs:
         for path, rule in ours.masked.items():
@@ -87,8 +88,8 @@ def _renames_by_identity(versions: list[Tried]) -> Iterator[_Renaming]:
 
 
 def _renames_by_name(versions: list[Tried]) -> Iterator[_Renaming]:
-    """Look for a similar name in the versions that lack the field of a rule. A field is often
-    renamed in two steps, so that a version between has both names."""
+    """Yield the unmasked fields whose names resemble a masked one, in the schema versions that lack
+    that field. A field is often renamed in two steps, so that a version between has both names."""
     paths = {rule: (one, path) for one, ours in versions for path, rule in ours.masked.items()}
     for rule, (one, path) in paths.items():
         beside = set.intersection(

@@ -68,9 +68,9 @@ def begin_update(
     creates: bool,
     kind: type[ConsumerGroup] = ConsumerGroup,
 ) -> GroupDraft:
-    """Return a draft for changes of a group of the class `kind`. If `creates`, the group is created
-    when it does not exist, and a classic group is converted if that is allowed. Raises ApiError
-    with GROUP_ID_NOT_FOUND."""
+    """Begin a change of a consumer or streams group, and return the `GroupDraft` that collects its
+    records. `kind` is the group's class. If `creates`, a missing group is created, and a classic
+    group is converted if that is allowed. Raises ApiError with GROUP_ID_NOT_FOUND."""
     existing = shard.find_any(group_id)
     if isinstance(existing, ConsumerGroup) and type(existing) is kind:
         return GroupDraft(shard, existing)

@@ -29,7 +29,8 @@ def start(
     *,
     epoch: int = ANY_EPOCH,
 ) -> None:
-    """Start a deadline. If it is running already, it begins anew."""
+    """Start a member's deadline of this kind, or restart it. The member is removed if it
+    expires."""
     stop(shard, group, member_id, kind)
     clock = group.clocks[member_id, kind] = MemberDeadline(shard, group, member_id, kind, epoch)
     shard.deadlines.add(turn, max(wait_ms, 0), clock)

@@ -1,7 +1,7 @@
 """A decision about a consumer or streams group. Its records are applied to the group at once, and
 appended to the log as one batch. If that fails, the group returns to its previous state.
 
-with Draft(shard, group) as draft:
+with GroupDraft(shard, group) as draft:
     draft.add(epoch_entry(...))         # changes the group
     draft.commit(turn, done)            # appends the records, or raises ApiError
 """

@@ -98,7 +98,7 @@ class ResolvedPattern(msgspec.Struct, frozen=True):
 
     topics: tuple[str, ...]
     version: int
-    """The end of the metadata in which the topics were searched."""
+    """The end offset of the metadata image in which the pattern was matched."""
     wall_ms: int
 
 
@@ -252,8 +252,8 @@ class ConsumerGroup:
     def reconcile_member(
         self, member: ConsumerMember, target: frozenset[Part], owned: Collection[Part] | None
     ) -> ConsumerMember:
-        """Return the member after its next step towards the assignment `target`: see
-        `reconcile`."""
+        """Return the member's new state after one step towards its target assignment, in which it
+        revokes or gains partitions. See `reconcile`."""
         epoch = self.assignment_epoch
         return reconcile(member, epoch, target, lambda part: self.is_free(part, member.id), owned)
 

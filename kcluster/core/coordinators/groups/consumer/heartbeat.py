@@ -59,7 +59,8 @@ def handle_heartbeat(
     respond: Respond,
     sees: Sees = None,
 ) -> None:
-    """Handle a heartbeat. `respond` is called when its content is committed. Raises ApiError."""
+    """Handle a ConsumerGroupHeartbeat request. `respond` is called when the records that the
+    response depends on are committed. Raises ApiError."""
     validate_request(request, version, shard.settings.consumer_assignors)
     if request.member_epoch in (LEAVES, LEAVES_FOR_A_WHILE):
         _handle_leave(shard, request, turn, respond)

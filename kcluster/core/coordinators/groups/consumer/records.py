@@ -136,7 +136,8 @@ def member_tombstones(group_id: str, member_id: str) -> list[Entry]:
 
 
 def group_tombstones(group: ConsumerGroup) -> list[Entry]:
-    """Return the entries that delete all records of a group. That of the group itself is last."""
+    """Return the tombstones for all records of a group. The one for the group's own record is
+    last."""
     id = group.id
     members = list(group.facts.members)
     return [

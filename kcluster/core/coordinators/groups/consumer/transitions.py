@@ -135,10 +135,13 @@ def advance_group(
     turn: Turn,
     sees: patterns.Sees = None,
 ) -> ConsumerMember:
-    """Apply a member's request, and advance the group. Returns the new state of the member. `said`
-    has its new properties, and `before` the old ones. Raises ApiError.
+    """Store the member properties that a request has changed, compute a new target assignment if
+    needed, and move the member one step towards it. Returns the member's new state. `said` has its
+    new properties, and `before` the old ones. Raises ApiError.
 
-    If patterns are resolved now, the group gets the topics that this member sees, as in Kafka."""
+    If subscription patterns are resolved now, they match only the topics that ACLs let this member
+    see, as in Kafka.
+    """
     group = draft.group
     id = group.id
     is_new = said.id not in group.members
@@ -252,7 +255,7 @@ def set_target(
 def renew_session(
     shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, turn: Turn
 ) -> None:
-    """Begin a new session, because the member has sent a request."""
+    """Restart the member's session timeout, because it has sent a request."""
     group.heard_ms[member.id] = turn.now_ms
     session_ms = group.session_timeout_ms(shard.settings)
     if member.classic is not None:

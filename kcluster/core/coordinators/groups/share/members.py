@@ -99,7 +99,8 @@ def handle_heartbeat(
 
 
 def resume_after_load(table: ShareTable, turn: Turn) -> None:
-    """Begin new sessions, and finish what the previous coordinator has begun."""
+    """After the share groups are loaded, start the sessions of their members, and finish the state
+    changes that the previous group coordinator has begun."""
     for group in list(table.groups.values()):
         session_ms = table.broker.settings_of(group.id).session_timeout_ms
         for member_id in group.members:
@@ -214,7 +215,8 @@ def _target_entries(group: ShareGroup, target: Mapping[str, frozenset[Part]]) ->
 def _renew_session(
     table: ShareTable, group: ShareGroup, member_id: str, epoch: int, session_ms: int, turn: Turn
 ) -> None:
-    """Remove the member unless it sends a heartbeat within `session_ms`. It has sent `epoch`."""
+    """Restart the member's session timeout: it is removed unless it sends a heartbeat within
+    `session_ms`. `epoch` is the member epoch in its last heartbeat."""
     deadlines = table.shard.deadlines
 
     def on_session_expired(later: Turn) -> None:

@@ -62,7 +62,8 @@ def find_idle_group(table: ShareTable, group_id: str, *, creates: bool = False) 
 def reset_offsets(
     table: ShareTable, group: ShareGroup, starts: Mapping[Part, int], turn: Turn, done: Done
 ) -> None:
-    """Let partitions begin at these offsets, with no record in flight. Raises ApiError."""
+    """Reset the start offsets of a share group's partitions to `starts`, with no record in flight.
+    Raises ApiError."""
     # The other partitions of a new topic get their state too. Otherwise they would later look like
     # partitions that were added to it.
     new_topics = {topic for topic, _ in starts} - group.states.topics

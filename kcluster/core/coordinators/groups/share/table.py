@@ -48,9 +48,9 @@ class ShareTable:
         self.groups: dict[str, ShareGroup] = {}
 
     def find_group(self, id: str, *, creates: bool = False) -> ShareGroup:
-        """Return the share group with this id. If `creates`, a missing group is new, and exists
-        from its first record on. Raises ApiError with GROUP_ID_NOT_FOUND, or when there are too
-        many groups."""
+        """Return the share group with this id. If it is missing and `creates` is set, return a new
+        group, which joins the table when its first record is written. Raises ApiError with
+        GROUP_ID_NOT_FOUND, or when there are too many groups."""
         group = self.groups.get(id)
         if group is not None:
             return group

@@ -107,7 +107,8 @@ class StreamsGroup(ConsumerGroup):
         """When the initial rebalance delay ends."""
         self.task_offsets: dict[str, dict[Task, int]] = {}
         self.task_end_offsets: dict[str, dict[Task, int]] = {}
-        """By member id: how far its state has got, and how far the changelogs go."""
+        """By member id, the changelog end offset that the member reports for each task.
+        `task_offsets` has how far its state has caught up with them."""
         self.creates_again_ms = 0
         """When the controller may next be asked for the missing internal topics."""
         self.creation_failure = ""
@@ -171,8 +172,8 @@ class StreamsGroup(ConsumerGroup):
     def endpoints(self, image: ClusterImage) -> tuple[int, list[wire.EndpointToPartitions]]:
         """Return an epoch, and the endpoints at which interactive queries find each partition.
 
-        The epoch is a checksum. Kafka's is a counter that a new coordinator begins anew, so that a
-        member can take other information for the one that it has."""
+        The epoch is a checksum. Kafka's is a counter that a new coordinator begins anew, so a
+        member can mistake new endpoints for those that it already has."""
 
         def partitions_in_role(member: ConsumerMember, role: bytes) -> list[wire.TopicPartition]:
             topics: dict[str, list[int]] = {}

@@ -112,8 +112,8 @@ def handle_heartbeat(
     turn: Turn,
     respond: Respond,
 ) -> None:
-    """Handle a heartbeat that has passed `validate_request`. `respond` is called when its content
-    is committed. Raises ApiError."""
+    """Handle a StreamsGroupHeartbeat request that has passed `validate_request`. `respond` is
+    called when the records that the response depends on are committed. Raises ApiError."""
     member_id, epoch = request.member_id, request.member_epoch
     response = StreamsGroupHeartbeatResponse(member_id=member_id, member_epoch=epoch)
 
@@ -200,7 +200,8 @@ def _advance_group(
     owned: Collection[Part] | None,
     turn: Turn,
 ) -> ConsumerMember:
-    """Apply a member's request, and advance the group as `transitions.advance_group` does."""
+    """Store what a member's heartbeat has changed, compute a new target assignment if needed, and
+    move the member one step towards it. Returns the member's new state."""
     shard, is_new, cause = draft.shard, updated.id not in group.members, ""
     if request.topology is not None:
         _accept_topology(draft, group, request.topology)
@@ -235,7 +236,8 @@ def _assignor_inputs(member: ConsumerMember) -> tuple[object, ...]:
 
 
 def _accept_topology(draft: GroupDraft, group: StreamsGroup, sent: Topology) -> None:
-    """Store the first topology. Raises ApiError for another one, unless it has an older epoch."""
+    """Store the topology of a joining member if the group has none yet. Raises ApiError if it
+    differs from the stored one, unless its epoch is older."""
     sent = Topology(sent.epoch, sorted(sent.subtopologies, key=lambda sub: sub.subtopology_id))
     if group.assignment_epoch == NO_EPOCH:
         draft.add(records.topology_entry(group.id, sent))

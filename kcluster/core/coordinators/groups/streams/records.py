@@ -1,6 +1,6 @@
 """Converts the state of a streams group to records of `__consumer_offsets`, and back.
 
-The functions are those of `Records` in `consumer/records.py`.
+The functions are those of `GroupRecordCodec` in `consumer/records.py`.
 """
 
 from __future__ import annotations
