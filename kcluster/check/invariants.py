@@ -114,7 +114,7 @@ class InvariantChecker:
         )  # fmt: skip
         self._compare_replica(truth, known, min(now.high_watermark, now.log_end_offset), read)
         truth.transactions.check_replica(now, truth.committed_end)
-        self._check_candidates(truth)
+        self._check_leader_candidates(truth)
 
     def on_leader_log_failed(self, last: ObservedReplica, read: Read) -> None:
         """Record which batches a leader committed just before its log failed. `last` is the
@@ -339,7 +339,7 @@ class InvariantChecker:
 
     # --- the controller -------------------------------------------------------------------
 
-    def controller_restarted(self) -> None:
+    def on_controller_restart(self) -> None:
         """Forget the states of all partitions: decisions that were not synced may be lost."""
         for truth in self.partitions.values():
             truth.state = None
@@ -387,7 +387,7 @@ class InvariantChecker:
                     "a fenced replica never joins an ISR",
                     f"{what} after {before}",
                 )
-        self._check_candidates(truth)
+        self._check_leader_candidates(truth)
         leader = truth.replicas.get(state.leader)
         if leader is not None and leader.seen.is_leader:
             self._check_maximal_isr(truth, leader.seen)
@@ -405,7 +405,7 @@ class InvariantChecker:
                 f"{state.isr}",
             )  # fmt: skip
 
-    def _check_candidates(self, truth: TrackedPartition) -> None:
+    def _check_leader_candidates(self, truth: TrackedPartition) -> None:
         state = truth.state
         if state is None:
             return

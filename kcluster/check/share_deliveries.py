@@ -58,7 +58,7 @@ class MemberSessions:
         self.connections[connection] = moment
         self.opened = asked
 
-    def disconnected(self, connection: int, moment: int, now_ms: int) -> None:
+    def on_disconnect(self, connection: int, moment: int, now_ms: int) -> None:
         responded = self.connections.pop(connection, None)
         if responded is not None:
             self.end(moment, now_ms, is_certain=responded != NEVER and not self.connections)
@@ -135,7 +135,7 @@ class DeliveryChecker:
         sent at the logical time `asked`. `counts` has the delivery count of each acquired
         offset."""
         state = self.state
-        locks, lives = self._locks.setdefault(epoch, {}), state.lives_since(asked)
+        locks, lives = self._locks.setdefault(epoch, {}), state.lifetimes_since(asked)
         state.require(bool(lives), "SHR-8", "records are delivered, but the state is deleted")
         if state.decided < asked:
             # Otherwise the leader may have had the state from before or after the change.

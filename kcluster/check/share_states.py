@@ -109,7 +109,7 @@ class ShareState(msgspec.Struct, eq=False):
         state."""
         return self.lives[-1] if self.lives and self.lives[-1].ended == NEVER else None
 
-    def lives_since(self, moment: int) -> list[StateLifetime]:
+    def lifetimes_since(self, moment: int) -> list[StateLifetime]:
         return [life for life in self.lives if life.ended > moment]
 
     @property
@@ -229,7 +229,7 @@ class ShareState(msgspec.Struct, eq=False):
     def check_reset(self, start: int | None, asked: int) -> None:
         """Check that a confirmed reset to `start` is committed. If `start` is None, check a
         deletion."""
-        lives = self.lives_since(asked)
+        lives = self.lifetimes_since(asked)
         if start is None:
             is_done = not lives or lives[0].began > asked or lives[0].ended != NEVER
         else:

@@ -27,13 +27,13 @@ def consume(task: tuple[str, list[str]], _: object, interrupts: Interrupts) -> N
     driver.CLIENT_ID, arguments = task
     with interrupts() as stopped:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)  # until the command has joined the group
-        threading.Thread(target=_terminate_after, args=(stopped,), daemon=True).start()
+        threading.Thread(target=_exit_when_stopped, args=(stopped,), daemon=True).start()
         # With --debug, the command raises its errors, except for those of the parser.
         if run(["consume", *arguments, "--debug"]) == EXIT_USAGE:
             raise InvalidInput(f"kcluster consume does not accept {shlex.join(arguments)}")
 
 
-def _terminate_after(stopped: threading.Event) -> None:
+def _exit_when_stopped(stopped: threading.Event) -> None:
     stopped.wait()
     os.kill(os.getpid(), signal.SIGTERM)
     time.sleep(LEAVE_S)

@@ -29,7 +29,7 @@ from kcluster.client.generated.async_consumer import AsyncConsumerMethods
 from kcluster.client.generated.async_producer import AsyncProducerMethods
 from kcluster.client.producer_calls import SEND
 from kcluster.client.runners.driver import Transport
-from kcluster.client.runners.interrupts import HELD, leave_shield, public, shielded
+from kcluster.client.runners.interrupts import HELD, end_interrupt_deferral, public, shielded
 from kcluster.client.transactions import AsyncTransaction, init_transactions, send_offsets
 from kcluster.client_core import operations as ops
 from kcluster.client_core.admin import ANY, Operation
@@ -105,7 +105,7 @@ class AsyncProducer(AsyncProducerMethods):
             on_delivery=on_delivery,
         )
         self._send_soon()
-        return leave_shield(delivery) if HELD else delivery
+        return end_interrupt_deferral(delivery) if HELD else delivery
 
     def _after_step(self) -> None:
         self._run_callbacks()

@@ -418,7 +418,7 @@ class ConsumerBase(Runner):
                 )
             if group.problem is not None:
                 raise group.problem
-            if all(group.offsets.has_reached(tp, wanted[tp]) for tp in held):
+            if all(group.offsets.has_committed(tp, wanted[tp]) for tp in held):
                 return
             yield deadline.wait_ms()
             group.commit(None, self._now_ms())

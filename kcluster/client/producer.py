@@ -25,7 +25,13 @@ from kcluster.basics.forks import HERE, used_after_fork_error
 from kcluster.client.generated.producer import ProducerMethods
 from kcluster.client.producer_calls import SEND, ProducerBase
 from kcluster.client.runners.driver import Transport
-from kcluster.client.runners.interrupts import HELD, leave_shield, public, shielded, uninterrupted
+from kcluster.client.runners.interrupts import (
+    HELD,
+    end_interrupt_deferral,
+    public,
+    shielded,
+    uninterrupted,
+)
 from kcluster.client.runners.runner import CALLBACKS, Waiting
 from kcluster.client.transactions import Transaction, init_transactions, send_offsets
 from kcluster.client_core.producer import Delivered, Delivery, Failed
@@ -187,9 +193,9 @@ class Producer(ProducerMethods):
                 self._run_callbacks()
         except BaseException:
             if HELD:
-                leave_shield(None)
+                end_interrupt_deferral(None)
             raise
-        return leave_shield(delivery) if HELD else delivery
+        return end_interrupt_deferral(delivery) if HELD else delivery
 
     def _wait_for_buffer_space(self) -> Waiting[None]:
         while self._core.is_full:

@@ -18,7 +18,7 @@ from kcluster.client.consumer_session import new_member_id, normalize_subscripti
 from kcluster.client.runners.driver import STEP_MS_MAX
 from kcluster.client.runners.interrupts import (
     HELD,
-    leave_shield,
+    end_interrupt_deferral,
     run_user_callbacks,
     shielded,
     uninterrupted,
@@ -158,7 +158,7 @@ class ShareConsumerBase(Runner):
                     self._send_soon()
         finally:
             if HELD:
-                leave_shield(None)
+                end_interrupt_deferral(None)
 
     def _require_open_core(self) -> ShareConsumerCore:
         if self._is_forked_copy:
@@ -178,7 +178,7 @@ class ShareConsumerBase(Runner):
             self._core.acknowledge_remaining(kind, self._now_ms())
         self._is_in_loop = False
 
-    def _collect_results(self) -> None:
+    def _collect_acknowledge_results(self) -> None:
         results = self._core.results
         for result in results:
             self._errors[result.tp] = self._errors.get(result.tp) or result.error
@@ -217,7 +217,7 @@ class ShareConsumerBase(Runner):
         while True:
             # Callbacks and errors come first. After an exception, the next call would accept
             # records that the program has never seen.
-            self._collect_results()
+            self._collect_acknowledge_results()
             yield CALLBACKS
             if core.problems:
                 raise core.problems.pop(0)
@@ -234,7 +234,7 @@ class ShareConsumerBase(Runner):
             yield min(deadline.wait_ms(), STEP_MS_MAX)
 
     @shielded
-    def _next_in_loop(self) -> list[AcquiredRecord]:
+    def _next_buffered_record(self) -> list[AcquiredRecord]:
         """Finish the current record of a `for` loop, and return the next one if one is buffered."""
         try:
             with self._lock:
@@ -247,9 +247,9 @@ class ShareConsumerBase(Runner):
                     self._send_soon()
         except BaseException:
             if HELD:
-                leave_shield(None)
+                end_interrupt_deferral(None)
             raise
-        return leave_shield(records, self._give_back_poll) if HELD else records
+        return end_interrupt_deferral(records, self._give_back_poll) if HELD else records
 
     def _waiting_commit(
         self, timeout_s: float = COMMIT_S
@@ -265,7 +265,7 @@ class ShareConsumerBase(Runner):
         core.commit(self._now_ms())
         while core.unconfirmed_partitions and not deadline.is_over:
             yield deadline.wait_ms()
-        self._collect_results()
+        self._collect_acknowledge_results()
         late = {
             tp: ApiError(ErrorCode.REQUEST_TIMED_OUT, f"{tp}: no response within {timeout_s:g} s")
             for tp in core.unconfirmed_partitions
@@ -287,5 +287,5 @@ class ShareConsumerBase(Runner):
         core.close(self._now_ms())
         while not core.is_closed:
             yield STEP_MS_MAX
-        self._collect_results()
+        self._collect_acknowledge_results()
         yield CALLBACKS

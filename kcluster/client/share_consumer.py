@@ -46,7 +46,7 @@ class ShareConsumer(ShareConsumerMethods):
         for the next one. After `break` or an exception, the current record is released."""
         yield self._poll_in_loop()[0]
         while True:
-            yield (self._next_in_loop() or self._poll_in_loop())[0]
+            yield (self._next_buffered_record() or self._poll_in_loop())[0]
 
     @uninterrupted
     def _poll_in_loop(self) -> list[AcquiredRecord]:

@@ -324,7 +324,7 @@ class ConsumerCore:
             wait_ms = 0 if leader in incomplete else self.settings.max_wait_ms
             self._send_fetch(leader, states, wait_ms, now_ms)
 
-    def _pump_now(self, now_ms: int) -> None:
+    def _recheck_partitions(self, now_ms: int) -> None:
         self._pump_at_ms = 0
         self.pump(now_ms)
 
@@ -397,7 +397,7 @@ class ConsumerCore:
                     self._handle_listed_offset(
                         state, timestamps[state.tp], parts.get(state.tp), now_ms
                     )
-            self._pump_now(now_ms)
+            self._recheck_partitions(now_ms)
 
         self.exchange.send_to_leader(
             # On the same connection, the response would wait behind that of the Fetch.
@@ -452,7 +452,7 @@ class ConsumerCore:
             self._handle_fetch_response(asked, response, now_ms)
             if not wait_ms and self.buffer.size_bytes == size_bytes:
                 self._rests_until_ms[leader] = now_ms + min(REST_MS, self.settings.max_wait_ms)
-            self._pump_now(now_ms)
+            self._recheck_partitions(now_ms)
 
         # The partitions that the broker has passed over most often come first (KIP-74).
         positions = [

@@ -62,7 +62,7 @@ class WaitExplainer:
     def wait_reason(self, now_ms: int) -> str | None:
         """Return why this client has been waiting for longer than TOLD_AFTER_MS, or None if it has
         not."""
-        waiting = self._exchange.waits.first_longer_than(TOLD_AFTER_MS, now_ms)
+        waiting = self._exchange.waits.first_long_wait(TOLD_AFTER_MS, now_ms)
         if waiting is not None:
             return self._explain_wait(*waiting, now_ms)
         for pending in self._exchange.pending():

@@ -101,7 +101,7 @@ def describe_group(group: str) -> Operation[r.Group]:
         listed, broker = yield from _find_listing(group, [])
         if listed is None:
             return r.Group(group, DEAD, "", "", broker, [])
-        described = yield from _describe_one(listed)
+        described = yield from _describe_listed_group(listed)
         if described is not None:
             return described
         yield _pause_for_group(group)
@@ -141,7 +141,7 @@ def describe_groups(
         results: list[r.Group] = []
         for listing in chosen:
             # A request of its own shows why a group was left out.
-            group = described.get(listing.group) or (yield from _describe_one(listing))
+            group = described.get(listing.group) or (yield from _describe_listed_group(listing))
             if group is None:
                 yield _pause_for_group(listing.group)
                 break
@@ -154,7 +154,7 @@ def _pause_for_group(group: str) -> Pause:
     return Pause(why=f"the coordinator of group {group} has not described it yet")
 
 
-def _describe_one(listed: r.GroupListing) -> Operation[r.Group | None]:
+def _describe_listed_group(listed: r.GroupListing) -> Operation[r.Group | None]:
     """Describe one listed group. Return None if it has moved, changed or been deleted since."""
     if listed.type not in KNOWN_TYPES:
         return group_from_listing(listed)
@@ -282,7 +282,7 @@ def _committed_partitions(group: of.OffsetFetchResponse | of.OffsetFetchResponse
     }
 
 
-def share_starts_by_group(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
+def share_start_offsets(listed: Iterable[r.GroupListing]) -> Operation[dict[str, Starts]]:
     """Return the start offsets and the lag of those listed groups that are share groups."""
     wanted = [group for group in listed if group.type == SHARE]
     if not wanted:
@@ -343,7 +343,7 @@ def _add_offsets_and_lag(
 ) -> Operation[list[r.Group]]:
     by_group: dict[str, Mapping[TopicPartition, int | None]] = {}
     by_group |= yield from committed_offsets_by_group(listed)
-    shared = yield from share_starts_by_group(listed)
+    shared = yield from share_start_offsets(listed)
     for group in bare_groups:
         name = group.group
         if group.type == SHARE:

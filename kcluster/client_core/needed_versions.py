@@ -84,7 +84,7 @@ def unmet_requirement(request: Message, version: int, wanted: int) -> VersionReq
 def _unsupported_fields(
     api: str, struct: Struct, version: int, wanted: int
 ) -> Iterator[VersionRequirement]:
-    for field in _fields_at_risk(api, type(struct), version, wanted):
+    for field in _fields_lost_in_version(api, type(struct), version, wanted):
         value = getattr(struct, field.name)
         if version not in field.versions:
             repeats = REPEATS.get((api, field.name))
@@ -96,7 +96,7 @@ def _unsupported_fields(
 
 
 @functools.cache
-def _fields_at_risk(
+def _fields_lost_in_version(
     api: str, cls: type[Struct], version: int, wanted: int
 ) -> tuple[MessageField, ...]:
     """Return the fields of this struct that would be lost in `version` and are not in DISPENSABLE,
@@ -111,7 +111,7 @@ def _fields_at_risk(
             version not in field.versions
             or (
                 not isinstance(field.type, WireType)
-                and _fields_at_risk(api, field.type, version, wanted)
+                and _fields_lost_in_version(api, field.type, version, wanted)
             )
         )
     )

@@ -109,7 +109,7 @@ class GroupOffsets:
         """Whether all offsets of these partitions are committed, and no commit is in flight."""
         return not self._is_committing and self.uncommitted.keys().isdisjoint(partitions)
 
-    def has_reached(self, tp: TopicPartition, offset: int) -> bool:
+    def has_committed(self, tp: TopicPartition, offset: int) -> bool:
         """Whether this offset is committed, or a higher one that has replaced it."""
         committed = self.committed.get(tp, -1)
         return committed == offset or (committed > offset and tp not in self.uncommitted)

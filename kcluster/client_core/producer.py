@@ -490,7 +490,7 @@ class ProducerCore:
             elif code == ErrorCode.DUPLICATE_SEQUENCE_NUMBER:
                 self._on_batch_acknowledged(state, -1)
             elif code in ASK_AGAIN:
-                self._delay_retry(state, part, code, now_ms)
+                self._schedule_batch_retry(state, part, code, now_ms)
             elif code == ErrorCode.MESSAGE_TOO_LARGE and state.batches[0].count > 1:
                 self._split_large_batch(state, now_ms)
             elif code in LOST_TRACK and self.transactions is None and not state.batches[0].is_part:
@@ -502,7 +502,7 @@ class ProducerCore:
                 self._fail_oldest_batch(state, code, message)
         self.pump(now_ms)
 
-    def _delay_retry(
+    def _schedule_batch_retry(
         self, state: PartitionState, part: PartitionProduceResponse, code: ErrorCode, now_ms: int
     ) -> None:
         """Schedule the retry of a refused batch: at once if the response names a new leader, and

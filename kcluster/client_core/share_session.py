@@ -194,7 +194,7 @@ class ShareSession:
                 for data in topic.partitions
                 if (key := (topic.topic_id, data.partition_index)) in asked
             }
-            self._report_sent(response, parts)
+            self._report_acknowledge_results(response, parts)
             if response is None:
                 self._exchange.avoid_broker(self.broker_id)
             if response is None or response.error_code or self.epoch == CLOSES:
@@ -210,10 +210,10 @@ class ShareSession:
 
     def give_up(self) -> None:
         """Stop waiting for the broker, and report the acknowledgements that have no result."""
-        self._report_sent(None, {})
+        self._report_acknowledge_results(None, {})
         self.end()
 
-    def _report_sent(self, response: Any, parts: ResponseParts) -> None:
+    def _report_acknowledge_results(self, response: Any, parts: ResponseParts) -> None:
         """Report the results of the acknowledgements that were sent with the last request.
         `response` is None if none arrived."""
         sent, self.sent = self.sent, {}

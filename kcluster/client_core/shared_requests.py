@@ -266,7 +266,7 @@ class SharedRequests(AdminCore):
             }
             code = getattr(response, "error_code", 0) or ErrorCode.NETWORK_EXCEPTION
             for tp, entry in sent.items():
-                self._handle_part(entry, parts.get(tp), code, now_ms)
+                self._handle_partition_result(entry, parts.get(tp), code, now_ms)
 
         self.exchange.send_to_leader(
             broker if api.has_records else second_connection(broker),
@@ -289,7 +289,9 @@ class SharedRequests(AdminCore):
         elif size > (smaller := max(size // 2, self._accepted_bytes * 9 // 10, SHRUNK_BYTES_MIN)):
             self.produce_bytes_max = min(self.produce_bytes_max, smaller)
 
-    def _handle_part(self, entry: _PartitionRequest, part: Any, code: int, now_ms: int) -> None:
+    def _handle_partition_result(
+        self, entry: _PartitionRequest, part: Any, code: int, now_ms: int
+    ) -> None:
         """Complete or retry one partition's entry. `code` is the error of the whole request, and
         counts if `part` is None."""
         api = entry.api

@@ -161,7 +161,7 @@ def open_transactions(
     """The transactions that are open in the logs of these partitions, or of all that have a leader.
     They are sorted by partition and offset."""
     wanted = list(partitions) if partitions is not None else (yield from _all_online_partitions())
-    in_logs = yield from _find_open_in_logs(wanted)
+    in_logs = yield from _describe_open_producers(wanted)
     if not in_logs:
         return []
     producers = {producer.producer_id for _, producer in in_logs}
@@ -190,7 +190,7 @@ def _drop_ended_transactions(
         return candidates
     still_open = {
         (tp, producer.producer_id, producer.current_txn_start_offset)
-        for tp, producer in (yield from _find_open_in_logs(doubtful))
+        for tp, producer in (yield from _describe_open_producers(doubtful))
     }
     return [
         transaction
@@ -229,7 +229,7 @@ def _all_online_partitions() -> Operation[list[TopicPartition]]:
     ]
 
 
-def _find_open_in_logs(
+def _describe_open_producers(
     partitions: Iterable[TopicPartition],
 ) -> Operation[list[tuple[TopicPartition, dp.ProducerState]]]:
     def build_request(some: list[TopicPartition]) -> Message:

@@ -61,7 +61,7 @@ class RetryWaits:
         callers check first that `open` is not empty."""
         self.open.pop(subject, None)
 
-    def first_longer_than(self, wait_ms: int, now_ms: int) -> tuple[Subject, RetryWait] | None:
+    def first_long_wait(self, wait_ms: int, now_ms: int) -> tuple[Subject, RetryWait] | None:
         """Return the first partition or other subject whose requests have been failing for at least
         `wait_ms` and are still being retried, with its wait. Return None if there is none."""
         for subject, wait in list(self.open.items()):

@@ -290,7 +290,7 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
                 "this program has not started that cluster",
                 f"Cluster.attach({self.name!r}, allow_reset=True)",
             )
-        content = self._content_of_reset(Path(file).expanduser().absolute() if file else None)
+        content = self._content_for_reset(Path(file).expanduser().absolute() if file else None)
         content.plan_for_empty(self._read_cluster_file())
         content.warn_of_changed_brokers(self._read_cluster_file(), self.directory)
         self._end_faults()
@@ -307,7 +307,7 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
             emptied = f"cluster {self.name} was emptied before, and is only filled in part"
             raise error.reworded(why="\n".join(filter(None, (error.why, emptied)))) from None
 
-    def _content_of_reset(self, added: Path | None) -> InitialContent:
+    def _content_for_reset(self, added: Path | None) -> InitialContent:
         content, origin = self._content, ClusterOrigin.load(self.directory)
         if content is not None:
             origin = content.origin.with_files(

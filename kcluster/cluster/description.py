@@ -19,7 +19,7 @@ from kcluster.basics.quantities import parse_integer
 from kcluster.config.values import stringify_configs
 from kcluster.errors import ArgumentError, InvalidInput, check_choice
 from kcluster.supervisor_client.find import BrokerEntry, ClusterFile, locate, read_cluster
-from kcluster.supervisor_client.like_kafka import checked_release
+from kcluster.supervisor_client.like_kafka import parse_like_kafka
 from kcluster.supervisor_client.mechanisms import parse_mechanisms
 from kcluster.supervisor_client.option_names import (
     Reader,
@@ -243,7 +243,7 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             ),
             registry_port=int(has_registry),
             options=old.options if self.config is None else dict(self.config),
-            like_kafka=checked_release(self.like_kafka) or old.like_kafka,
+            like_kafka=parse_like_kafka(self.like_kafka) or old.like_kafka,
         )
 
     def up_request(self) -> dict[str, Any]:

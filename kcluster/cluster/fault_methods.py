@@ -105,7 +105,7 @@ class FaultInjectionMethods(RunningCluster):
             return Killed([result.ahead.killed], [], result.ahead.lost)
         [timeline] = result.timelines
         ids = [process_output_id(id, self._first_id) for id in timeline.victims]
-        return Killed(ids, kill.steps_of(timeline, self._first_id))
+        return Killed(ids, kill.failover_steps(timeline, self._first_id))
 
     def pause(
         self, broker: int | None = None, *more: int, duration: float | None = None,

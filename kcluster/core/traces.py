@@ -75,7 +75,7 @@ class BecameLeader(PartitionTrace, frozen=True):
     leader_epoch: int
     log_end_offset: int
     high_watermark: int = -1
-    """The high watermark that the new leader knows of so far; -1 in traces of older releases."""
+    """The high watermark that the new leader knows of so far; -1 if the journal lacks it."""
 
 
 class FirstCommitted(PartitionTrace, frozen=True):
@@ -130,7 +130,7 @@ class Elected(PartitionTrace, frozen=True):
     source: str
     """How the leader was chosen: isr, elr, unclean, lossy, preferred or none."""
     cause: str = ""
-    """One of `Cause`; empty in traces of older releases."""
+    """One of `Cause`; empty if the journal lacks it."""
 
 
 class ReassignmentStarted(PartitionTrace, frozen=True):

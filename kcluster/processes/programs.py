@@ -124,7 +124,7 @@ class ProgramRunner:
     def kill(self, process: subprocess.Popen[bytes]) -> None:
         """Kill a program, if it still runs, and its descendants."""
         if process in self._marks:
-            _kill_marked(self._marks[process], self._signal_targets(process))
+            _kill_marked_processes(self._marks[process], self._signal_targets(process))
             del self._marks[process]
             self._send_pids_to_guard()
         process.wait()
@@ -137,7 +137,7 @@ class ProgramRunner:
             )
         )
 
-    def processor_s(self) -> float:
+    def cpu_time_s(self) -> float:
         """The processor time that the running processes of the programs have used, with that of
         their children that have ended."""
         return sum(
@@ -153,7 +153,7 @@ class ProgramRunner:
             if not mark.startswith(FOREGROUND) or process.poll() is None:
                 self.kill(process)
         if self._has_run_commands:
-            _kill_marked(self._mark, [])
+            _kill_marked_processes(self._mark, [])
         shutil.rmtree(self.directory, ignore_errors=True)
         self._guard.kill()
         self._guard.communicate()
@@ -209,15 +209,15 @@ def _signal_marked(mark: str, targets: Collection[int], number: int) -> bool:
     running."""
     _map_live_processes(targets, lambda target: os.kill(target, number))
 
-    def signal_if_missed(process: psutil.Process) -> None:
+    def signal_remaining_process(process: psutil.Process) -> None:
         if number == signal.SIGKILL or not {process.pid, -os.getpgid(process.pid)} & {*targets}:
             process.send_signal(number)
 
-    _map_live_processes(marked := _find_marked_processes(mark), signal_if_missed)
+    _map_live_processes(marked := _find_marked_processes(mark), signal_remaining_process)
     return bool(marked)
 
 
-def _kill_marked(mark: str, targets: Collection[int]) -> None:
+def _kill_marked_processes(mark: str, targets: Collection[int]) -> None:
     for _ in range(ROUNDS_MAX):
         if not _signal_marked(mark, targets, signal.SIGKILL):
             return
@@ -231,7 +231,7 @@ def _clean_up_programs(directory: str, mark: str, *pids: str) -> None:
     _map_live_processes(
         [pid for pid in targets if pid > 0], lambda pid: os.kill(pid, signal.SIGTERM)
     )
-    _kill_marked(mark, [pid for pid in targets if pid < 0])
+    _kill_marked_processes(mark, [pid for pid in targets if pid < 0])
     shutil.rmtree(directory, ignore_errors=True)
 
 

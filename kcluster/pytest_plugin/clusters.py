@@ -31,7 +31,7 @@ from kcluster.pytest_plugin.existing import ExistingKafka, lock_shared_cluster, 
 from kcluster.pytest_plugin.report import FailureReports
 from kcluster.pytest_plugin.shared import SharedCluster
 from kcluster.supervisor_client.find import recorded_cluster
-from kcluster.supervisor_client.like_kafka import check_release, checked_release
+from kcluster.supervisor_client.like_kafka import parse_like_kafka, require_same_release
 from kcluster.supervisor_client.option_names import option_spelling_for
 
 SHARED_MAX: Final = 2
@@ -226,8 +226,8 @@ def _connect_to_run_cluster(defaults: Arguments, *, is_reset: bool) -> Cluster:
     try:
         _check_configs(cluster, defaults["config"])
         with option_spelling_for("run"):
-            wanted = checked_release(defaults.get("like_kafka"))
-            check_release(recorded_cluster(cluster.name)[1], wanted)
+            wanted = parse_like_kafka(defaults.get("like_kafka"))
+            require_same_release(recorded_cluster(cluster.name)[1], wanted)
         wants_registry = "schema_registry" in defaults or "schemas" in defaults
         if wants_registry and not cluster.client_settings().registry_url:
             raise UsageError(

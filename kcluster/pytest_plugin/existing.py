@@ -198,5 +198,5 @@ class ExistingKafka(Cluster):
     def close(self) -> None:
         for connections in self._connected:
             connections.close()
-        if "_files" in vars(self):
+        if "_certificate_dir" in vars(self):
             self._certificate_dir.cleanup()

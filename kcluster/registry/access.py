@@ -157,9 +157,9 @@ class RegistryAccessControl:
                 return str(error)
             return None
 
-        return self._first_response(authenticate_at)
+        return self._ask_any_broker(authenticate_at)
 
-    def _first_response(self, ask: Callable[[ProcessInfo], T]) -> T:
+    def _ask_any_broker(self, ask: Callable[[ProcessInfo], T]) -> T:
         """Call `ask` for one running broker after another, and return the first result. Raises
         RegistryError when no broker responds."""
         why = "no broker runs"
@@ -184,7 +184,7 @@ class RegistryAccessControl:
         )
         if authorizer.is_super_user(client.user):
             return
-        acls = self._first_response(self._fetch_acls)
+        acls = self._ask_any_broker(self._fetch_acls)
         if not authorizer.allows(acls, client, operation, Resource.TOPIC, TOPIC):
             raise RegistryError(
                 Code.NOT_PERMITTED,

@@ -240,7 +240,7 @@ class SimCluster:
             self.log_fault(f"kill {process_label(id)}")
             self._on_process_exit(process, KILLED)
 
-    def kill_at(self, id: int, operations: int) -> None:
+    def kill_after_operations(self, id: int, operations: int) -> None:
         """Schedule a kill in the middle of a process's work: just before its n-th disk operation,
         message or response from now, where n is `operations`."""
         world = self.processes[id].world

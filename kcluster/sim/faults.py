@@ -147,7 +147,7 @@ class SimFaultInjector:
 
     def do_kill_in_turn(self, random: Random, id: int, back_ms: int) -> None:
         id = random.choice([id, COORDINATOR])
-        self.cluster.kill_at(id, random.randint(1, 12))
+        self.cluster.kill_after_operations(id, random.randint(1, 12))
         self._start_later(back_ms, id)
 
     def do_kill_pair(self, random: Random, id: int, back_ms: int) -> None:

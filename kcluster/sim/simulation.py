@@ -37,7 +37,7 @@ from kcluster.sim.checks.watch import ClusterObserver
 from kcluster.sim.clients.admin import create_topic
 from kcluster.sim.clients.consumer import SimConsumer
 from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
-from kcluster.sim.clients.consumer_groups import start_consumer_group as begin_consumer_group
+from kcluster.sim.clients.consumer_groups import start_consumer_group
 from kcluster.sim.clients.group_members import GroupLoad, GroupPlan
 from kcluster.sim.clients.raw import SimClient, SimProducer
 from kcluster.sim.clients.session_consumer import read_in_sessions
@@ -247,7 +247,7 @@ class Simulation:
         for plan in self._plans:
             self.groups.start_classic_group(plan, self._new_unchecked_client)
         for consumer_plan in self._consumer_plans:
-            begin_consumer_group(self.groups, consumer_plan, self._new_unchecked_client)
+            start_consumer_group(self.groups, consumer_plan, self._new_unchecked_client)
         if self.shares.plans:
             self._start_share_groups()
         for load in self.streams:
@@ -259,7 +259,9 @@ class Simulation:
             self.producers.append(observer)  # The observer stops with the producers.
             observer.run_task(self.groups.poll_committed_offsets(observer))
         if self._groups_come_first:
-            cluster.run_until(lambda: self.groups.have_begun, START_BOUND_MS, "the groups begin")
+            cluster.run_until(
+                lambda: self.groups.have_all_groups_formed, START_BOUND_MS, "the groups begin"
+            )
         self._start_admin_changes()
         self.faults.begin()
         cluster.run(self.fault_ms)
@@ -458,7 +460,7 @@ class Simulation:
 
     def _await_recovery(self) -> None:
         def is_converged() -> bool:
-            self.verdict.restart_damaged()
+            self.verdict.restart_damaged_brokers()
             return not self.why_not_converged()
 
         self.cluster.run_until(is_converged, CONVERGE_BOUND_MS, self.why_not_converged, every_ms=20)

@@ -35,7 +35,7 @@ class CleanedPartition(msgspec.Struct):
     """Why the partition's leader has not deleted the oldest remaining records."""
 
     @property
-    def summary(self) -> str:
+    def text(self) -> str:
         """A message that says what was deleted, or why nothing was."""
         done = []
         if self.segments:

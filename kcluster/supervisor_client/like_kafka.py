@@ -8,7 +8,7 @@ from kcluster.supervisor_client.find import ClusterFile
 from kcluster.supervisor_client.option_names import option_name, start_command
 
 
-def checked_release(version: str | None) -> str | None:
+def parse_like_kafka(version: str | None) -> str | None:
     """Return the Kafka release of a version that the user has typed: "3.9" for 3.9.1. Raises
     InvalidInput for an unsupported one."""
     if version is None:
@@ -27,7 +27,7 @@ def checked_release(version: str | None) -> str | None:
     return format_release(release)
 
 
-def check_release(cluster: ClusterFile, wanted: str | None) -> None:
+def require_same_release(cluster: ClusterFile, wanted: str | None) -> None:
     """Raise UsageError if the cluster exists already and was not created with `--like-kafka` for
     the `wanted` release."""
     if cluster.brokers and wanted not in (None, cluster.like_kafka):

@@ -357,7 +357,7 @@ class Top(App[str]):
             self.back()
 
     def action_level(self) -> None:
-        self.view.next_level()
+        self.view.cycle_event_filter()
 
     def action_freeze(self) -> None:
         self.view.toggle_freeze()

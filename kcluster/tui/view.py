@@ -230,7 +230,7 @@ class View:
             self.outages.update(snapshot, events)
             self._sample_processes(snapshot)
         else:
-            self._sample_records(snapshot)
+            self._sample_record_rates(snapshot)
         if self.selected not in self._selectable_ids():
             self.selected = snapshot.brokers[0].id if snapshot.brokers else COORDINATOR
 
@@ -241,7 +241,7 @@ class View:
         for broker in snapshot.brokers:
             self.traffic.setdefault(broker.id, TrafficHistory()).update(broker, snapshot.at_ms)
 
-    def _sample_records(self, snapshot: ClusterSnapshot) -> None:
+    def _sample_record_rates(self, snapshot: ClusterSnapshot) -> None:
         """Add up the rates of the partitions that each broker leads."""
         rates: dict[int, float] = {}
         for partition in snapshot.partitions:
@@ -328,7 +328,7 @@ class View:
             return [event for event in self.recent_events if event.type not in NOT_MAIN]
         return [event for event in self.recent_events if event.type == self.level or event.seq < -1]
 
-    def next_level(self) -> None:
+    def cycle_event_filter(self) -> None:
         self.level = next_in_cycle(EXTERNAL_LEVELS if self.is_external else LEVELS, self.level)
 
     def show_note(self, text: str, style: str = "") -> None:

@@ -17,11 +17,11 @@ directory with the sockets decide who can connect, and the identity of a connect
 of the bus must expect lost messages anyway.
 
 ZeroMQ's file descriptor is edge-triggered, and any call on the ROUTER may consume its signal, so
-`poll_for_missed` looks for more messages after a turn that has sent something with it. The sockets
-are called through `zmq.backend`, which takes 0.9 us for a frame, against 2 us through pyzmq's own
-classes. ZeroMQ's heartbeats are off: the supervisor detects dead processes by pidfd, and the
-controller detects silent ones by its own heartbeats. The connections of a paused process have to
-stay open.
+`poll_missed_messages` looks for more messages after a turn that has sent something with it. The
+sockets are called through `zmq.backend`, which takes 0.9 us for a frame, against 2 us through
+pyzmq's own classes. ZeroMQ's heartbeats are off: the supervisor detects dead processes by pidfd,
+and the controller detects silent ones by its own heartbeats. The connections of a paused process
+have to stay open.
 """
 
 from __future__ import annotations
@@ -194,7 +194,7 @@ class Bus:
     def start(self, post: Callable[[Event], None]) -> None:
         self._post = post
         self._loop.add_reader(self._fd, self._drain_router)
-        self.poll_for_missed()
+        self.poll_missed_messages()
 
     def close(self, linger_ms: int = 0) -> None:
         """Close all sockets, after waiting up to `linger_ms` for queued messages to be sent. May be
@@ -356,7 +356,7 @@ class Bus:
         """Send a message that a fault has held back, unless its receiver has exited."""
         if not message[0].closed:
             self._send_frames(*message, {})
-            self.poll_for_missed()
+            self.poll_missed_messages()
 
     def _receive_delayed(self, request: Received) -> None:
         if self._post is not None:
@@ -364,7 +364,7 @@ class Bus:
 
     # --- in -------------------------------------------------------------------------------
 
-    def poll_for_missed(self) -> None:
+    def poll_missed_messages(self) -> None:
         """Schedule a read if messages wait on the ROUTER socket. A send may have consumed the
         edge-triggered signal of its file descriptor, so this is called after each batch of events
         while `may_have_missed` is set."""

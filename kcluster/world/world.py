@@ -103,4 +103,4 @@ class RealWorld:
         if server is not None and server.unhandled:
             server.release()
         if bus is not None and bus.may_have_missed:
-            bus.poll_for_missed()
+            bus.poll_missed_messages()

@@ -136,10 +136,10 @@ def test_no_state_from_before_a_reset_is_used(story):
 
 def test_a_session_ends_with_the_connection_that_has_opened_it_last(story):
     story.a.open(2, story.moment(), story.moment())
-    story.a.disconnected(1, story.moment(), 10)
+    story.a.on_disconnect(1, story.moment(), 10)
     with breaks("SHR-9"):
         story.a.check_session_lost()
-    story.a.disconnected(2, story.moment(), 10)
+    story.a.on_disconnect(2, story.moment(), 10)
     story.a.check_session_lost()
     with breaks("SHR-9"):
         story.deliver(story.b, 2, at_ms=10)

@@ -27,7 +27,7 @@ def short(rules: list[Acl]) -> set[tuple[str, str, str]]:
 
 def test_a_producer_gets_what_kafka_acls_gives_it() -> None:
     chosen = AclOptions(["orders"], transactional_ids=["t"], allowed=[ALICE])
-    assert short(acl_rules.producer_rules(chosen, is_idempotent=True)) == {
+    assert short(acl_rules.producer_acls(chosen, is_idempotent=True)) == {
         ("TOPIC", "orders", "WRITE"),
         ("TOPIC", "orders", "DESCRIBE"),
         ("TOPIC", "orders", "CREATE"),
@@ -38,7 +38,7 @@ def test_a_producer_gets_what_kafka_acls_gives_it() -> None:
 
 
 def test_a_consumer_gets_what_kafka_acls_gives_it() -> None:
-    assert short(acl_rules.consumer_rules(AclOptions(["orders"], ["g"], allowed=[ALICE]))) == {
+    assert short(acl_rules.consumer_acls(AclOptions(["orders"], ["g"], allowed=[ALICE]))) == {
         ("TOPIC", "orders", "READ"),
         ("TOPIC", "orders", "DESCRIBE"),
         ("GROUP", "g", "READ"),

@@ -41,7 +41,7 @@ PRINT_CLUSTER = """
 import os, pathlib
 from kcluster import Cluster
 with Cluster.attach(os.environ["KCLUSTER_CLUSTER"]) as cluster:
-    recorded, orders = cluster._file(), cluster.image().topics["orders"]
+    recorded, orders = cluster._read_cluster_file(), cluster.image().topics["orders"]
     found = len(recorded.brokers), recorded.like_kafka, len(orders.partitions)
     pathlib.Path({!r}).write_text(repr(found))
 """

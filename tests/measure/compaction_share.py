@@ -66,7 +66,7 @@ def write_job(root: str, records: int) -> None:
         places = [("orders", (number + index) % PARTITIONS) for index in range(OFFSETS_OF_A_COMMIT)]
         group = f"group-{number % GROUPS}"
         batch = [offset_record(group, place, entry, entry.commit_ms) for place in places]
-        log.append_own(turn, build_batch(batch), 0)
+        log.append_broker_batch(turn, build_batch(batch), 0)
         if number % 1000 == 0:
             carry_out(disk, log, turn)
     log.roll(turn)

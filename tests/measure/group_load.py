@@ -57,7 +57,7 @@ def fill(groups: Groups, options: argparse.Namespace) -> None:
         ]
         if number % GROUP_EVERY == 0:
             records = [group_record(ClassicGroup(name), {}, wall_ms)]
-            log.append_own(member.turn, build_batch(records), groups.epoch - 1)
+            log.append_broker_batch(member.turn, build_batch(records), groups.epoch - 1)
         elif options.transactions:
             batch = build_batch(
                 records,
@@ -66,11 +66,11 @@ def fill(groups: Groups, options: argparse.Namespace) -> None:
                 base_sequence=0,
                 attributes=TRANSACTIONAL,
             )
-            log.append_own(member.turn, batch, groups.epoch - 1)
+            log.append_broker_batch(member.turn, batch, groups.epoch - 1)
             marker = build_marker(Marker(is_commit=True, coordinator_epoch=0), 1, 0, wall_ms)
-            log.append_own(member.turn, marker, groups.epoch - 1)
+            log.append_broker_batch(member.turn, marker, groups.epoch - 1)
         else:
-            log.append_own(member.turn, build_batch(records), groups.epoch - 1)
+            log.append_broker_batch(member.turn, build_batch(records), groups.epoch - 1)
         number += 1
         if number % BATCHES_PER_TURN == 0:
             member.run()

@@ -218,7 +218,7 @@ def measure(load: CheckedLoad, steps: Steps, name: str) -> dict[str, object]:
     fences.end()
     figures = {
         "ms": round(took_s * 1000),
-        "writers_ms": round(load.meter.gap_ns(time.monotonic_ns()) / 1e6),
+        "writers_ms": round(load.meter.longest_ack_gap_ns(time.monotonic_ns()) / 1e6),
         "clients_ms": round(max(each.longest_s for each in asking) * 1000),
         "fenced": fences.causes,
     }

@@ -126,7 +126,7 @@ def test_a_sync_ends_later_and_not_in_the_next_incarnation():
 
 def test_a_process_can_be_killed_between_two_operations_of_a_turn():
     cluster = toys()
-    cluster.kill_at(1, 2)
+    cluster.kill_after_operations(1, 2)
     cluster.processes[1].run([Sync("f", 5)])
     assert cluster.processes[1].state == "killed"
     assert cluster.processes[1].disk.read("f", 0, 9) == b"abc"

@@ -49,7 +49,7 @@ def test_a_request_is_carried_out_once_wherever_the_controller_dies() -> None:
         deletion = dt.DeleteTopicsRequest(topics=[dt.DeleteTopicState(name=name)], timeout_ms=5000)
         for request, version in ((creation, 7), (deletion, 6)):
             incarnation = cluster.processes[COORDINATOR].incarnation
-            cluster.kill_at(COORDINATOR, operation)
+            cluster.kill_after_operations(COORDINATOR, operation)
             assert answer(cluster, client, request, version) == ErrorCode.NONE, changes
             deaths += cluster.processes[COORDINATOR].incarnation > incarnation
     assert deaths > OPERATIONS

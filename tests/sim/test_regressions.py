@@ -63,7 +63,9 @@ def test_the_members_before_and_after_the_expiry_of_a_group_are_not_two_owners()
         for name in ("first", "second")
     )
     load.add("g", first, 0)
-    cluster.run_until(lambda: load.have_begun, 10_000, "the first member has the partition")
+    cluster.run_until(
+        lambda: load.have_all_groups_formed, 10_000, "the first member has the partition"
+    )
     first.client.is_stopped = True
     first.die()
     cluster.run(5_000)  # Its session expires. The group has no offsets, so it is deleted.

@@ -188,8 +188,8 @@ def test_clients_also_try_brokers_that_answer_and_learn_all_addresses(
 
 
 def test_a_new_retention_needs_a_confirmation_when_the_old_one_is_not_known() -> None:
-    assert actions._deletes_more({}, {"retention.ms": "1"})
-    assert not actions._deletes_more({}, {"max.message.bytes": "1"})
+    assert actions._may_delete_more_records({}, {"retention.ms": "1"})
+    assert not actions._may_delete_more_records({}, {"max.message.bytes": "1"})
 
 
 def test_the_result_of_an_action_names_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:

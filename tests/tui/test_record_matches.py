@@ -88,7 +88,7 @@ def test_a_partition_whose_leader_fails_is_searched_later() -> None:
         topic.write(number % 2, Record(b"hit", timestamp=number))
     batches, topic.logs[1].batches = topic.logs[1].batches, []
     assert search(topic, matches) == search(topic, matches, without=1) == [2, 0]
-    assert (list(matches.unfinished()), matches.offset_counts()) == ([1], (2, 4))
+    assert (list(matches.unfinished_scans()), matches.offset_counts()) == ([1], (2, 4))
     topic.logs[1].batches = batches
     assert search(topic, matches) == [3, 2, 1, 0]
 

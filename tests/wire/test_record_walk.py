@@ -23,9 +23,9 @@ from kcluster.wire.records.walk import (
     RecordWalker,
     Walked,
     empty_batch,
+    has_empty_batch_before,
     rebuild_batch,
-    start_empty_at,
-    starts_empty_before,
+    trim_empty_batch,
 )
 from tests.support.wire.record_strategies import BASE_MS, codecs, records
 
@@ -119,11 +119,11 @@ def test_an_empty_batch_equals_that_of_kafkas_log_cleaner() -> None:
 def test_an_empty_batch_may_start_later() -> None:
     follows = bytes(build_batch([Record(b"1", b"a")], base_offset=10, leader_epoch=3))
     data = empty_batch(5, 9, 3, 77) + follows
-    assert starts_empty_before(data, 6)
-    assert not starts_empty_before(data, 5)
-    assert not starts_empty_before(follows, 11)
+    assert has_empty_batch_before(data, 6)
+    assert not has_empty_batch_before(data, 5)
+    assert not has_empty_batch_before(follows, 11)
     for offset in range(6, 10):
-        cut = start_empty_at(memoryview(data), offset)
+        cut = trim_empty_batch(memoryview(data), offset)
         [(_, first), (position, _)] = iter_batches(cut)
         assert (first.base_offset, first.last_offset, first.record_count) == (offset, 9, 0)
         assert (first.leader_epoch, first.max_timestamp) == (3, 77)

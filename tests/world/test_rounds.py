@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from kcluster.world.tcp.rounds import ITERATION_BYTES, ReadingRounds
+from kcluster.world.tcp.rounds import ITERATION_BYTES, LargeReadQueue
 
 
 class Loop:
-    """A loop with only the calls that `ReadingRounds` makes."""
+    """A loop with only the calls that `LargeReadQueue` makes."""
 
     def __init__(self) -> None:
         self.soon: list[Callable[[], None]] = []
@@ -28,7 +28,7 @@ class Readers:
 
     def __init__(self, size: int) -> None:
         self.loop: Any = Loop()
-        self.rounds = ReadingRounds(self.loop)
+        self.rounds = LargeReadQueue(self.loop)
         self.size = size
         self.have_read = ""
 

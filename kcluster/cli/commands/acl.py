@@ -166,8 +166,8 @@ def add(
                 "they say themselves for which operations, and deny nothing",
                 acl_rules.CONSUMER,
             )
-        rules = acl_rules.producer_rules(chosen, is_idempotent=idempotent) if producer else []
-        rules += acl_rules.consumer_rules(chosen) if consumer else []
+        rules = acl_rules.producer_acls(chosen, is_idempotent=idempotent) if producer else []
+        rules += acl_rules.consumer_acls(chosen) if consumer else []
     with open_admin(cluster, bootstrap) as admin:
         _create_acls(admin, list(dict.fromkeys(rules)), target_options(cluster, bootstrap))
     for warning in acl_rules.host_warnings(rules):

@@ -102,7 +102,7 @@ def acls_to_add(chosen: AclOptions) -> list[Acl]:
     return _combine_into_acls(chosen, chosen.resources, operations)
 
 
-def producer_rules(chosen: AclOptions, *, is_idempotent: bool) -> list[Acl]:
+def producer_acls(chosen: AclOptions, *, is_idempotent: bool) -> list[Acl]:
     """Return the ACLs that a producer needs, as `kafka-acls --producer` creates them."""
     if not chosen.topics:
         raise _input_error("--producer needs a topic", "--topic is missing")
@@ -119,7 +119,7 @@ def producer_rules(chosen: AclOptions, *, is_idempotent: bool) -> list[Acl]:
     return acls
 
 
-def consumer_rules(chosen: AclOptions) -> list[Acl]:
+def consumer_acls(chosen: AclOptions) -> list[Acl]:
     """Return the ACLs that a consumer needs, as `kafka-acls --consumer` creates them."""
     if not chosen.topics or not chosen.groups:
         missing = "--group" if chosen.topics else "--topic"

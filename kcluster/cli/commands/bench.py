@@ -145,10 +145,10 @@ def compare(
     targets = _resolve_target(first), _resolve_target(second)
     results = list(compare_clusters(targets, chosen, rounds, warm_up, output.note))
     if output_format is Format.JSON:
-        output.json_result(results=[_result_json(targets, result) for result in results])
+        output.json_result(results=[_comparison_json(targets, result) for result in results])
         return
     columns = ["WORKLOAD", "FIGURE", "UNIT", first, "SPREAD", second, "SPREAD", "RATIO"]
-    output.table(columns, [_result_row(result) for result in results], numbers=columns[3:])
+    output.table(columns, [_comparison_row(result) for result in results], numbers=columns[3:])
 
 
 def _resolve_target(text: str) -> BenchTarget:
@@ -168,14 +168,14 @@ def _target_at_address(bootstrap: str) -> BenchTarget:
     return BenchTarget(bootstrap, parse_bootstrap(bootstrap), security)
 
 
-def _result_row(result: MetricComparison) -> list[str | None]:
+def _comparison_row(result: MetricComparison) -> list[str | None]:
     cells: list[str | None] = [result.workload, result.figure, result.unit]
     for value, spread in zip(result.values, result.spreads, strict=True):
         cells += [None, None] if value is None else [f"{value:,.0f}", f"{spread:.0%}"]
     return [*cells, None if result.ratio is None else f"{result.ratio:.2f}"]
 
 
-def _result_json(
+def _comparison_json(
     targets: tuple[BenchTarget, BenchTarget], result: MetricComparison
 ) -> dict[str, Any]:
     return {

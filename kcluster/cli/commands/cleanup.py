@@ -76,7 +76,7 @@ def cleanup(
     elif done.partitions:
         output.table(
             ["PARTITION", "RESULT"],
-            [[str(result.tp), result.summary] for result in done.partitions],
+            [[str(result.tp), result.text] for result in done.partitions],
             is_whole=True,
         )
     else:

@@ -73,7 +73,7 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
     \b
     kcluster config show
     """
-    has_project = defaults.PROJECT_FILE.is_file() and _check_project()
+    has_project = defaults.PROJECT_FILE.is_file() and _check_project_file()
     values = sorted(map(_without_password, _configured_values()))
     if output_format is Format.JSON:
         rows = [{"key": v.key, "value": v.value, "from": v.source} for v in values]
@@ -85,7 +85,7 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
         output.note("no values are set; kcluster config path shows which files can set them")
 
 
-def _check_project() -> bool:
+def _check_project_file() -> bool:
     """Validate kcluster.toml as a reset would, and return whether it describes any cluster content.
     The number of brokers is a guess unless the cluster exists or the file has that number."""
     from kcluster.cluster.description import ClusterSpec

@@ -101,7 +101,7 @@ def events(
         if what or follow or types or broker or since or output_format is not EventFormat.TABLE:
             why = "the report is a text about the whole cluster"
             raise InvalidInput("--report takes no other options", why, "kcluster events --report")
-        _print_report(cluster)
+        _print_failure_report(cluster)
         return
     directory, cluster_file = recorded_cluster(cluster)
     if follow and lock_holder_pid(directory) is None:
@@ -132,7 +132,7 @@ def events(
         )
 
 
-def _print_report(name: str) -> None:
+def _print_failure_report(name: str) -> None:
     """Print the report for a failed test. The log files of an ephemeral cluster are copied, because
     they are deleted when it stops."""
     import tempfile

@@ -341,11 +341,11 @@ def config(
             with explain_errors(f"the settings of group {name} were not changed", hint_for_error):
                 alter_configs(admin, "group", name, changes, removed or [])
             output.success(f"group {name} changed")
-            from kcluster.cli.reports.share_group import warn_of_lost_letters
+            from kcluster.cli.reports.share_group import check_dead_letter_topic
             from kcluster.config.groups import DEAD_LETTER_TOPIC
 
             if topic := changes.get(DEAD_LETTER_TOPIC):
-                warn_of_lost_letters(admin, topic)
+                check_dead_letter_topic(admin, topic)
         with explain_errors(f"cannot read the settings of group {name}", ""):
             configs = admin.configs(name, "group")
     print_configs("group", name, configs, output_format)

@@ -47,8 +47,8 @@ from kcluster.cluster.operations.kill import (
     KillPlan,
     KillResult,
     execute_plan,
-    is_finished,
-    steps_of,
+    failover_steps,
+    has_reached_stage,
     summarize_stages,
     time_to_stage_ms,
 )
@@ -192,11 +192,11 @@ def kill_broker(
         _print_summary(plan, result, report)
     has_killed_broker = result.timelines and not result.error and (ids or random_one or leader_of)
     if has_killed_broker and plan.signal == "KILL":
-        _compare_with_kafka(plan, unnoticed_ms)
+        _note_kafka_failover_time(plan, unnoticed_ms)
     return _exit_code(result, report)
 
 
-def _compare_with_kafka(plan: KillPlan, session_ms: int) -> None:
+def _note_kafka_failover_time(plan: KillPlan, session_ms: int) -> None:
     """Print a note if the failover is faster than it would be in Apache Kafka."""
     if not session_ms and plan.until != "none":
         output.note("Apache Kafka needs about 10 s to notice a kill; see --silent, --like-kafka")
@@ -264,14 +264,14 @@ def _result_json(
     head = {"schema": 1, "signal": plan.signal, "seed": plan.seed}
     if report is None and plan.times == 1:
         [timeline] = result.timelines
-        return {**head, "reached": timeline.stage, "timeline": steps_of(timeline, first_id)}
+        return {**head, "reached": timeline.stage, "timeline": failover_steps(timeline, first_id)}
     return {
         **head,
         "kills": [
             {
                 "ids": [process_output_id(id, first_id) for id in timeline.victims],
                 **{f"{step}_ms": time_to_stage_ms(timeline, step) for step in STEPS},
-                "timeline": steps_of(timeline, first_id),
+                "timeline": failover_steps(timeline, first_id),
             }
             for timeline in result.timelines
         ],
@@ -306,7 +306,7 @@ def _format_kill(number: int, plan: KillPlan, timeline: Timeline) -> str:
         ms = time_to_stage_ms(timeline, step)
         if ms is not None:
             parts.append(f"{step.replace('_', ' ')} {ms:,.1f} ms")
-    if not is_finished(timeline, plan.until):
+    if not has_reached_stage(timeline, plan.until):
         parts.append(f"last step: {timeline.describe_stage()}")
     return "  ".join(parts)
 

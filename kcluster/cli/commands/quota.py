@@ -70,7 +70,7 @@ def ls(
     named = {CLIENT_ID: client_id, USER: user}
     entity = {kind: name for kind, name in named.items() if name is not None}
     with local_admin(cluster, "the quotas could not be read", "") as admin:
-        rows = sorted(admin.describe_client_quotas(entity), key=_sort_key)
+        rows = sorted(admin.describe_client_quotas(entity), key=_quota_sort_key)
     if output_format is Format.JSON:
         output.json_result(quotas=rows)
     elif rows:
@@ -85,7 +85,7 @@ def ls(
         output.note(f"no quotas; set one with {EXAMPLE}")
 
 
-def _sort_key(row: ClientQuota) -> list[tuple[bool, bool, str]]:
+def _quota_sort_key(row: ClientQuota) -> list[tuple[bool, bool, str]]:
     """Sort quotas of users with a client id first, then those of users, then those of client ids.
     Defaults follow the named entities of their kind."""
     entity = row.entity

@@ -57,7 +57,9 @@ def restart(
         steps: Sequence[object] = [{"id": id} for id in chosen]
         with show_recoveries(control) as line:
             if rolling:
-                steps = rolling_restart(connections, chosen, timeout_ms, partial(_print_step, line))
+                steps = rolling_restart(
+                    connections, chosen, timeout_ms, partial(_print_restart_times, line)
+                )
             else:
                 control.run_command(c.Restart(chosen, timeout_ms))
         total_ms = round((time.monotonic() - begun) * 1000, 1)
@@ -67,7 +69,7 @@ def restart(
         output.success(f"{len(steps)} broker(s) restarted in {duration_text(total_ms)}")
 
 
-def _print_step(line: RecoveryLine, broker: RestartedBroker) -> None:
+def _print_restart_times(line: RecoveryLine, broker: RestartedBroker) -> None:
     line.end(broker.id)
     output.note(
         f"broker {broker.id}: stopped in {duration_text(broker.stop_ms)},"

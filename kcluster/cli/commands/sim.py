@@ -234,7 +234,9 @@ def _outcome_json(trial: SimTrial, outcome: TrialOutcome) -> dict[str, Any]:
 
 def _print_outcome(trial: SimTrial, outcome: TrialOutcome) -> None:
     what = (
-        "passed" if outcome.failure is None else f"failed: {_format_kinds(outcome.failure.kinds)}"
+        "passed"
+        if outcome.failure is None
+        else f"failed: {_format_failure_kinds(outcome.failure.kinds)}"
     )
     output.data(
         f"seed {outcome.seed}: {what}; {outcome.simulated_ms:,} ms simulated in"
@@ -250,7 +252,7 @@ def _print_outcome(trial: SimTrial, outcome: TrialOutcome) -> None:
     output.note(f"find the fewest faults: {trial.command('--shrink')}")
 
 
-def _format_kinds(kinds: list[str]) -> str:
+def _format_failure_kinds(kinds: list[str]) -> str:
     return ", ".join(kinds)
 
 
@@ -299,11 +301,11 @@ def _shrink_failure(trial: SimTrial, runs_max: int, limit_s: float, *, is_json: 
             }
         )
     else:
-        _print_shrunk(trial, shrunk, runs_max)
+        _print_shrink_result(trial, shrunk, runs_max)
     return EXIT_CHECK_FAILED
 
 
-def _print_shrunk(trial: SimTrial, shrunk: ShrinkResult, runs_max: int) -> None:
+def _print_shrink_result(trial: SimTrial, shrunk: ShrinkResult, runs_max: int) -> None:
     if not shrunk.is_done:
         output.note(
             f"stopped after {pluralize(runs_max, 'run')}; more --shrink-runs may find fewer faults"
@@ -314,7 +316,7 @@ def _print_shrunk(trial: SimTrial, shrunk: ShrinkResult, runs_max: int) -> None:
     assert failure is not None
     reports = shrunk.outcome.fault_reports
     output.data(
-        f"seed {trial.seed}: {_format_kinds(failure.kinds)}, with {len(reports)} of"
+        f"seed {trial.seed}: {_format_failure_kinds(failure.kinds)}, with {len(reports)} of"
         f" {pluralize(len(shrunk.first.fault_reports), 'fault')}, in {shrunk.trial.fault_ms:,} of"
         f" {trial.fault_ms:,} ms"
     )
@@ -424,7 +426,7 @@ class _SeedProgress:
             output.note(f"{done:,} of {pluralize(self._total, 'seed')}, {text}")
 
     def print_failure(self, failed: FailedSeed) -> None:
-        text = f"seed {failed.seed}: {_format_kinds(failed.kinds)}; replay: {failed.replay}"
+        text = f"seed {failed.seed}: {_format_failure_kinds(failed.kinds)}; replay: {failed.replay}"
         if self._progress is not None:
             self._progress.console.print(text, markup=False, soft_wrap=True)
         else:
@@ -460,6 +462,6 @@ def _print_summary(summary: SimRunSummary) -> None:
         output.table([heading, "TIMES"], rows, numbers=["TIMES"])
     for failure in summary.failures:
         lines = failure.message.splitlines()
-        output.document(f"\nseed {failure.seed}: {_format_kinds(failure.kinds)}")
+        output.document(f"\nseed {failure.seed}: {_format_failure_kinds(failure.kinds)}")
         output.document("\n".join(f"  {line}" for line in lines[:SHOWN_LINES]))
         output.data(f"  replay: {failure.replay}")

@@ -264,7 +264,7 @@ class _UpCommand(msgspec.Struct):
         """Start the cluster, create its initial content, and serve its metrics. Once the cluster is
         up, an error does not end the command. It is printed, and its exit code is returned."""
         code = 0
-        for step in (self._start_and_fill, self._serve_metrics):
+        for step in (self._start_with_content, self._serve_metrics):
             try:
                 step()
             except UsageError as problem:
@@ -274,7 +274,7 @@ class _UpCommand(msgspec.Struct):
                 code = problem.exit_code
         return code
 
-    def _start_and_fill(self) -> None:
+    def _start_with_content(self) -> None:
         self._dropped = self._description.dropped_configs()
         starting.start(
             self._description, self._launch, self._print_start_event, output.note, output.warning

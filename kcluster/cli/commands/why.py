@@ -98,7 +98,7 @@ def why(
     ]
     returned: dict[TopicPartition, list[ReturnedRecords]] = {tp: [] for tp in partitions}
     about_them = (event for event in events if (event.topic, event.partition) in returned)
-    for records in _returned_since(returned_records(about_them), since_ms):
+    for records in _unaccepted_since(returned_records(about_them), since_ms):
         returned[TopicPartition(records.topic, records.partition)].append(records)
     if output_format is WhyFormat.JSON:
         parts = [_history_json(history, returned[history.tp], since_ms) for history in histories]
@@ -109,7 +109,7 @@ def why(
         if history is not histories[0]:
             output.data("")
         _print_history(history, since_ms)
-        _print_returned(returned[history.tp])
+        _print_unaccepted(returned[history.tp])
     led = [history.tp for history in histories if _may_have_leader(history)]
     if led and lock_holder_pid(directory) is not None:
         _explain_open_transactions(led, cluster)
@@ -149,11 +149,11 @@ def _may_have_leader(history: PartitionHistory) -> bool:
     )
 
 
-def _returned_since(returned: Iterable[ReturnedRecords], since_ms: int) -> list[ReturnedRecords]:
+def _unaccepted_since(returned: Iterable[ReturnedRecords], since_ms: int) -> list[ReturnedRecords]:
     return [records for records in returned if records.last.at_ms >= since_ms]
 
 
-def _print_returned(returned: Sequence[ReturnedRecords]) -> None:
+def _print_unaccepted(returned: Sequence[ReturnedRecords]) -> None:
     from kcluster.observe.redeliveries import redelivery_lines
 
     if returned:
@@ -255,7 +255,7 @@ def _explain_group_changes(
     group: str, cluster: str, since_ms: int, output_format: WhyFormat
 ) -> None:
     from kcluster.observe.rebalances import explain_group
-    from kcluster.processes.datadir.journal import read_events, stored_groups
+    from kcluster.processes.datadir.journal import groups_in_journal, read_events
     from kcluster.supervisor_client.find import lock_holder_pid, recorded_cluster
 
     listing = f"kcluster group ls -c {cluster}"
@@ -268,7 +268,7 @@ def _explain_group_changes(
     if not history.entries and not history.returned:
         # A group may have only offsets, or its events may have been deleted.
         live = _live_groups(cluster) if lock_holder_pid(directory) is not None else None
-        known = stored_groups(directory / "logs").union(live or ())
+        known = groups_in_journal(directory / "logs").union(live or ())
         if group not in known:
             similar = printable(", ".join(similar_names(group, known)))
             what = "there is no group" if live is not None else "no stored event is about the group"
@@ -287,10 +287,10 @@ def _explain_group_changes(
         and output_format is WhyFormat.TABLE
         and lock_holder_pid(directory) is not None
     ):
-        _explain_not_ready(cluster, group)
+        _explain_group_not_ready(cluster, group)
 
 
-def _explain_not_ready(cluster: str, group: str) -> None:
+def _explain_group_not_ready(cluster: str, group: str) -> None:
     """Print which topics a streams group is waiting for, if any."""
     from kcluster.client.admin import Admin
 
@@ -307,10 +307,10 @@ def _explain_not_ready(cluster: str, group: str) -> None:
 def _refuse_bare_group_name(name: str, cluster: str) -> None:
     """Raise UsageError if `name` is the name of a group that the user has typed without the prefix
     `group:`."""
-    from kcluster.processes.datadir.journal import stored_groups
+    from kcluster.processes.datadir.journal import groups_in_journal
     from kcluster.supervisor_client.find import locate
 
-    if name in stored_groups(locate(cluster) / "logs"):
+    if name in groups_in_journal(locate(cluster) / "logs"):
         raise InvalidInput(
             f"{name!r} names a group, not a topic or partition",
             "a group is written as group:NAME",
@@ -338,7 +338,7 @@ def _print_group(history: GroupHistory, since_ms: int, output_format: WhyFormat)
         for entry in history.entries
         if (entry.ended_ms or entry.at_ms) >= since_ms or (entry in last and entry.is_unfinished)
     ]
-    returned = _returned_since(history.returned, since_ms)
+    returned = _unaccepted_since(history.returned, since_ms)
     if output_format is WhyFormat.JSON:
         output.json_result(**asdict(history) | {"entries": entries, "returned": returned})
         return
@@ -348,4 +348,4 @@ def _print_group(history: GroupHistory, since_ms: int, output_format: WhyFormat)
     _print_lines(line for entry in entries for line in entry_lines(entry))
     if not entries:
         output.note("no rebalances in that time" if since_ms else "no rebalances are stored")
-    _print_returned(returned)
+    _print_unaccepted(returned)

@@ -203,11 +203,11 @@ def _snapshot_candidates(cluster: str) -> Candidates:
 
 def _group_candidates(cluster: str, current: str) -> Candidates:
     """Yield the groups that occur in the stored events, each as group:NAME."""
-    from kcluster.processes.datadir.journal import stored_groups
+    from kcluster.processes.datadir.journal import groups_in_journal
     from kcluster.supervisor_client.find import locate
 
     if "group:".startswith(current[: len("group:")]):
-        names = stored_groups(locate(cluster) / "logs")
+        names = groups_in_journal(locate(cluster) / "logs")
         yield from ((f"group:{name}", "") for name in sorted(names) if name.isprintable())
 
 

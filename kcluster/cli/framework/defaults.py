@@ -171,10 +171,10 @@ def values_in_file(file: Path, command: str) -> dict[str, str]:
 def options_by_key(command: Any) -> dict[str, Any]:
     """Return the options of a command, by each of their keys in a config file."""
     options = [param for param in command.params if param.param_type_name == "option"]
-    return {key: option for option in options for key in _keys_of(option)}
+    return {key: option for option in options for key in _option_keys(option)}
 
 
-def _keys_of(option: Any) -> list[str]:
+def _option_keys(option: Any) -> list[str]:
     """Return the keys of an option in a config file: its long names, or `options` for -X."""
     if "-X" in option.opts:
         return [OPTIONS]
@@ -233,7 +233,9 @@ def assign_env_variables(root: Any) -> None:
     for path, command in parameters.commands_in(root):
         for key, option in options_by_key(command).items():
             variable = re.sub("[ -]", "_", f"{ENVIRONMENT} {path} {key}").upper()
-            is_free = not option.envvar or (len(_keys_of(option)) > 1 and os.environ.get(variable))
+            is_free = not option.envvar or (
+                len(_option_keys(option)) > 1 and os.environ.get(variable)
+            )
             if is_free and key not in ONLY_ON_COMMAND_LINE:
                 option.envvar = variable
 

@@ -100,11 +100,11 @@ def overridden_params(command: str, context: Any, typed: Mapping[str, Any]) -> s
     if command == "copy":
         unused = _unused_copy_params(given)
     elif command in FOR_ALL_CLUSTERS:
-        unused = _lower_precedence(given, "cluster", (FOR_ALL_CLUSTERS[command],))
+        unused = _overridden_by(given, "cluster", (FOR_ALL_CLUSTERS[command],))
     else:
         unused = _unused_params(given, BROKERS) | _unused_params(given, REGISTRY)
         for name, others in REPLACES.items():
-            unused |= set() if name in unused else _lower_precedence(given, name, others)
+            unused |= set() if name in unused else _overridden_by(given, name, others)
     # Users expect that one name or address replaces another, so only the rest is listed.
     listed = unused - {"cluster", "bootstrap", "source", "target"}
     context.meta[_NOTES] = [option.origin for name, option in given.items() if name in listed]
@@ -158,7 +158,7 @@ def _options_by_source(command: str, context: Any, typed: Mapping[str, Any]) -> 
     return ChainMap(*places)
 
 
-def _lower_precedence(given: Options, name: str, others: tuple[str, ...]) -> set[str]:
+def _overridden_by(given: Options, name: str, others: tuple[str, ...]) -> set[str]:
     """Return those options in `others` whose source has lower precedence than that of `name`."""
     first = given.get(name)
     return {
@@ -234,7 +234,7 @@ def _unused_copy_params(given: Options) -> set[str]:
     if len(later) == 1:
         [side] = later
         unused |= _unused_params(given, side._replace(names=(*side.names, "cluster")))
-        unused |= _lower_precedence(given, "cluster", (side.file,))
+        unused |= _overridden_by(given, "cluster", (side.file,))
     elif later and not free and cluster.place is OptionSource.COMMAND_LINE:
         raise InvalidInput(
             f"-c {cluster.value} could be the source or the target",

@@ -73,7 +73,7 @@ def until_terminated(*, has_children: bool = False) -> Iterator[None]:
         if number != signal.SIGHUP or len(received) == 1:
             raise KeyboardInterrupt
 
-    def end_without_terminal() -> None:
+    def exit_on_terminal_close() -> None:
         while not is_left.wait(POLL_S):
             if not os.isatty(1):
                 if not received:
@@ -84,7 +84,9 @@ def until_terminated(*, has_children: bool = False) -> Iterator[None]:
     try:
         with handle_signals(numbers, interrupt):
             if is_terminal:
-                threading.Thread(target=end_without_terminal, name="terminal", daemon=True).start()
+                threading.Thread(
+                    target=exit_on_terminal_close, name="terminal", daemon=True
+                ).start()
             yield
     finally:
         is_left.set()

@@ -330,7 +330,7 @@ def unknown_option_error(option: str, arguments: Sequence[str], context: Any) ->
     refuse = partial(_error_with_suggestion, f"there is no option {option!r}")
     if option in CONNECTION_OPTIONS:
         why = "this command uses connections of the cluster's owner, who need not authenticate"
-        return refuse(why, _without_authentication(arguments, command))
+        return refuse(why, _without_auth_options(arguments, command))
     commands = CommandTree(loader.cached_commands())
     _, name, rest = commands.find(list(arguments))
     if option in _positional_options(name):
@@ -364,7 +364,7 @@ def _with_confirm_option(name: Words, rest: Words, context: Any) -> Words:
     return [*name, "--confirm", params.get("name", params["cluster"]), *rest]
 
 
-def _without_authentication(words: Sequence[str], command: Any) -> Words:
+def _without_auth_options(words: Sequence[str], command: Any) -> Words:
     """Leave out the options for authentication that the command does not have, with their
     values."""
     left_out = {*CONNECTION_OPTIONS} - {flag for param in command.params for flag in param.opts}

@@ -70,7 +70,7 @@ def print_dead_letters(cluster: str, group: str, states: InFlight, *, is_wide: b
         output.note(MAYBE_MORE)
 
 
-def warn_of_lost_letters(admin: Admin, topic: str) -> None:
+def check_dead_letter_topic(admin: Admin, topic: str) -> None:
     """Warn if the brokers would drop the dead letters for this topic instead of writing them."""
     try:
         broker = admin.configs(str(admin.cluster().brokers[0].id), "broker")

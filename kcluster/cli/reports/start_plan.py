@@ -13,7 +13,7 @@ from kcluster.cluster.starting import check_same_options
 from kcluster.processes.network.broker_ports import check_broker_count
 from kcluster.processes.supervisor.startup import describe_if_running, normalize_request
 from kcluster.supervisor_client.find import lock_holder_pid, read_cluster
-from kcluster.supervisor_client.like_kafka import check_release
+from kcluster.supervisor_client.like_kafka import require_same_release
 from kcluster.wire.bus.control import Up
 
 
@@ -36,7 +36,7 @@ def print_plan(description: ClusterSpec) -> None:
         if recorded and description.fresh:
             output.data(f"would delete the data of cluster {name} in {place}")
         elif recorded:
-            check_release(recorded, request.like_kafka)
+            require_same_release(recorded, request.like_kafka)
             check_broker_count(recorded, len(expected.brokers))
         output.data(f"would start cluster {name} with {pluralize(len(expected.brokers), 'broker')}")
         for config, value in sorted(

@@ -61,8 +61,8 @@ _handlers: list[object] = []
 def shielded(function: F) -> F:
     """Decorate a function, so that exceptions of signal handlers are deferred while it runs.
 
-    The function has to call `leave_shield` at its end if HELD is not empty. `uninterrupted` does
-    that for functions that can afford another call.
+    The function has to call `end_interrupt_deferral` at its end if HELD is not empty.
+    `uninterrupted` does that for functions that can afford another call.
     """
     _shielded.add(function.__code__)
     return function
@@ -85,10 +85,10 @@ def uninterrupted(method: F, arguments: ArgumentChecker | None = None) -> F:
             result = method(self, *args, **given)
         except BaseException:
             if HELD:
-                leave_shield(None)
+                end_interrupt_deferral(None)
             raise
         # CPython runs no signal handler between this test and the return.
-        return leave_shield(result, getattr(self, give_back, None)) if HELD else result
+        return end_interrupt_deferral(result, getattr(self, give_back, None)) if HELD else result
 
     @functools.wraps(method)
     @shielded
@@ -99,9 +99,9 @@ def uninterrupted(method: F, arguments: ArgumentChecker | None = None) -> F:
             result = await method(self, *args, **given)
         except BaseException:
             if HELD:
-                leave_shield(None)
+                end_interrupt_deferral(None)
             raise
-        return leave_shield(result, getattr(self, give_back, None)) if HELD else result
+        return end_interrupt_deferral(result, getattr(self, give_back, None)) if HELD else result
 
     return cast("F", shielded_coroutine if inspect.iscoroutinefunction(method) else shielded_call)
 
@@ -112,14 +112,14 @@ def public(method: F) -> F:
     return uninterrupted(method, ArgumentChecker(method, method.__name__, has_self=True))
 
 
-def leave_shield(result: T, give_back: Callable[[T], None] | None = None) -> T:
+def end_interrupt_deferral(result: T, give_back: Callable[[T], None] | None = None) -> T:
     """End a function that is `shielded` from Ctrl-C: return its result, or raise the deferred
     exception.
 
     The exception is raised only if the caller is the outermost shielded function of the main
     thread. The result is then first passed to `give_back`, so that it is not lost.
     """
-    if _is_main_thread() and not _is_shielded(sys._getframe(1).f_back):
+    if _is_main_thread() and not _defers_interrupts(sys._getframe(1).f_back):
         if give_back is not None:
             give_back(result)
         raise_deferred()
@@ -139,7 +139,7 @@ def run_user_callbacks(calls: Iterable[tuple[Callable[[T], object], T]]) -> None
         callback(argument)
 
 
-def _is_shielded(frame: FrameType | None) -> bool:
+def _defers_interrupts(frame: FrameType | None) -> bool:
     while frame is not None and frame.f_code not in _shielded:
         frame = frame.f_back
         if frame is not None and frame.f_code is run_user_callbacks.__code__:
@@ -166,7 +166,7 @@ class _DeferringHandler:
             self.handler(number, frame)
         except BaseException as exception:
             now_s = clock.monotonic()
-            if not _is_shielded(frame) or (HELD and now_s - HELD[0][1] > HELD_S_MAX):
+            if not _defers_interrupts(frame) or (HELD and now_s - HELD[0][1] > HELD_S_MAX):
                 HELD.clear()
                 raise
             if not HELD:

@@ -181,7 +181,7 @@ class BlockingRunner(Runner):
             if self._driver.has_requests:
                 self._driver.wake()
         elif self._needs_background:
-            if self._due_ms() < self._background_at_ms:
+            if self._next_io_due_ms() < self._background_at_ms:
                 self._wake_io_thread()
             else:
                 self._alone_until_ms = self._background_at_ms - QUIET_MS
@@ -200,7 +200,7 @@ class BlockingRunner(Runner):
             self._background_at_ms = 0
             self._background.bell.put(self)
 
-    def _due_ms(self) -> int:
+    def _next_io_due_ms(self) -> int:
         """Return when the background thread has to do I/O at the latest, if no other thread
         does."""
         if self._driver.awaits_response:
@@ -216,7 +216,7 @@ class BlockingRunner(Runner):
                 now_ms = self._now_ms()
                 if self._is_closed:
                     return None
-                due_ms = self._due_ms()
+                due_ms = self._next_io_due_ms()
                 if self._driven_by is not None:
                     due_ms = max(due_ms, now_ms + QUIET_MS)
                 if due_ms > now_ms:

@@ -147,7 +147,7 @@ def execute_plan(
             for timeline in _repeat_kills(plan, timeout_ms, failover, choose, is_over):
                 result.timelines.append(timeline)
                 on_step(timeline)
-                if not is_finished(timeline, plan.until) and not is_over():
+                if not has_reached_stage(timeline, plan.until) and not is_over():
                     what = (
                         f"the step {plan.until!r} was not reached within"
                         f" {format_duration(timeout_ms)}"
@@ -196,16 +196,16 @@ def _repeat_kills(
         )  # fmt: skip
         timeline = failover.kill(command, plan.until, timeout_ms)
         yield timeline
-        if not is_finished(timeline, plan.until) or number + 1 == plan.times:
+        if not has_reached_stage(timeline, plan.until) or number + 1 == plan.times:
             return
         failover.discard_events_until(begun + plan.interval_ms / 1000)
 
 
-def is_finished(timeline: Timeline, until: str) -> bool:
+def has_reached_stage(timeline: Timeline, until: str) -> bool:
     return until == "none" or timeline.is_reached(until)
 
 
-def steps_of(timeline: Timeline, first_id: int) -> list[FailoverStep]:
+def failover_steps(timeline: Timeline, first_id: int) -> list[FailoverStep]:
     """Return the steps of a failover, with the process ids that are shown to users. `first_id` is
     the id of the cluster's first broker."""
     return [replace(step, id=process_output_id(step.id, first_id)) for step in timeline.steps()]

@@ -221,7 +221,11 @@ class Reassigner:
             ongoing = self.progress()
             if not moves:
                 awaited |= {progress.tp: progress.move for progress in ongoing}
-            if is_complete(ongoing) if is_complete else not ongoing and self._are_applied(awaited):
+            if (
+                is_complete(ongoing)
+                if is_complete
+                else not ongoing and self._are_moves_applied(awaited)
+            ):
                 break
             elapsed_s = clock.monotonic() - begun
             self._on_step(MovesInProgress(ongoing, elapsed_s))
@@ -234,7 +238,7 @@ class Reassigner:
             self._call_admin(lambda admin: admin.elect_leaders(partitions), "no leader was elected")
         self._on_step(MovesCompleted(clock.monotonic() - begun))
 
-    def _are_applied(self, moves: Mapping[TopicPartition, Move]) -> bool:
+    def _are_moves_applied(self, moves: Mapping[TopicPartition, Move]) -> bool:
         """Return whether no move is in progress any more. Raises UsageError when a partition has
         other replicas than its move has asked for."""
 

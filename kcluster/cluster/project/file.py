@@ -22,7 +22,7 @@ from kcluster.observe.files.encodings import read_toml
 from kcluster.observe.files.jsonl import InputRecord
 from kcluster.observe.files.record_file import file_format_warning, read_records
 from kcluster.observe.files.toml_keys import flatten_table, locate_key, value_text
-from kcluster.supervisor_client.like_kafka import checked_release
+from kcluster.supervisor_client.like_kafka import parse_like_kafka
 from kcluster.supervisor_client.option_names import check_start_configs
 from kcluster.supervisor_client.passwords import ADMIN
 from kcluster.wire.acl import CLUSTER_NAME, EVERYTHING, Acl, Permission
@@ -64,7 +64,7 @@ class Project:
         `parsed_schemas`, so that a reset does not repeat the checks."""
         self._overridden: set[Keys] = set()
         """The keys whose values come from an option --topic."""
-        self._check_names()
+        self._check_table_names()
         self.brokers = self._parse_brokers()
         self.topics = self._named_tables("topics", t.TopicTable)
         self.users = self._named_tables("users", t.UserTable)
@@ -180,7 +180,7 @@ class Project:
 
     # --- the form -------------------------------------------------------------------------
 
-    def _check_names(self) -> None:
+    def _check_table_names(self) -> None:
         known = [*PROJECT_TABLES, "cluster", *COMMANDS]
         for key, value in self._content.items():
             self._require(key in known, [key], f"unknown key {key}", _suggest_key(key, known, 6))
@@ -240,7 +240,7 @@ class Project:
             if config:
                 check_start_configs(config)
         with self.locate_errors("brokers"):
-            return replace(table, config=config, like_kafka=checked_release(table.like_kafka))
+            return replace(table, config=config, like_kafka=parse_like_kafka(table.like_kafka))
 
     def _parse_topic_configs(self, topic: str) -> dict[str, str]:
         configs = {}

@@ -271,12 +271,12 @@ class Plan:
             deleted[tp.topic] += start.offset
         for name in names:
             with project.locate_errors("topics", name):
-                self._compare_table(project, name, is_empty=not written[name])
+                self._plan_topic_changes(project, name, is_empty=not written[name])
             if written[name] and project.records[name]:
                 self._compare_records(project, name, written[name], deleted[name])
         return [name for name in names if not written[name]]
 
-    def _compare_table(self, project: Project, name: str, *, is_empty: bool) -> None:
+    def _plan_topic_changes(self, project: Project, name: str, *, is_empty: bool) -> None:
         table, states = project.topics[name], self._image.topics[name].partitions
         admin, at_table = self._running_cluster.own_admin, project.locate_errors("topics", name)
 

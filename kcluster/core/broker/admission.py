@@ -106,7 +106,7 @@ class RequestAdmission:
             else:
                 self._large[connection] = None
                 self._start_timer(turn)
-        if self._has_room(len(frame)):
+        if self._can_hold_request(len(frame)):
             # Copy the frame, because the received one is valid only during its turn.
             connection.held.append(memoryview(bytearray(frame)))
         else:
@@ -117,7 +117,7 @@ class RequestAdmission:
         """Serve the requests that waited for the broker to become ready."""
         early, self._early = self._early, {}
         for connection in early:
-            self._serve_held(connection, turn)
+            self._serve_held_requests(connection, turn)
         self._start_timer(turn)
 
     def postpone(self, call: Call, frame: memoryview) -> Callable[[Turn], None]:
@@ -131,7 +131,7 @@ class RequestAdmission:
         def resume(turn: Turn) -> None:
             if connection in self._postponed:
                 del self._postponed[connection]
-                self._serve_held(connection, turn)
+                self._serve_held_requests(connection, turn)
 
         return resume
 
@@ -147,7 +147,7 @@ class RequestAdmission:
         took_ns = self.stopwatch() - begun_ns
         excess_ns = max(took_ns - HARMLESS_NS, 0)
         self._free_at_ms = turn.now_ms + excess_ns * PAUSE_FACTOR // NS_PER_MS
-        self._serve_held(connection, turn)
+        self._serve_held_requests(connection, turn)
         self._start_timer(turn)
 
     def on_disconnect(self, connection: Connection) -> None:
@@ -157,7 +157,7 @@ class RequestAdmission:
         self._large.pop(connection, None)
         self._postponed.pop(connection, None)
 
-    def _serve_held(self, connection: Connection, turn: Turn) -> None:
+    def _serve_held_requests(self, connection: Connection, turn: Turn) -> None:
         held, connection.held = connection.held, []
         for frame in held:
             self.serve(connection, frame, turn)
@@ -167,7 +167,7 @@ class RequestAdmission:
             self._is_armed = True
             turn.after(max(self._free_at_ms - turn.now_ms, 0), LargeRequestDue())
 
-    def _has_room(self, size: int) -> bool:
+    def _can_hold_request(self, size: int) -> bool:
         waiting = itertools.chain(self._early, self._large, self._postponed)
         sizes = [len(frame) for connection in waiting for frame in connection.held]
         return len(sizes) < HELD_REQUESTS and sum(sizes) + size <= LIMITS.held_request_bytes

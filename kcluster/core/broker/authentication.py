@@ -343,7 +343,7 @@ class Authentication(msgspec.Struct, eq=False):
             case Accepted(user, token):
                 connection.user = user
                 self._exchange = None
-                lifetime_ms = self._lifetime_ms(result, turn)
+                lifetime_ms = self._session_lifetime_ms(result, turn)
                 if lifetime_ms is None:
                     connection.gate = None
                 else:
@@ -358,7 +358,7 @@ class Authentication(msgspec.Struct, eq=False):
                 self._stage = SaslStage.CHECKING
                 self.shared.work(PasswordCheckJob(self, result, reply, refuse))
 
-    def _lifetime_ms(self, accepted: Accepted, turn: Turn) -> int | None:
+    def _session_lifetime_ms(self, accepted: Accepted, turn: Turn) -> int | None:
         """Return how long the authenticated session lasts, in ms, or None if it never expires. It
         expires with the client's OAuth token, even without `connections.max.reauth.ms`
         (KAFKA-13848)."""

@@ -111,7 +111,7 @@ class Compactions:
     def check_now(self, turn: Turn) -> None:
         """Look for logs to compact without waiting for the backoff."""
         if self.is_enabled:
-            self._check_after(turn, 0)
+            self._schedule_check(turn, 0)
 
     def compact_soon(self, replicas: Iterable[Replica], turn: Turn) -> set[TopicPartition]:
         """Compact these logs without waiting for the backoff, if they are due. Returns those whose
@@ -140,14 +140,14 @@ class Compactions:
     def _configured_backoff_ms(self) -> int:
         return max(self._state.settings.int("log.cleaner.backoff.ms"), LEAST_BACKOFF_MS)
 
-    def _check_after(self, turn: Turn, delay_ms: int) -> None:
+    def _schedule_check(self, turn: Turn, delay_ms: int) -> None:
         """Look for a log to compact after `delay_ms`, and not earlier."""
         self._clock += 1
         turn.after(delay_ms, CompactionDue(self._clock))
 
     def _check_after_backoff(self, turn: Turn) -> None:
         self._backoff_ms = self._configured_backoff_ms()
-        self._check_after(turn, self._backoff_ms)
+        self._schedule_check(turn, self._backoff_ms)
 
     def _check_logs(self, event: CompactionDue, turn: Turn) -> None:
         if event.clock != self._clock:
@@ -181,7 +181,7 @@ class Compactions:
             waits_for_sync |= planned is None and plan.waits_for_sync(replica.log)
         if not candidates:
             if waits_for_sync:
-                self._check_after(turn, min(SYNC_MS, self._backoff_ms))
+                self._schedule_check(turn, min(SYNC_MS, self._backoff_ms))
             else:
                 self.idle_checks += 1
             return
@@ -202,7 +202,7 @@ class Compactions:
             SUPERVISOR,
             bus.StartCompaction(state.broker_id, state.incarnation, number),
         )
-        self._check_after(turn, REPEAT_MS)
+        self._schedule_check(turn, REPEAT_MS)
 
     def on_compactor_exit(
         self, message: bus.CompactionEnded, received: Received, turn: Turn
@@ -215,7 +215,7 @@ class Compactions:
         if state.is_closing:
             # The logs are closed. The next start deletes the compactor's files.
             return
-        self._check_after(turn, 0)
+        self._schedule_check(turn, 0)
         if state.replicas.get(replica.tp) is not replica or replica.offline:
             # The replica was deleted. Its directory may belong to a new replica by now, or have
             # only the compactor's files in it.
@@ -292,4 +292,4 @@ class Compactions:
             self.swap = None
             turn.trace(swap.compaction_trace())
             self._checkpoints.write_first_dirty(turn, self._state.replicas.values())
-            self._check_after(turn, 0)
+            self._schedule_check(turn, 0)

@@ -111,7 +111,7 @@ class ReplicaShardLog:
                 f"the coordinator's batch has {len(batch)} bytes, and max.message.bytes of "
                 f"{replica.tp.topic} is {replica.log.config.max_message_bytes}",
             )
-        appended = replica.log.append_own(turn, batch, leader.leader_epoch)
+        appended = replica.log.append_broker_batch(turn, batch, leader.leader_epoch)
         self._pending_work.on_leader_append(
             replica, appended.base_offset, appended.last_offset + 1, batch
         )

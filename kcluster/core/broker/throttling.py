@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.config import LONG_MAX, throttled_replicas
 from kcluster.core.metadata.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
-from kcluster.core.replication.throttle import Throttles, has_replica
+from kcluster.core.replication.throttle import Throttles, is_replica_throttled
 
 if TYPE_CHECKING:
     from kcluster.config import Settings
@@ -60,6 +60,6 @@ def _leaders_of_throttled(image: ClusterImage) -> dict[int, set[int]]:
             continue
         for index, state in topic.partitions.items():
             for id in state.replicas:
-                if id not in state.isr and has_replica(throttled, index, id):
+                if id not in state.isr and is_replica_throttled(throttled, index, id):
                     leaders.setdefault(id, set()).add(state.leader)
     return leaders

@@ -99,7 +99,7 @@ class BrokerSessions:
         heartbeat came."""
         self._outages_ms: dict[int, int] = {}
         """The duration of each broker's last outage."""
-        partitions.is_expected = self._is_expected
+        partitions.is_expected = self._is_running_or_starting
 
     # --- start ----------------------------------------------------------------------------
 
@@ -124,19 +124,19 @@ class BrokerSessions:
         for session in self.sessions.values():
             session.deadline_ms = now_ms + self.session_timeout_ms
 
-    def are_all_back(self) -> bool:
+    def are_brokers_back(self) -> bool:
         """Whether each expected broker is unfenced, or its process is known to have ended."""
         return all(
             (self.image.is_alive(id) and (s := self.sessions.get(id)) and s.is_confirmed)
-            or self._has_ended(id)
+            or self._has_exited(id)
             for id in self.expected
         )
 
-    def _has_ended(self, id: int) -> bool:
+    def _has_exited(self, id: int) -> bool:
         process = self._announced.get(id)
         return process is not None and process.state not in RUNNING_STATES
 
-    def _is_expected(self, id: int) -> bool:
+    def _is_running_or_starting(self, id: int) -> bool:
         """Whether the broker is running or starting, according to the supervisor or to its own
         messages. These may arrive before the supervisor's notice."""
         process, session = self._announced.get(id), self.sessions.get(id)

@@ -139,7 +139,7 @@ class ControllerCore:
     # --- events -----------------------------------------------------------------------------
 
     def handle(self, event: Event, turn: Turn) -> None:
-        self._load_once(turn)
+        self._load_metadata_once(turn)
         match event:
             case Received():
                 self._dispatch_message(event, turn)
@@ -162,7 +162,7 @@ class ControllerCore:
                 pass  # no Kafka clients here
 
     def settle(self, turn: Turn) -> None:
-        self._load_once(turn)
+        self._load_metadata_once(turn)
         self.log.settle(turn)
         if self.outbox.publish(turn):
             self.log.snapshot_if_due(turn)
@@ -179,7 +179,7 @@ class ControllerCore:
 
     # --- loading ----------------------------------------------------------------------------
 
-    def _load_once(self, turn: Turn) -> None:
+    def _load_metadata_once(self, turn: Turn) -> None:
         """Load the metadata log in the first turn, even when that has no event. In a new cluster,
         write the first record."""
         if self._is_loaded:
@@ -202,7 +202,7 @@ class ControllerCore:
             if self.first_users is not None:
                 for record in self.first_users(self.image):
                     decision.add(record)
-        self._schedule_rebalance(turn)
+        self._schedule_leader_check(turn)
 
     def _apply_dynamic_settings(self) -> None:
         self.settings.dynamic = dict(self.image.config_overrides(BROKER_RESOURCE, ""))
@@ -308,7 +308,7 @@ class ControllerCore:
         with self._decision_scope(turn) as decision:
             self.brokers.handle_heartbeat(decision, session, message)
         must_report = (
-            session.broker_id in self.partitions.brokers_to_report()
+            session.broker_id in self.partitions.brokers_without_log_ends()
             and self.image.is_alive(session.broker_id)
         )
         self._reply_to_heartbeat(session, must_report)
@@ -353,7 +353,7 @@ class ControllerCore:
         if self.partitions.returned and not self.settings.like_kafka:
             outage_ms = max(map(self.brokers.outage_ms, self.partitions.returned))
             self.partitions.returned.clear()
-            self._rebalance_soon(turn, outage_ms)
+            self._schedule_leader_return(turn, outage_ms)
 
     def _allocate_producer_ids(
         self, event: Received, message: bus.AllocateProducerIds, turn: Turn
@@ -420,7 +420,7 @@ class ControllerCore:
         if session is None or self.is_frozen:
             return
         with self._decision_scope(turn) as decision:
-            self.partitions.log_dir_failed(decision, event.source, message.partitions)
+            self.partitions.on_log_dir_failed(decision, event.source, message.partitions)
 
     def _on_broker_died(self, message: bus.Died, turn: Turn) -> None:
         if self.is_frozen:
@@ -453,7 +453,7 @@ class ControllerCore:
         timer that limits the wait for them, unless it is running already."""
         if not self.partitions.is_starting:
             return
-        if self.brokers.are_all_back():
+        if self.brokers.are_brokers_back():
             self._finish_startup(turn)
         elif not self._has_start_timer:
             self._has_start_timer = True
@@ -476,11 +476,11 @@ class ControllerCore:
             self._session_timer_ms = deadline
             turn.after(max(deadline - turn.now_ms, 0), SessionTimer())
 
-    def _schedule_rebalance(self, turn: Turn) -> None:
+    def _schedule_leader_check(self, turn: Turn) -> None:
         seconds = self.settings.int("leader.imbalance.check.interval.seconds")
         turn.after(seconds * 1000, RebalanceTimer(True))
 
-    def _rebalance_soon(self, turn: Turn, outage_ms: int) -> None:
+    def _schedule_leader_return(self, turn: Turn, outage_ms: int) -> None:
         wait_ms = max(LEADERS_RETURN_FACTOR * outage_ms, LEADERS_RETURN_LEAST_MS)
         wait_ms = min(wait_ms, LEADERS_RETURN_MOST_MS)
         due_ms = turn.now_ms + wait_ms
@@ -490,7 +490,7 @@ class ControllerCore:
 
     def _rebalance_leaders(self, turn: Turn, is_periodic: bool) -> None:
         if is_periodic:
-            self._schedule_rebalance(turn)
+            self._schedule_leader_check(turn)
         elif self._rebalance_ms is not None and turn.now_ms < self._rebalance_ms:
             # Another preferred leader has come back since, and needs more time.
             turn.after(self._rebalance_ms - turn.now_ms, RebalanceTimer(False))

@@ -84,14 +84,16 @@ class PartitionControl:
 
     def record_log_ends(self, broker_id: int, logs: Iterable[LogEnd]) -> None:
         reports = {
-            (log.topic_id, log.partition): log for log in logs if not self._is_misplaced(log)
+            (log.topic_id, log.partition): log
+            for log in logs
+            if not self._has_wrong_topic_name(log)
         }
         self._reports[broker_id] = reports
         self._offline.setdefault(broker_id, set()).update(
             key for key, log in reports.items() if log.is_offline
         )
 
-    def _is_misplaced(self, log: LogEnd) -> bool:
+    def _has_wrong_topic_name(self, log: LogEnd) -> bool:
         topic = self.image.topic_by_id(log.topic_id)
         return topic is not None and log.topic not in ("", topic.name)
 
@@ -126,7 +128,7 @@ class PartitionControl:
             and key not in self._offline.get(broker_id, ())
         )
 
-    def brokers_to_report(self) -> set[int]:
+    def brokers_without_log_ends(self) -> set[int]:
         """Return the brokers that have to report the ends of their logs, which unclean recovery
         needs."""
         unreported: set[int] = set()
@@ -201,7 +203,7 @@ class PartitionControl:
                 continue
             self._update_partition(decision, topic, state, others, Cause.SHUTTING_DOWN)
 
-    def log_dir_failed(
+    def on_log_dir_failed(
         self, decision: MetadataDecision, broker_id: int, partitions: Iterable[PartitionKey]
     ) -> None:
         failed = set(partitions)

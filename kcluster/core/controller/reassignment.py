@@ -53,7 +53,7 @@ def assignment_of(state: PartitionChanged) -> ReplicaAssignment:
     return ReplicaAssignment(state.replicas, state.adding, state.removing)
 
 
-def begin_move(state: PartitionChanged, target: Sequence[int]) -> ReplicaAssignment:
+def begin_reassignment(state: PartitionChanged, target: Sequence[int]) -> ReplicaAssignment:
     """Return the assignment during a reassignment to `target`: the wanted replicas in their order,
     then those to remove."""
     original = assignment_of(state).original

@@ -110,7 +110,7 @@ class ShareStateShard(Shard):
         key = command.key
         stored = self.states.get(key)
         if isinstance(command, Initialize | Delete):
-            last = self._deleted.get(key) if stored is None else _decision_of(stored)
+            last = self._deleted.get(key) if stored is None else _state_version(stored)
             if last is not None and last >= command.decision:
                 return None  # the command is repeated, or late
             if isinstance(command, Initialize):
@@ -191,13 +191,13 @@ class ShareStateShard(Shard):
                 return
 
 
-def _decision_of(snapshot: ShareSnapshotValue) -> Decision:
+def _state_version(snapshot: ShareSnapshotValue) -> Decision:
     return snapshot.state_epoch, snapshot.decision_offset
 
 
 def check_write(stored: ShareSnapshotValue, snapshot: ShareSnapshotValue) -> None:
     """Raise ApiError if `snapshot` is outdated compared with the `stored` one."""
-    if _decision_of(snapshot) != _decision_of(stored):
+    if _state_version(snapshot) != _state_version(stored):
         raise ApiError(ErrorCode.FENCED_STATE_EPOCH)
     if snapshot.leader_epoch < stored.leader_epoch:
         raise ApiError(ErrorCode.FENCED_LEADER_EPOCH)

@@ -144,7 +144,7 @@ class PartitionLog(LogState):
             self.producers.update(header, base_offset, max_timestamp)
         return LogAppendInfo(base_offset, last_offset, log_append_time, self.log_start_offset)
 
-    def append_own(self, turn: Turn, batch: bytearray, leader_epoch: int) -> LogAppendInfo:
+    def append_broker_batch(self, turn: Turn, batch: bytearray, leader_epoch: int) -> LogAppendInfo:
         """Append a batch that this broker has created. Its header is changed in place. Raises
         ApiError."""
         if self.failure:
@@ -174,7 +174,7 @@ class PartitionLog(LogState):
             marker.coordinator_epoch,
             transaction_version,
         )
-        return self.append_own(turn, batch, leader_epoch)
+        return self.append_broker_batch(turn, batch, leader_epoch)
 
     def append_as_follower(self, turn: Turn, buffer: Buffer) -> None:
         """Append the leader's batches unchanged. Raises CorruptLogError when they are damaged or do
@@ -245,7 +245,7 @@ class PartitionLog(LogState):
             later.append.size = later.append.position = 0
         staged.clear()
         self.mark_failed(f"write to {append.path}: {errno_name(errno)}")
-        truncation.undo_staged(self, turn)
+        truncation.undo_failed_write(self, turn)
 
     # --- leader epochs --------------------------------------------------------------------
 

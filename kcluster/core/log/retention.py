@@ -56,7 +56,7 @@ def advance_log_start(log: LogState, turn: Turn, offset: int) -> None:
         _roll_if_below_start(log, turn)
 
 
-def accept_log_start(log: LogState) -> None:
+def accept_lost_start(log: LogState) -> None:
     """Stop treating missing first segments as damage, now and after restarts. Called when the
     leader does not have these records either, or when this replica leads."""
     log.has_lost_start = False

@@ -62,7 +62,7 @@ def _max_timestamp_in(log: LogState, segment: Segment) -> tuple[int, int]:
     _, header = next(segment.headers(at, segment.written_size))
     if not header[Field.RECORD_COUNT] or header[Field.BASE_OFFSET] < log.log_start_offset:
         # The largest timestamp belongs to records that compaction or the log start has removed.
-        batch = _latest_batch(log, segment)
+        batch = _batch_with_max_timestamp(log, segment)
         if batch is None:
             return -1, -1
         at, header, timestamp = batch
@@ -73,7 +73,7 @@ def _max_timestamp_in(log: LogState, segment: Segment) -> tuple[int, int]:
     return timestamp, last_offset_of(header)
 
 
-def _latest_batch(log: LogState, segment: Segment) -> tuple[int, Header, int] | None:
+def _batch_with_max_timestamp(log: LogState, segment: Segment) -> tuple[int, Header, int] | None:
     """Return (position, header, largest timestamp) of the batch with the latest remaining
     record."""
     latest: tuple[int, Header, int] | None = None

@@ -79,7 +79,7 @@ def truncate_fully(
     log.syncs.sync_truncation(turn)
 
 
-def undo_staged(log: LogState, turn: Turn) -> None:
+def undo_failed_write(log: LogState, turn: Turn) -> None:
     """Remove everything after the written end from memory and from the files. This is called after
     a failed write, which may have left some of its bytes there."""
     end_offset = log.written_end

@@ -79,7 +79,7 @@ def validate_batch(
         max_timestamp, producer_id, producer_epoch, base_sequence, record_count,
     ) = header  # fmt: skip
     if length + LENGTH_OVERHEAD != size:
-        _refuse_length(length, size)
+        _raise_wrong_length(length, size)
     if magic != MAGIC:
         # Batches with magic 0 and 1 have another layout; they were replaced in 2017 (KIP-724).
         code = ErrorCode.INVALID_RECORD if magic in (0, 1) else ErrorCode.CORRUPT_MESSAGE
@@ -203,7 +203,7 @@ def _check_records(
     return header
 
 
-def _refuse_length(length: int, size: int) -> None:
+def _raise_wrong_length(length: int, size: int) -> None:
     claimed = length + LENGTH_OVERHEAD
     if HEADER_BYTES <= claimed < size:
         # KIP-98: a Produce request has one batch for each partition.

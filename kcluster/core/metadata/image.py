@@ -100,6 +100,9 @@ class ClusterImage:
     def config_overrides(self, resource: int, name: str) -> dict[str, str]:
         return self.configs.get((resource, name), {})
 
+    # `Cluster.image` returns this class, so programs may use the released names.
+    alive, overrides = alive_brokers, config_overrides
+
     def replay(self, record: r.Record) -> None:
         """Apply one record. A record about something that does not exist, or that exists already,
         changes nothing, so every log can be replayed."""

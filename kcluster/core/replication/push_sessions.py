@@ -47,7 +47,7 @@ from kcluster.wire.bus.servers import (
     Refuse,
     RefuseEntry,
 )
-from kcluster.wire.records.walk import start_empty_at, starts_empty_before
+from kcluster.wire.records.walk import has_empty_batch_before, trim_empty_batch
 
 if TYPE_CHECKING:
     from kcluster.core.log.partition_log import PartitionLog
@@ -363,9 +363,9 @@ class OutgoingStreams:
             stream.pushed_end, min(self._max_read_bytes, credit), leader.position
         )
         if data:
-            if starts_empty_before(data, stream.pushed_end):
+            if has_empty_batch_before(data, stream.pushed_end):
                 # Compaction has merged batches, and the follower has the first part of this one.
-                data = start_empty_at(data, stream.pushed_end)
+                data = trim_empty_batch(data, stream.pushed_end)
             self._add_to_push(stream, end, data, entries, frames)
         return len(data)
 

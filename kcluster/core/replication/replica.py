@@ -22,7 +22,7 @@ from kcluster.core import traces
 from kcluster.core.log.follower_validation import check_pushed_batches
 from kcluster.core.log.partition_log import PartitionLog
 from kcluster.core.log.producers import ProducerStates
-from kcluster.core.log.retention import accept_log_start
+from kcluster.core.log.retention import accept_lost_start
 from kcluster.core.replication.follower_state import FollowerState
 from kcluster.core.replication.leader import LeaderState
 from kcluster.core.turn import Buffer, Turn
@@ -134,7 +134,7 @@ class Replica(msgspec.Struct, eq=False):
             )
             return
         if log.has_lost_start:
-            accept_log_start(log)
+            accept_lost_start(log)
         # The epoch starts at this offset, even if no record is ever written in it (INV-8).
         log.assign_epoch(turn, state.leader_epoch, log.log_end_offset)
         self.leader = LeaderState(me, state, log, turn.now_ms)
@@ -301,5 +301,5 @@ class Replica(msgspec.Struct, eq=False):
         if log_start > log.log_start_offset:
             log.advance_log_start(turn, log_start)
         if log.has_lost_start and state.leader_log_start >= log.log_start_offset:
-            accept_log_start(log)
+            accept_lost_start(log)
         return position

@@ -83,10 +83,12 @@ class Throttles:
             return []
         config, partition = leader.log.config, leader.partition
         buckets = []
-        if self._leader and has_replica(config.leader_throttled_replicas, partition, leader.me):
+        if self._leader and is_replica_throttled(
+            config.leader_throttled_replicas, partition, leader.me
+        ):
             buckets.append(self._leader)
         bucket = self._followers.get(follower)
-        if bucket and has_replica(config.follower_throttled_replicas, partition, follower):
+        if bucket and is_replica_throttled(config.follower_throttled_replicas, partition, follower):
             buckets.append(bucket)
         return buckets
 
@@ -100,6 +102,6 @@ def _bucket_with_rate(known: TokenBucket | None, rate: int) -> TokenBucket | Non
     return known
 
 
-def has_replica(throttled: Collection[str], partition: int, broker: int) -> bool:
+def is_replica_throttled(throttled: Collection[str], partition: int, broker: int) -> bool:
     """Whether the value of a `throttled.replicas` config includes a partition's replica."""
     return bool(throttled) and ("*" in throttled or f"{partition}:{broker}" in throttled)

@@ -131,7 +131,7 @@ def read_events(directory: Path) -> Iterator[ClusterEvent]:
         yield from recent
 
 
-def stored_groups(directory: Path) -> set[str]:
+def groups_in_journal(directory: Path) -> set[str]:
     """Return the ids of the consumer groups that appear in the journal. Events of other types are
     not decoded."""
     groups = (

@@ -215,7 +215,7 @@ class Workdir:
         """Create the socket directory again if it was deleted. False when that is not possible."""
         return self._sockets is not None and self._sockets.restore()
 
-    def is_in_place(self) -> bool:
+    def is_at_original_path(self) -> bool:
         """Whether the directory still has the path at which it was locked."""
         try:
             if os.path.samestat(os.fstat(self._directory_fd), self.directory.stat()):
@@ -251,7 +251,7 @@ class Workdir:
         )
 
     def _save_and_unlock(self, remembered: ClusterFile) -> None:
-        is_in_place = self.is_in_place()
+        is_in_place = self.is_at_original_path()
         self.cluster = remembered
         self._close_sockets()
         remembered.sockets = remembered.control_endpoint = ""
@@ -267,7 +267,7 @@ class Workdir:
         started."""
         self._close_sockets()
         # Another directory may have this path by now, for example because a disk was mounted there.
-        if self._is_new and self.is_in_place():
+        if self._is_new and self.is_at_original_path():
             self._delete_cluster(self._made)
         self._unlock()
 

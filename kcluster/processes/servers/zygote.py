@@ -102,7 +102,7 @@ def run(channel: socket.socket, supervisor: int, entries: Sequence[str], *, is_g
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     # The starter reads the supervisor's output to its end, so the zygote must not keep it open.
     close_input_and_output()
-    children = GuardedChildren(channel) if is_guard else OrphanedChildren(supervisor)
+    children = DirectChildLauncher(channel) if is_guard else DoubleForkLauncher(supervisor)
     try:
         _serve_requests(channel, children, list(entries))
     except ConnectionError:
@@ -113,7 +113,7 @@ def run(channel: socket.socket, supervisor: int, entries: Sequence[str], *, is_g
 
 
 def _serve_requests(
-    channel: socket.socket, children: GuardedChildren | OrphanedChildren, entries: list[str]
+    channel: socket.socket, children: DirectChildLauncher | DoubleForkLauncher, entries: list[str]
 ) -> None:
     unread = b""
     while True:
@@ -151,7 +151,7 @@ def send_to_supervisor(channel: socket.socket, message: Started | Ended) -> None
     channel.sendall(msgspec.json.encode(message) + b"\n")
 
 
-class OrphanedChildren:
+class DoubleForkLauncher:
     """Forks servers on Linux, where the kernel makes them children of the supervisor."""
 
     def __init__(self, supervisor: int) -> None:
@@ -191,7 +191,7 @@ class OrphanedChildren:
         """Do nothing, because the kernel kills the servers when the supervisor exits."""
 
 
-class GuardedChildren:
+class DirectChildLauncher:
     """Starts servers on systems other than Linux. The zygote stays their parent, reports their
     exits, and kills them when it exits itself."""
 

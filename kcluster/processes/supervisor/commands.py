@@ -253,7 +253,7 @@ class CommandHandler:
         under_way = [process.id for process in started if process.state == "starting"]
         if supervisor.phase == "stopping":
             raise NotRunning("the cluster is being stopped", "", self._command_hint("up"))
-        await self._launch_missing(started)
+        await self._launch_ended_processes(started)
         moments = [_event_timestamp("started", process) for process in started]
         if command.waits_until_ready:
             for process in started:
@@ -264,12 +264,12 @@ class CommandHandler:
                         raise
                     # The failed start had begun before this command. Its cause may be gone by now,
                     # so try once more.
-                    await self._launch_missing([process])
+                    await self._launch_ended_processes([process])
                     await supervisor.await_ready(process, deadline, command.timeout_ms)
                 moments.append(_event_timestamp("ready", process))
         return c.Done(command.ids, moments)
 
-    async def _launch_missing(self, processes: Sequence[ServerProcess]) -> None:
+    async def _launch_ended_processes(self, processes: Sequence[ServerProcess]) -> None:
         """Start the processes that neither run nor are being started."""
         await asyncio.gather(*map(self._supervisor.launch_if_ended, processes))
 
@@ -358,7 +358,7 @@ class CommandHandler:
         # The coordinator ends when it cannot write, and waits longer from one restart to the next.
         # Brokers need it for their shutdown, so start it first.
         failed = [process for process in hit if process.state == "failed"]
-        await self._launch_missing(failed)
+        await self._launch_ended_processes(failed)
         stopped = [
             broker.id for broker in hit if broker.has_stopped_logs and broker.state == "running"
         ]

@@ -1,6 +1,6 @@
 """Receives the commands of clients over ZeroMQ, and sends the responses.
 
-    DEALER [number, command] --> ROUTER --> Commands.carry_out --> [number, response]
+    DEALER [number, command] --> ROUTER --> CommandHandler --> [number, response]
 
 Clients can also follow the events of the cluster, or watch its processes, for as long as they renew
 their lease.

@@ -42,7 +42,7 @@ class DeletionWatch(msgspec.Struct, eq=False, dict=True):
     def _check_for_deletion(self) -> None:
         self._handle = self._loop.call_later(LOOK_S, self._check_for_deletion)
         supervisor = self._supervisor
-        is_in_place = supervisor.workdir.is_in_place()
+        is_in_place = supervisor.workdir.is_at_original_path()
         if not is_in_place and not self._was_in_place:  # for a second now
             supervisor.spawn(self._stop_cluster())
         self._was_in_place = is_in_place

@@ -64,16 +64,17 @@ class MetadataRequests(msgspec.Struct, eq=False):
 
     async def _fetch_image(self, deadline: int) -> ClusterImage | None:
         self._requests += 1
+        number = self._requests
         response = self._loop.create_future()
-        self._images[self._requests] = response
-        self._send(DescribeImage(self._requests))
+        self._images[number] = response
+        self._send(DescribeImage(number))
         try:
             async with asyncio.timeout(max(0, deadline - now_ms()) / 1000):
                 image_records = await response
         except TimeoutError:
             return None
         finally:
-            self._images.pop(self._requests, None)
+            self._images.pop(number, None)
         image = ClusterImage()
         for record in image_records:
             image.replay(record)

@@ -43,7 +43,7 @@ from kcluster.processes.supervisor.spawner import Spawner
 from kcluster.processes.supervisor.supervisor import StartFailed, Supervisor
 from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import ClusterFile, locate, lock_holder_pid, read_cluster
-from kcluster.supervisor_client.like_kafka import check_release, checked_release
+from kcluster.supervisor_client.like_kafka import parse_like_kafka, require_same_release
 from kcluster.supervisor_client.option_names import option_name, option_spelling_for, start_command
 from kcluster.wire.bus import control as c
 from kcluster.wire.security import Security
@@ -121,7 +121,7 @@ def _run_cluster(up: c.Up, spawner: Spawner, more: bytes) -> int:
     starter = StarterChannel()
     try:
         up = normalize_request(up)
-        workdir = _claim_or_join(up, starter)
+        workdir = _claim_unless_running(up, starter)
     except UsageError as error:
         starter.write(c.Refused.from_error(error))
         return error.exit_code
@@ -146,7 +146,7 @@ def normalize_request(up: c.Up) -> c.Up:
     """Return the start request with its listener addresses and its Kafka release (`--like-kafka`)
     in canonical form. Raises UsageError when one is invalid."""
     return msgspec.structs.replace(
-        normalize_listeners(up), like_kafka=checked_release(up.like_kafka)
+        normalize_listeners(up), like_kafka=parse_like_kafka(up.like_kafka)
     )
 
 
@@ -163,7 +163,7 @@ def _os_error_response(up: c.Up, error: OSError) -> c.Refused:
     )
 
 
-def _claim_or_join(up: c.Up, starter: StarterChannel) -> Workdir | c.Running | None:
+def _claim_unless_running(up: c.Up, starter: StarterChannel) -> Workdir | c.Running | None:
     """Lock the directory of the cluster and return it. If the cluster runs already, return instead
     how it differs from the request. This waits while another supervisor starts or stops the
     cluster, and returns None if the calling program gives up meanwhile."""
@@ -205,7 +205,7 @@ def describe_if_running(
         if control.describe().phase != "up":
             return None
     if not up.is_fresh:
-        check_release(cluster, up.like_kafka)
+        require_same_release(cluster, up.like_kafka)
     differences = _list_option_differences(up, cluster)
     hint = _broker_count_hint(up, cluster) if len(differences) == 1 else ""
     return c.Running(up.name, str(directory), cluster.bootstrap, differences, hint)
@@ -224,7 +224,7 @@ def _claim_and_configure(up: c.Up) -> Workdir:
     try:
         cluster = workdir.cluster
         _set_first_id(up, cluster)
-        check_release(cluster, up.like_kafka)
+        require_same_release(cluster, up.like_kafka)
         cluster.like_kafka = up.like_kafka or cluster.like_kafka
         apply_listener_options(cluster, up)
         cluster.restart = up.restart if up.restart is not None else cluster.restart
@@ -378,7 +378,7 @@ async def _supervise(
     was_too_slow = False
     starting = asyncio.ensure_future(supervisor.up(up.timeout_ms))
     stops.starting = starting
-    stops.read_lines(more)
+    stops.handle_stop_lines(more)
     try:
         await starting
         messages = [
@@ -465,9 +465,9 @@ class _StopRequestHandler(msgspec.Struct, eq=False):
             self._loop.remove_reader(0)
             self._request_stop()
             return
-        self.read_lines(data)
+        self.handle_stop_lines(data)
 
-    def read_lines(self, data: bytes) -> None:
+    def handle_stop_lines(self, data: bytes) -> None:
         *lines, self._unread = (self._unread + data).split(b"\n")
         for line in lines:
             if line == b"kill":

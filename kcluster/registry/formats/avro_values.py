@@ -122,7 +122,7 @@ class _AvroReader:
             value = self.read_value(branch, depth)
             if value is None or not _is_ambiguous(node):
                 return value
-            return UnionBranch({self._charge_for_name(branch.label): value})
+            return UnionBranch({self._count_name_steps(branch.label): value})
         if kind in ("record", "array", "map"):
             _check_limits(self._steps, len(self._data), depth + 1)
             return (
@@ -136,7 +136,7 @@ class _AvroReader:
                 raise _ValueMismatch(f"the byte {byte} is not a boolean")
             return byte == 1
         if kind == "enum":
-            return self._charge_for_name(
+            return self._count_name_steps(
                 node.symbols[self._read_index(len(node.symbols), "symbol")]
             )
         if kind in _REALS:
@@ -159,7 +159,7 @@ class _AvroReader:
         values = {}
         for name, field in node.fields.items():
             try:
-                values[self._charge_for_name(name)] = self.read_value(field.type, depth)
+                values[self._count_name_steps(name)] = self.read_value(field.type, depth)
             except _ValueMismatch as misfit:
                 misfit.path = f".{name}{misfit.path}"
                 raise
@@ -180,7 +180,7 @@ class _AvroReader:
                     raise
         return items if node.kind == "map" else list(items.values())
 
-    def _charge_for_name(self, name: str) -> str:
+    def _count_name_steps(self, name: str) -> str:
         """Return `name`, and count a long one as several steps toward the limit, because the JSON
         text repeats it."""
         self._steps += len(name) // 64

@@ -97,7 +97,7 @@ class FinalChecks:
                     has_found = True
         return has_found
 
-    def restart_damaged(self) -> None:
+    def restart_damaged_brokers(self) -> None:
         """Restart brokers with offline replicas, as `kcluster status` recommends. A broker repairs
         damaged logs when it starts."""
         for id, core in self._damaged_brokers().items():

@@ -210,7 +210,7 @@ class RareStates:
                     self._watch.ledger.transactions.describe_open()
                 )
             case t.BrokerFenced(broker_id=id):
-                self.reached["fenced leader"] += self._watch.leads(id)
+                self.reached["fenced leader"] += self._watch.leads_any_partition(id)
             case t.LogRecovered(cut_bytes=cut) if cut:
                 self.reached["tail cut at recovery"] += 1
             case t.Warned(kind=kind) if kind in _WARNINGS:

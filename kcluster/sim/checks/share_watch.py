@@ -127,7 +127,7 @@ class ShareGroupObserver:
         cluster.watchers.append(self._on_turn_end)
         cluster.network.sent_hooks.append(self._on_message_sent)
 
-    def deliveries(self, key: ShareKey) -> DeliveryChecker:
+    def delivery_checker(self, key: ShareKey) -> DeliveryChecker:
         if key not in self._partitions:
             log = self._watch.ledger.partitions[key.topic_id, key.partition]
             state = ShareState(key, self._terms[key.group], log, self._watch.deletions)
@@ -137,7 +137,7 @@ class ShareGroupObserver:
     def state(self, group: str, tp: TopicPartition) -> ShareState:
         """Return the expected share state of this group for a partition. If the topic was
         recreated, the newest one is meant."""
-        return self.deliveries(
+        return self.delivery_checker(
             ShareKey(group, TopicId(self._watch.topic_id(tp)), tp.partition)
         ).state
 
@@ -165,7 +165,7 @@ class ShareGroupObserver:
                 is_cause |= event.connection in self._connections
             if isinstance(event, Disconnected):
                 for session in broker.sessions.values():
-                    session.disconnected(event.connection, next(self.moments), now_ms)
+                    session.on_disconnect(event.connection, next(self.moments), now_ms)
             elif isinstance(event, ProcessStalled):
                 # The broker postpones the ends of its locks, to a time that is not known here.
                 broker.has_stood_still = True
@@ -240,7 +240,7 @@ class ShareGroupObserver:
         named = stored.decode_key(encoded_key)
         assert named is not None
         key = ShareKey(named.group_id, named.topic_id, named.partition)
-        state = self.deliveries(key).state
+        state = self.delivery_checker(key).state
         if self.deleting & {(key.group, None), (key.group, state.log.tp.topic)}:
             state.may_be_deleted = True
         if value is None and self.is_deleted(state):
@@ -251,7 +251,7 @@ class ShareGroupObserver:
         if not state.lives:
             partitions = self._watch.ledger.partitions
             state.topic_size = sum(topic_id == key.topic_id for topic_id, _ in partitions)
-            first = self.deliveries(key._replace(partition=0)).state
+            first = self.delivery_checker(key._replace(partition=0)).state
             state.is_added = 0 < first.topic_size <= key.partition and not first.resets
         life = state.life
         before = life.snapshot if life is not None else None
@@ -281,7 +281,7 @@ class ShareGroupObserver:
             self._cluster.log_line(
                 f"{member} to {process.id}: {kind.name} {key.partition} {offsets}"
             )
-            self.deliveries(key).on_acknowledge_request(session, offsets, kind)
+            self.delivery_checker(key).on_acknowledge_request(session, offsets, kind)
 
     def check_response(self, which: Asked, frame: bytes) -> None:
         """Check a response frame that a broker has just sent to a share consumer. `which`
@@ -321,7 +321,7 @@ class ShareGroupObserver:
             self.reached["acknowledged too late"] += error == ErrorCode.INVALID_RECORD_STATE
             if not error:
                 times_ms = sent.at_ms, now_ms
-                self.deliveries(key).on_acknowledge_response(
+                self.delivery_checker(key).on_acknowledge_response(
                     session, offsets, kind, sent.moment, times_ms
                 )
                 if kind == AcknowledgeType.RENEW:
@@ -334,13 +334,13 @@ class ShareGroupObserver:
                 self._check_delivery(sent, key, result)
                 broker.causes.add(now_ms + lock_ms)
             if (result.acquired_records or result.error_code) and request.max_wait_ms:
-                self.deliveries(key).state.require(
+                self.delivery_checker(key).state.require(
                     now_ms - sent.at_ms < request.max_wait_ms or broker.has_wakeup_cause(now_ms),
                     "SHR-10", f"{session.member} has waited since {sent.at_ms} ms",
                 )  # fmt: skip
 
     def _check_delivery(self, sent: _SentShareRequest, key: ShareKey, response: Any) -> None:
-        deliveries, process = self.deliveries(key), sent.process
+        deliveries, process = self.delivery_checker(key), sent.process
         log = deliveries.state.log
         epoch = process.replica(log.tp).leader_epoch
         counts = {

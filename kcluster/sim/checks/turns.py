@@ -76,7 +76,7 @@ class TurnChecks:
         self._made.pop(process.id, None)
         self._placed.pop(process.id, None)
 
-    def check_received(self, process: SimProcess, events: list[Event]) -> None:
+    def check_received_messages(self, process: SimProcess, events: list[Event]) -> None:
         known = self._known.get(process.id, {})
         for event in events:
             if isinstance(event, Received):

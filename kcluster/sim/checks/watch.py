@@ -100,7 +100,7 @@ class ClusterObserver:
 
     def _on_turn_end(self, process: SimProcess, events: list[Event]) -> None:
         self._at = process.id
-        self._turn_checks.check_received(process, events)
+        self._turn_checks.check_received_messages(process, events)
         for event in events:
             if isinstance(event, ProcessStalled):
                 self._unsure[process.id] = process.turns
@@ -233,7 +233,7 @@ class ClusterObserver:
             self._controller = process.incarnation
             self._states.clear()
             self._alive = frozenset()
-            self.ledger.controller_restarted()
+            self.ledger.on_controller_restart()
         if core.log.committed_offset:
             self._check_image(process, core.log.image)
         alive = frozenset(broker.id for broker in image.alive_brokers())
@@ -269,7 +269,7 @@ class ClusterObserver:
         """Whether the controller did not have this topic after its last turn."""
         return topic_id not in self._topic_ids
 
-    def leads(self, broker: int) -> bool:
+    def leads_any_partition(self, broker: int) -> bool:
         """Whether a broker leads any partition, according to the controller."""
         return any(state.leader == broker for state in self._states.values())
 

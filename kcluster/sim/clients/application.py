@@ -97,7 +97,7 @@ class SimApplication(Generic[C]):
 
     # --- the state machine ------------------------------------------------------------------
 
-    def _advance(self) -> None:
+    def _run_pending_work(self) -> None:
         """Handle the results of the state machine, send its requests, and set its timer."""
         core = self.core
         if core is None:
@@ -128,7 +128,7 @@ class SimApplication(Generic[C]):
             core.tick(self._now_ms)
             for connection in core.exchange.take_timed_out_connections():
                 self.client.disconnect(connection)
-            self._advance()
+            self._run_pending_work()
 
     def _send(self, core: C, outgoing: OutgoingRequest) -> None:
         on_response = self._on_request_sent(outgoing)
@@ -139,7 +139,7 @@ class SimApplication(Generic[C]):
             elif self.core is core:
                 response = on_response(response, is_old)
                 core.exchange.on_response(outgoing.correlation, response, self._now_ms)
-                self._advance()
+                self._run_pending_work()
 
         self.client.call(
             SimRequest(

@@ -110,7 +110,7 @@ class CoordinatorTracker:
         latest = self._leaders.get(partition)
         return latest is not None and latest[1] != broker_id
 
-    def is_known_to(self, broker_id: int, group: str) -> bool:
+    def broker_knows_coordinator(self, broker_id: int, group: str) -> bool:
         """Whether a broker has learned who the group's coordinator is. Otherwise it may ask the
         previous one."""
         partition = partition_of(group, self._partitions, GroupPlacement.ABSOLUTE_HASH)
@@ -190,7 +190,7 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
                 match chance.choice(["leave", "die", "stand still"]):
                     case "leave":
                         core.leave(client.cluster.now_ms)
-                        self._advance()
+                        self._run_pending_work()
                     case "die":
                         self.die()
                     case _:
@@ -200,7 +200,7 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
             yield Sleep(chance.randint(100, 2500))
         if self.core is not None and not self.core.is_out:
             self.core.leave(client.cluster.now_ms)
-            self._advance()
+            self._run_pending_work()
 
     def _join_group(self) -> None:
         self._starts += 1
@@ -215,7 +215,7 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
             member_id=f"{self.client.name}/{self._starts}",
         )
         self.core.join(self.client.cluster.now_ms)
-        self._advance()
+        self._run_pending_work()
 
     def _membership_settings(self) -> MembershipSettings:
         return MembershipSettings(
@@ -423,7 +423,7 @@ class GroupLoad:
             self.add(plan.group, member, number * client.random.randint(0, 3000))
 
     @property
-    def have_begun(self) -> bool:
+    def have_all_groups_formed(self) -> bool:
         """Whether every group has completed a rebalance and assigned partitions."""
         history = [member.client.history.groups for member in self.members[:1]]
         begun = {group for groups in history for group, _, _ in groups.owners}

@@ -129,9 +129,9 @@ class SimClient:
         elif isinstance(step, SimRequest):
             self.call(step, lambda response: self._resume_task(task, response))
         else:
-            self._call_all(step, task)
+            self._send_all_requests(step, task)
 
-    def _call_all(self, calls: list[SimRequest], task: Task) -> None:
+    def _send_all_requests(self, calls: list[SimRequest], task: Task) -> None:
         outcomes: list[Any] = [None] * len(calls)
         left = len(calls)
 
@@ -147,7 +147,7 @@ class SimClient:
 
     def call(self, call: SimRequest, done: Callable[[Any], None]) -> None:
         if call.late_ms:
-            self._send_late(call)
+            self._send_delayed_request(call)
             self.cluster.scheduler.after(GIVES_UP_MS * MS, lambda: done(None))
             return
         connection = self._connections.get(call.broker)
@@ -170,7 +170,7 @@ class SimClient:
             call.timeout_ms * MS, lambda: self._on_request_timeout(connection, correlation)
         )
 
-    def _send_late(self, call: SimRequest) -> None:
+    def _send_delayed_request(self, call: SimRequest) -> None:
         connection = self.cluster.connections.connect(broker_of_connection(call.broker), self)
         if connection is not None:
             parts = framing.request_frame(call.request, call.version, 0, self.name)

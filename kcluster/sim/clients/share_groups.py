@@ -148,13 +148,17 @@ class ShareLoad:
                 member.suspend_membership()
             until_ms = client.cluster.now_ms + EMPTY_WITHIN_MS
             while client.cluster.now_ms < until_ms:
-                if (yield from self._reset_or_delete(client, members[0].plan.group, partitions())):
+                if (
+                    yield from self._reset_or_delete_offsets(
+                        client, members[0].plan.group, partitions()
+                    )
+                ):
                     break
                 yield Sleep(200)
             for member in members:
                 member.resume_membership()
 
-    def _reset_or_delete(
+    def _reset_or_delete_offsets(
         self, client: SimClient, group: str, partitions: list[TopicPartition]
     ) -> Generator[Step, Any, bool]:
         """Send one randomly chosen admin request that resets a start offset of the share group,

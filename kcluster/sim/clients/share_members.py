@@ -110,7 +110,7 @@ class ShareMember(SimApplication[ShareConsumerCore]):
             case "close":
                 self._taken.clear()
                 self.core.close(self._now_ms)
-                self._advance()
+                self._run_pending_work()
             case "die":
                 self.die()
             case _:
@@ -132,10 +132,10 @@ class ShareMember(SimApplication[ShareConsumerCore]):
             self._new_exchange(), self.plan.group, self._topics, id, settings
         )
         self.core.join(self._now_ms)
-        self._advance()
+        self._run_pending_work()
 
-    def _advance(self) -> None:
-        super()._advance()
+    def _run_pending_work(self) -> None:
+        super()._run_pending_work()
         if self.core is not None and (self.core.is_closed or self.core.problem is not None):
             self.die()
 

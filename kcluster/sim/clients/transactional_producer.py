@@ -180,7 +180,7 @@ class SimTransactionalProducer(ProducerApplication):
         if plan.has_input and is_open:
             transactions.send_offsets(GroupMember(plan.id), {plan.partitions[0]: self._number + 1})
             core.flush(self._now_ms)
-            self._advance()
+            self._run_pending_work()
             yield from self._wait_until(lambda: transactions.has_sent_offsets)
         if self._gives_up:
             pass
@@ -200,7 +200,7 @@ class SimTransactionalProducer(ProducerApplication):
         else:
             transactions.abort()
         core.flush(self._now_ms)
-        self._advance()
+        self._run_pending_work()
         yield from self._wait_until(lambda: transactions.has_ended)
         problem = transactions.problem
         if not transactions.has_ended or transactions.is_commit_unknown:
@@ -228,7 +228,7 @@ class SimTransactionalProducer(ProducerApplication):
         running = AdminCore(self.core.exchange).start(
             committed(self.plan.id, [place], require_stable=True), self._now_ms, FOR_EVER_MS
         )
-        self._advance()
+        self._run_pending_work()
         yield from self._wait_until(lambda: running.is_done)
         if running.error is not None:
             self.client.unexpected_errors.append(f"{self.client.name}: {running.error}")
@@ -259,7 +259,7 @@ class SimTransactionalProducer(ProducerApplication):
         # A leader may still ask the previous coordinator, which does not know this transaction.
         is_unsure = isinstance(request, ProduceRequest) and not self._coordinators[
             TRANSACTION
-        ].is_known_to(outgoing.broker_id, self.plan.id)
+        ].broker_knows_coordinator(outgoing.broker_id, self.plan.id)
 
         def on_response(response: Any, is_old: bool) -> Any:
             match response:

@@ -107,7 +107,7 @@ class SimTopicWriter(ProducerApplication):
             self._tick()
             yield Sleep(chance.randint(*self._pause_ms))
         core.flush(self._now_ms)
-        self._advance()
+        self._run_pending_work()
         while not core.is_idle:
             yield Sleep(POLL_MS)
         self.core = None

@@ -23,13 +23,13 @@ from kcluster.wire.bus import servers as bus
 
 
 def _accepts_stale_isr_change(was: Any) -> Any:
-    def buggy_refusal(self: Any, state: Any, broker_id: int, change: Any) -> Any:
+    def buggy_isr_change_error(self: Any, state: Any, broker_id: int, change: Any) -> Any:
         change = msgspec.structs.replace(
             change, leader_epoch=state.leader_epoch, partition_epoch=state.partition_epoch
         )
         return was(self, state, broker_id, change)
 
-    return buggy_refusal
+    return buggy_isr_change_error
 
 
 def _admits_fenced_replica(was: Any) -> Any:
@@ -63,14 +63,14 @@ def _skips_fence_on_restart(was: Any) -> Any:
 
 
 def _reuses_leader_epoch(was: Any) -> Any:
-    def buggy_lead(self: Any, turn: Any, me: int, state: Any) -> Any:
+    def buggy_become_leader(self: Any, turn: Any, me: int, state: Any) -> Any:
         latest = self.log.epochs
         if latest.latest == state.leader_epoch:
             latest.epochs.pop()
             latest.starts.pop()
         return was(self, turn, me, state)
 
-    return buggy_lead
+    return buggy_become_leader
 
 
 def _fences_any_incarnation(was: Any) -> Any:
@@ -103,12 +103,12 @@ def _ignores_real_syncs(was: Any) -> Any:
 
 
 def _responds_before_applied(was: Any) -> Any:
-    def release_spread(self: Any, turn: Any) -> Any:
+    def buggy_release_applied(self: Any, turn: Any) -> Any:
         while self._unapplied:
             respond = self._unapplied.popleft().pending
             turn.send(respond.target, respond.message, respond.payload)
 
-    return release_spread
+    return buggy_release_applied
 
 
 def _deletes_stray_replicas(was: Any) -> Any:

@@ -32,11 +32,13 @@ def _shows_uncommitted_offsets(was: Any) -> Any:
 
 
 def _starts_at_log_end(was: Any) -> Any:
-    def buggy_begin(self: Any, tp: Any, committed: int, leader_epoch: int, now_ms: int) -> None:
+    def buggy_start_reading(
+        self: Any, tp: Any, committed: int, leader_epoch: int, now_ms: int
+    ) -> None:
         if tp in self.membership.owned:
             self.consumer.add(tp, From(Place.END), now_ms)
 
-    return buggy_begin
+    return buggy_start_reading
 
 
 GROUP_MUTANTS = index_by_name(

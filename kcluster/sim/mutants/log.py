@@ -111,10 +111,10 @@ def _snapshots_staged_batches(was: Any) -> Any:
 
 
 def _ignores_write_errors(was: Any) -> Any:
-    def buggy_fail(self: Any, failure: str, *rest: Any, **options: Any) -> Any:
+    def buggy_mark_failed(self: Any, failure: str, *rest: Any, **options: Any) -> Any:
         return None if failure.startswith("write to") else was(self, failure, *rest, **options)
 
-    return buggy_fail
+    return buggy_mark_failed
 
 
 def _keeps_failed_append_bytes(was: Any) -> Any:
@@ -125,13 +125,13 @@ def _keeps_failed_append_bytes(was: Any) -> Any:
 
 
 def _counts_unsynced_as_flushed(was: Any) -> Any:
-    def buggy_ended(self: Any, event: Any) -> Any:
+    def buggy_on_synced(self: Any, event: Any) -> Any:
         before = self.flushed_end
         was(self, event)
         if self.flushed_end > before:
             self.flushed_end = self._log.written_end
 
-    return buggy_ended
+    return buggy_on_synced
 
 
 def _reads_sealed_segments_to_their_end(was: Any) -> Any:
@@ -156,7 +156,7 @@ def _drops_oversized_batch(was: Any) -> Any:
 
 
 def _compacts_uncommitted(was: Any) -> Any:
-    def plan_beyond(log: Any, turn: Any) -> Any:
+    def buggy_plan_compaction(log: Any, turn: Any) -> Any:
         high_watermark = log.high_watermark
         log.high_watermark = log.written_end
         try:
@@ -164,7 +164,7 @@ def _compacts_uncommitted(was: Any) -> Any:
         finally:
             log.high_watermark = high_watermark
 
-    return plan_beyond
+    return buggy_plan_compaction
 
 
 def _skips_segment_roll(was: Any) -> Any:
@@ -225,7 +225,7 @@ LOG_MUTANTS = index_by_name(
         "INV-15", ("KAFKA-7866",),
         (
             Patch(LogState, "mark_failed", _ignores_write_errors),
-            Patch(truncation, "undo_staged", _keeps_failed_append_bytes),
+            Patch(truncation, "undo_failed_write", _keeps_failed_append_bytes),
         ),
     ),
     Mutant(

@@ -32,29 +32,29 @@ from kcluster.sim.mutants.mutant import (
 
 
 def _truncates_to_own_high_watermark(was: Any) -> Any:
-    def buggy_follow(self: Any, turn: Any, state: Any, incoming: Any) -> Any:
+    def buggy_become_follower(self: Any, turn: Any, state: Any, incoming: Any) -> Any:
         if self.log.high_watermark < self.log.log_end_offset:
             self.log.truncate_to(turn, max(self.log.high_watermark, self.log.log_start_offset))
         return was(self, turn, state, incoming)
 
-    return buggy_follow
+    return buggy_become_follower
 
 
 def _restarts_at_the_high_watermark(was: Any) -> Any:
-    def buggy_restore(self: Any, turn: Any, log: Any, restart: Any, **options: Any) -> Any:
+    def buggy_open_log(self: Any, turn: Any, log: Any, restart: Any, **options: Any) -> Any:
         was(self, turn, log, restart, **options)
         log.truncate_to(turn, max(log.high_watermark, log.log_start_offset))
 
-    return buggy_restore
+    return buggy_open_log
 
 
 def _trusts_checkpoint_past_log_end(was: Any) -> Any:
-    def buggy_restore(self: Any, turn: Any, log: Any, restart: Any, **options: Any) -> Any:
+    def buggy_open_log(self: Any, turn: Any, log: Any, restart: Any, **options: Any) -> Any:
         checkpointed = self._checkpointed_offset(HIGH_WATERMARKS, log.tp)
         was(self, turn, log, restart, **options)
         log.high_watermark = max(checkpointed, log.high_watermark)
 
-    return buggy_restore
+    return buggy_open_log
 
 
 def _echoes_requested_epoch(was: Any) -> Any:
@@ -81,25 +81,25 @@ _LOOKED_AT: dict[Any, Any] = {}
 def _skips_watermark_on_isr_change(was: Any) -> Any:
     _LOOKED_AT.clear()
 
-    def buggy_advance(self: Any, *rest: Any) -> Any:
+    def buggy_advance_watermark(self: Any, *rest: Any) -> Any:
         ends = self.position, *(follower.log_end for follower in self.followers.values())
         if _LOOKED_AT.get(self) == ends:
             return False
         _LOOKED_AT[self] = ends
         return was(self, *rest)
 
-    return buggy_advance
+    return buggy_advance_watermark
 
 
 def _lowers_high_watermark(was: Any) -> Any:
-    def buggy_advance(self: Any, *rest: Any) -> Any:
+    def buggy_advance_watermark(self: Any, *rest: Any) -> Any:
         log = self.log
         before, log.high_watermark = log.high_watermark, 0
         if not was(self, *rest):
             log.high_watermark = before
         return log.high_watermark != before
 
-    return buggy_advance
+    return buggy_advance_watermark
 
 
 def _joins_isr_at_high_watermark(was: Any) -> Any:
@@ -142,7 +142,7 @@ def _tracks_opening_follower(was: Any) -> Any:
 
 
 def _checks_divergence_once(was: Any) -> Any:
-    def buggy_divergence(self: Any, replica: Any, entry: Any) -> Any:
+    def buggy_find_divergence(self: Any, replica: Any, entry: Any) -> Any:
         agreed = self.__dict__.setdefault("_agreed", set())
         key = replica.topic_id, replica.tp, self._opener
         is_within = replica.log.log_start_offset <= entry.log_end_offset <= replica.log.written_end
@@ -153,7 +153,7 @@ def _checks_divergence_once(was: Any) -> Any:
             agreed.add(key)
         return found
 
-    return buggy_divergence
+    return buggy_find_divergence
 
 
 def _reports_empty_epoch(was: Any) -> Any:
@@ -170,12 +170,12 @@ def _reports_empty_epoch(was: Any) -> Any:
 
 
 def _forgets_epoch_0(was: Any) -> Any:
-    def buggy_finish(self: Any, log: Any) -> Any:
+    def buggy_finish_recovery(self: Any, log: Any) -> Any:
         if self._restart != "clean" and self.cache.epochs[:1] == [0]:
             del self.cache.epochs[0], self.cache.starts[0]
         return was(self, log)
 
-    return buggy_finish
+    return buggy_finish_recovery
 
 
 def _numbers_streams_by_partition(was: Any) -> Any:
@@ -215,12 +215,12 @@ def _maps_error_code(error: ErrorCode, other: ErrorCode) -> Any:
     """Return a change that makes the leader handle the error code `error` as if it were `other`."""
 
     def wrap_original(was: Any) -> Any:
-        def buggy_decided(self: Any, proposal: Any, outcome: Any, now_ms: int) -> Any:
+        def buggy_on_isr_outcome(self: Any, proposal: Any, outcome: Any, now_ms: int) -> Any:
             if outcome.error == error:
                 outcome = msgspec.structs.replace(outcome, error=other)
             return was(self, proposal, outcome, now_ms)
 
-        return buggy_decided
+        return buggy_on_isr_outcome
 
     return wrap_original
 

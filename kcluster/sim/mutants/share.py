@@ -31,7 +31,7 @@ def _share_mutant(
     return Mutant(name, what, breaks, bugs, patches, groups=0, share_groups=count)
 
 
-def _set_accepted(self: Any, runs: Any, before: Any, after: Any) -> None:
+def _change_accepted_state(self: Any, runs: Any, before: Any, after: Any) -> None:
     """Change the state of the accepted records among `runs`."""
     for first, end, kind in runs:
         if kind == AcknowledgeType.ACCEPT and self.flight is not None:
@@ -43,29 +43,31 @@ def _set_accepted(self: Any, runs: Any, before: Any, after: Any) -> None:
 def _frees_records_until_stored(was: Any) -> Any:
     def buggy_acknowledge(self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
         def on_stored(later: Any, error: ErrorCode) -> None:
-            _set_accepted(self, runs, AVAILABLE, ACKNOWLEDGED)
+            _change_accepted_state(self, runs, AVAILABLE, ACKNOWLEDGED)
             done(later, error)
 
         was(self, holder, runs, turn, on_stored)
-        _set_accepted(self, runs, ACKNOWLEDGED, AVAILABLE)
+        _change_accepted_state(self, runs, ACKNOWLEDGED, AVAILABLE)
 
     return buggy_acknowledge
 
 
 def _acquires_whole_batches(was: Any) -> Any:
-    def buggy_select(log: Any, free: Any, known_end: int, *rest: Any) -> Any:
+    def buggy_select_records(log: Any, free: Any, known_end: int, *rest: Any) -> Any:
         found = was(log, free, known_end, *rest)
         if found.acquired and found.acquired[0][0] == known_end:
             found.acquired[0] = found.batches[0][0], found.acquired[0][1]
         return found
 
-    return buggy_select
+    return buggy_select_records
 
 
 def _keeps_lock_timer(was: Any) -> Any:
     def buggy_acknowledge(self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
         was(self, holder, runs, turn, done)
-        timer = DelayedCall(lambda later: _set_accepted(self, runs, ACKNOWLEDGED, AVAILABLE))
+        timer = DelayedCall(
+            lambda later: _change_accepted_state(self, runs, ACKNOWLEDGED, AVAILABLE)
+        )
         self._context.locks.add(turn, self.settings.lock_duration_ms, timer)
 
     return buggy_acknowledge
@@ -119,12 +121,12 @@ def _overshoots_lock_limit(was: Any) -> Any:
 
 
 def _keeps_state_epoch(was: Any) -> Any:
-    def buggy_initial(self: Any, turn: Any, command: Any, stored: Any) -> Any:
+    def buggy_initial_snapshot(self: Any, turn: Any, command: Any, stored: Any) -> Any:
         new = was(self, turn, command, stored)
         old = stored or new
         return replace(new, state_epoch=old.state_epoch, decision_offset=old.decision_offset)
 
-    return buggy_initial
+    return buggy_initial_snapshot
 
 
 def _stops_at_a_foreign_record(was: Any) -> Any:
@@ -137,14 +139,16 @@ def _stops_at_a_foreign_record(was: Any) -> Any:
 
 
 def _keeps_the_first_connection(was: Any) -> Any:
-    def session_of(self: Any, connection: Any, group_id: str, member_id: str, *rest: Any) -> Any:
+    def buggy_resolve_session(
+        self: Any, connection: Any, group_id: str, member_id: str, *rest: Any
+    ) -> Any:
         known = self.sessions.get((group_id, member_id))
         number = known.connection if known is not None else connection.number
         session = was(self, connection, group_id, member_id, *rest)
         session.connection = number
         return session
 
-    return session_of
+    return buggy_resolve_session
 
 
 def _confirmation_flags(fetch: Any) -> Any:
@@ -155,12 +159,12 @@ def _confirmation_flags(fetch: Any) -> Any:
 
 
 def _tracks_wait_reason(was: Any) -> Any:
-    def buggy_look(self: Any, *arguments: Any) -> Any:
+    def buggy_find_ready(self: Any, *arguments: Any) -> Any:
         ready, is_confirming = was(self, *arguments)
         _confirmation_flags(self)[self] = is_confirming
         return ready, is_confirming
 
-    return buggy_look
+    return buggy_find_ready
 
 
 def _wakes_only_for_confirmations(was: Any) -> Any:
@@ -173,11 +177,11 @@ def _wakes_only_for_confirmations(was: Any) -> Any:
 
 
 def _skips_nothing_in_compacted_logs(was: Any) -> Any:
-    def buggy_select(log: Any, *rest: Any) -> Any:
+    def buggy_select_records(log: Any, *rest: Any) -> Any:
         found = was(log, *rest)
         return replace(found, skipped=[]) if log.config.is_compacted else found
 
-    return buggy_select
+    return buggy_select_records
 
 
 SHARE_MUTANTS = index_by_name(

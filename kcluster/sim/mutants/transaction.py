@@ -93,14 +93,14 @@ def _ignores_producer_epoch(was: Any) -> Any:
 
 
 def _keeps_verification_guards(was: Any) -> Any:
-    def buggy_end(self: Any, *rest: Any) -> Any:
+    def buggy_record_marker(self: Any, *rest: Any) -> Any:
         guards = dict(self.guards)
         try:
             return was(self, *rest)
         finally:
             self.guards.update(guards)
 
-    return buggy_end
+    return buggy_record_marker
 
 
 def _stays_busy_after_a_failed_append(was: Any) -> Any:
@@ -140,18 +140,20 @@ def _fences_with_two_epochs(was: Any) -> Any:
 
 
 def _ignores_marker_errors(was: Any) -> Any:
-    def buggy_responded(self: Any, turn: Any, decided: Any, partitions: Any, response: Any) -> None:
+    def buggy_handle_response(
+        self: Any, turn: Any, decided: Any, partitions: Any, response: Any
+    ) -> None:
         for marker in response.markers if response is not None else ():
             for topic in marker.topics:
                 for part in topic.partitions:
                     part.error_code = ErrorCode.NONE
         was(self, turn, decided, partitions, response)
 
-    return buggy_responded
+    return buggy_handle_response
 
 
 def _misses_cross_segment_aborts(was: Any) -> Any:
-    def buggy_job(self: Any, *rest: Any) -> Any:
+    def buggy_make_job(self: Any, *rest: Any) -> Any:
         planned = was(self, *rest)
         inside = [
             (id, first, last)
@@ -163,17 +165,17 @@ def _misses_cross_segment_aborts(was: Any) -> Any:
         ]
         return msgspec.structs.replace(planned, aborted=inside)
 
-    return buggy_job
+    return buggy_make_job
 
 
 def _ends_without_a_new_epoch(was: Any) -> Any:
-    def end_2(old: Any, producer: ProducerIdAndEpoch, **options: Any) -> Any:
+    def buggy_end_transaction(old: Any, producer: ProducerIdAndEpoch, **options: Any) -> Any:
         new = was(old, producer, **options)
         return new and msgspec.structs.replace(
             new, producer=producer, previous_producer_id=-1, next_producer_id=-1, version=0
         )
 
-    return end_2
+    return buggy_end_transaction
 
 
 def _refuses_a_repeated_marker(was: Any) -> Any:

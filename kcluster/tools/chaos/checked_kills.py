@@ -25,7 +25,7 @@ def kill_under_load(
     load = CheckedLoad(LoadPlan(duration_s=None), cluster, command)
     load.prepare()
     load.start()
-    clock.wait_until(lambda: load.tick().acknowledged or is_over(), FIRST_RECORD_S, POLL_S)
+    clock.wait_until(lambda: load.take_figures().acknowledged or is_over(), FIRST_RECORD_S, POLL_S)
     result = kill()
     load.stop()
     on_note("writing has ended; waiting for acknowledgements and until all replicas are in sync")

@@ -129,7 +129,7 @@ class PartitionComparison:
                 f" which the source still has {deleted:,}",
                 "look at retention.ms and retention.bytes of the topic in the target",
             )
-        yield from self._ensure_not_deleted(most=0)
+        yield from self._check_deleted_keys(most=0)
         end = (yield copy.target.submit(LIST, copy.tp, LATEST)).offset
         if end > self._target_end and copy.is_certain:
             raise OperationStopped(
@@ -149,9 +149,9 @@ class PartitionComparison:
         self._compacted[hash(record.key)] = record.offset
         if len(self._compacted) >= KEYS_MAX:
             # Tombstones may follow for the keys that remain, so a part of them has to stay.
-            yield from self._ensure_not_deleted(most=KEYS_MAX // 2)
+            yield from self._check_deleted_keys(most=KEYS_MAX // 2)
 
-    def _ensure_not_deleted(self, *, most: int) -> Operation[None]:
+    def _check_deleted_keys(self, *, most: int) -> Operation[None]:
         """Check that the target has no keys that the source has deleted. Of the keys whose records
         the source has compacted, drop those that it still has, and raise `OperationStopped` if more
         than `most` remain."""

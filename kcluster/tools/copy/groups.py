@@ -16,7 +16,7 @@ from kcluster.client.admin import Admin
 from kcluster.client_core.group_operations import (
     fetch_group_offsets,
     fetch_listed_offsets,
-    share_starts_by_group,
+    share_start_offsets,
 )
 from kcluster.client_core.group_types import KNOWN_TYPES
 from kcluster.client_core.operations import raise_for_error
@@ -95,7 +95,7 @@ def find_share_groups(source: Admin, topics: Container[str]) -> list[str]:
     are not copied, because Kafka does not tell which records after the start offset are
     accepted."""
     listed = [group for group in source.groups() if group.type == SHARE]
-    starts = source.do(share_starts_by_group(listed))
+    starts = source.do(share_start_offsets(listed))
     return [
         group.group
         for group in listed

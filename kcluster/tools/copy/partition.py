@@ -113,7 +113,7 @@ class PartitionCopy:
             return self.has_open_transaction
         return self.is_held_back and self.source.now_ms < (self._waits_until_ms or 0)
 
-    def catch_stop(self, operation: Operation[object]) -> Operation[None]:
+    def run_catching_stop(self, operation: Operation[object]) -> Operation[None]:
         """Run an operation. If it raises `OperationStopped`, only this partition stops, and the
         others go on."""
         try:
@@ -178,7 +178,7 @@ class PartitionCopy:
         if saved is not None and saved.origin == origin:
             if saved.target > self._target_end:
                 yield from self._is_target_empty()  # A second copy may have written since.
-            yield from self._ensure_not_lost(saved)
+            yield from self._check_target_not_truncated(saved)
             self.pairs = saved
         elif is_empty:
             return
@@ -199,7 +199,7 @@ class PartitionCopy:
                 f"give the same options as then, or {DELETE_IT}",
             )
 
-    def _ensure_not_lost(self, pairs: OffsetCheckpoints) -> Operation[None]:
+    def _check_target_not_truncated(self, pairs: OffsetCheckpoints) -> Operation[None]:
         if self._target_end < pairs.target:
             yield from self.target.ensure_same_topic(self.tp.topic)
             raise OperationStopped(
@@ -211,9 +211,9 @@ class PartitionCopy:
     # --- copying
 
     def run(self, *, follows: bool) -> Operation[None]:
-        yield from self.catch_stop(self._copy_loop(follows=follows))
+        yield from self.run_catching_stop(self._copy_loop(follows=follows))
         if self.pairs is not None:
-            yield from self.catch_stop(self._save_checkpoints())
+            yield from self.run_catching_stop(self._save_checkpoints())
 
     def _copy_loop(self, *, follows: bool) -> Operation[None]:
         while not self.is_ending:
@@ -226,7 +226,7 @@ class PartitionCopy:
                 yield from self.turns.run(self._copy_next_chunk(self.pairs))
                 self._keeps_up = self._keeps_up and self.pairs.source >= self.end
             elif self.has_open_transaction and self._checked_end != self.end:
-                yield from self.turns.run(self._check_behind_transaction())
+                yield from self.turns.run(self._check_held_back_records())
             elif follows or self._waits_for_transaction:
                 self._keeps_up = follows
                 yield self.source.pause()
@@ -239,7 +239,7 @@ class PartitionCopy:
                 return
             yield from self._save_if_due()
 
-    def _check_behind_transaction(self) -> Operation[None]:
+    def _check_held_back_records(self) -> Operation[None]:
         behind = has_committed_records(self.source, self.tp, self.end, self._high_watermark)
         self.is_held_back, self._checked_end = (yield from behind), self.end
         if self._waits_until_ms is None:
@@ -249,7 +249,7 @@ class PartitionCopy:
         assert self.pairs is not None
         known = self.pairs
         self._target_end = (yield self.target.submit(LIST, self.tp, LATEST)).offset
-        yield from self._ensure_not_lost(known)
+        yield from self._check_target_not_truncated(known)
         if self._in_doubt is not None and self._in_doubt[0] == self._target_end:
             self._count_written(*self._in_doubt[1:])
         elif self._target_end - known.target > SAVE_RECORDS:

@@ -127,7 +127,7 @@ class RecordCopier:
             for index in range(self._target.partition_count(task.name))
         ]
         self._run_until_done(
-            run_concurrently([copy.catch_stop(copy.check_target()) for copy in copies])
+            run_concurrently([copy.run_catching_stop(copy.check_target()) for copy in copies])
         )
         return [copy.stopped for copy in copies if copy.stopped]
 

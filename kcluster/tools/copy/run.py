@@ -300,7 +300,7 @@ class ClusterCopy:
         self._watcher = watcher or self._watcher
         with _as_usage_error("the copy has stopped; the same command goes on with it"):
             if self._schemas is not None:
-                self._schemas.carry_out()
+                self._schemas.copy_all()
             for topic in self.plan.topics:
                 self._topics.prepare_topic(topic)
             if not self._request.follow or self._follow_source():
@@ -457,7 +457,7 @@ class ClusterCopy:
         """Copy the schemas that are newer than the plan. Returns why that has failed."""
         try:
             if self._schemas is not None:
-                self._schemas.carry_out()
+                self._schemas.copy_all()
         except UsageError as error:
             return [CopyProblem("schemas", f"{error.what}: {error.why}")]
         return []

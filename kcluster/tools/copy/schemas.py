@@ -5,7 +5,7 @@ compares both registries first, and writes only what the target lacks. So a run 
 any point can be repeated.
 
 The plan lists what is left out. If a schema that the plan does not name cannot be read or is
-not stored, `carry_out` fails.
+not stored, `copy_all` fails.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class _SubjectState:
 
 
 class SchemaCopy:
-    """Copies schemas between two registries. The constructor only reads. It, `carry_out` and
+    """Copies schemas between two registries. The constructor only reads. It, `copy_all` and
     `catch_up` raise UsageError, such as `RegistryRefused` and `RegistryUnreachable`. A call waits
     for one of another thread to end."""
 
@@ -105,7 +105,7 @@ class SchemaCopy:
         not wait for another thread."""
         return [printable(text) for text in list(self._notes) if text not in self._planned]
 
-    def carry_out(self) -> None:
+    def copy_all(self) -> None:
         """Compare all subjects on both sides, and write what the target lacks at this moment.
         Raises UsageError for conflicts, before it writes anything."""
         with self._lock:

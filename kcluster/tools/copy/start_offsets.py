@@ -25,7 +25,7 @@ def choose_start_offsets(new: list[PartitionCopy], first: PartitionCopy) -> Oper
     Its checkpoint is saved last. So if it has one, the choice is complete, and partitions without
     one were added to the topic later.
     """
-    yield from run_concurrently([copy.catch_stop(copy.load_state()) for copy in new])
+    yield from run_concurrently([copy.run_catching_stop(copy.load_state()) for copy in new])
     usable = [copy for copy in new if copy.stopped is None]
     selection = first.task.selection
     since_ms = selection.since_ms if first.pairs is None else first.pairs.since_ms
@@ -42,7 +42,7 @@ def choose_start_offsets(new: list[PartitionCopy], first: PartitionCopy) -> Oper
         rule = replace(RecordFilter.for_task(first.task, since_ms), change=None)
         starts = yield from _offsets_of_last_records(fresh, starts, rule, selection.last)
     saves = [
-        copy.catch_stop(copy.save_first_checkpoint(start, since_ms))
+        copy.run_catching_stop(copy.save_first_checkpoint(start, since_ms))
         for copy, start in zip(fresh, starts, strict=True)
     ]
     yield from run_concurrently(saves[1:])

@@ -254,7 +254,7 @@ class LessonCourse:
             return ""
         return self.fill_in(self.open.step.do)
 
-    def advice(self, now_ns: int) -> str:
+    def slow_step_advice(self, now_ns: int) -> str:
         """What to do when this step takes longer than usual; "" while it does not."""
         lesson, snapshot = self.open, self.state.snapshot
         if lesson is None or not lesson.started or lesson.place in lesson.noticed:

@@ -38,7 +38,7 @@ def kill_during_write(stage: TrialContext) -> None:
             run.send(stage.fault_input)
             stage.await_write(faults)
             run.log_step(f"its write to {stage.fault_target} gets no response, and is not stored")
-            stage.allow_commit()
+            stage.await_early_commit()
             run.kill()
     else:
         # A program that commits before it writes to its database waits for this response.
@@ -87,7 +87,7 @@ def kill_before_first_commit(stage: TrialContext) -> None:
         why_not = run.start(or_else=lambda: count_hits(commits))
         if not why_not:
             run.instance.kill()
-            run.release_members()
+            run.expire_client_sessions()
     if why_not and run.instance.exit_code is None and count_hits(commits):
         why_not = run.await_reading()  # It commits its position before it reads, as Spring does.
     run.finish_first_start(why_not)
@@ -114,7 +114,7 @@ def resume_zombie(stage: TrialContext) -> None:
             run.send(stage.fault_input)
             stage.await_commit(faults)
             old.signal(signal.SIGSTOP)
-    run.release_members()
+    run.expire_client_sessions()
     run.log_step("it stands still while it waits to try a request again, and loses its partitions")
     run.add_instance()
     if why_not := run.start():
@@ -144,7 +144,7 @@ def refuse_writes(stage: TrialContext) -> None:
         stage.run.log_step(
             f"writes to {stage.fault_target} are refused with TOPIC_AUTHORIZATION_FAILED"
         )
-        stage.outlast_retries(lambda: count_hits(faults))
+        stage.await_giving_up(lambda: count_hits(faults))
         refused = pluralize(count_hits(faults), "request")
     stage.run.log_step(
         f"the refusal ends after {refused}; confirmed: {stage.run.feeder.position_text}"

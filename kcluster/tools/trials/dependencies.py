@@ -153,7 +153,7 @@ class DependencyRelays(contextlib.ExitStack[None]):
                 what = f"the requests to {name} are larger than {BYTES_MAX >> 20} MiB"
                 raise Unhealthy(what, "", "fewer records in the input")
 
-    def routes(self) -> Iterator[tuple[str, DependencyAccess]]:
+    def used_dependencies(self) -> Iterator[tuple[str, DependencyAccess]]:
         """Yield the name and the kind of relay of each dependency that the program has used. Raises
         Unhealthy if it has not used one that the user has named."""
         for name, relay in self.relays.items():

@@ -48,7 +48,7 @@ def _under_failure(
         yield
 
 
-def _keep_results(stage: TrialContext, timeout_s: float = 0) -> None:
+def _save_results_under_fault(stage: TrialContext, timeout_s: float = 0) -> None:
     """Save the program's current results if it has committed its input although the dependency is
     failing. If none of them is missing, the compared results do not depend on the dependency, and
     the trial is inconclusive."""
@@ -64,12 +64,12 @@ def kill_during_request(stage: TrialContext) -> None:
     position = run.feeder.position
     with _under_failure(stage, relay, RelayFailure.HOLD):
         run.log_step(f"its requests to {stage.output} are not forwarded")
-        stage.allow_commit()
-        _keep_results(stage)
+        stage.await_early_commit()
+        _save_results_under_fault(stage)
         # Workers may commit their own records, and with them an earlier one that is not stored.
         if run.feeder.position == position and relay.recover(still_held=1):
             run.log_step("all requests but the first are forwarded")
-            stage.allow_commit()
+            stage.await_early_commit()
         run.kill()
         relay.reset_connections()
     run.restart()
@@ -84,8 +84,8 @@ def fail_requests(stage: TrialContext, failure: RelayFailure = RelayFailure.RESE
         tries = (
             itertools.count().__next__ if failure is RelayFailure.RESET else lambda: relay.struck
         )
-        stage.outlast_retries(tries)
-        _keep_results(stage)
+        stage.await_giving_up(tries)
+        _save_results_under_fault(stage)
         if failure is RelayFailure.HOLD:
             stage.outlasted_s = 0  # Many programs have no timeout.
             relay.reset_connections(only_held=True)
@@ -133,8 +133,8 @@ def kill_while_broken(stage: TrialContext) -> None:
     stage.begin()
     with break_then_repair(stage.run):
         stage.run.send(stage.fault_input)
-        stage.allow_commit()
-        _keep_results(stage, BROKEN_STATE_S)
+        stage.await_early_commit()
+        _save_results_under_fault(stage, BROKEN_STATE_S)
         stage.run.kill()
     stage.run.restart()
 
@@ -145,8 +145,8 @@ def refuse_while_broken(stage: TrialContext) -> None:
     stage.begin()
     with break_then_repair(stage.run):
         stage.run.send(stage.fault_input)
-        stage.outlast_retries(lambda: 1)
-        _keep_results(stage, BROKEN_STATE_S)
+        stage.await_giving_up(lambda: 1)
+        _save_results_under_fault(stage, BROKEN_STATE_S)
 
 
 def stop_while_broken(stage: TrialContext) -> None:
@@ -156,6 +156,6 @@ def stop_while_broken(stage: TrialContext) -> None:
     with contextlib.ExitStack() as breakage:
         breakage.enter_context(break_then_repair(stage.run))
         stage.run.send(stage.fault_input)
-        stage.allow_commit()
-        _keep_results(stage, BROKEN_STATE_S)
+        stage.await_early_commit()
+        _save_results_under_fault(stage, BROKEN_STATE_S)
         replace_instance(stage, lambda has_ended: breakage.close(), None)

@@ -100,7 +100,7 @@ def kill_all_brokers(stage: TrialContext) -> None:
     exits."""
     run, cluster = stage.run, stage.run.cluster
     stage.begin()
-    with stage.hold_mid_work():
+    with stage.stall_program():
         for broker in cluster.own_admin.cluster().brokers:
             cluster.kill(broker.id)
     run.log_step(f"all brokers are killed, and stay away for {OUTAGE_S} s")
@@ -115,7 +115,7 @@ def evict_from_group(stage: TrialContext) -> None:
     """Remove the program from its group, as after a long pause, to see whether it joins again."""
     run = stage.run
     stage.begin()
-    with stage.hold_mid_work():
+    with stage.stall_program():
         try:
             removed = [run.cluster.evict(group.group) for group in run.feeder.groups]
         except ApiError as error:

@@ -93,7 +93,7 @@ class ProgramRecovery(msgspec.Struct):
         printed = run.instance.output_tail()
         for instance in run.instances:
             instance.terminate()
-        run.release_members()
+        run.expire_client_sessions()
         run.refresh()
         if FindingKind.LOST not in self._read_and_compare():
             return

@@ -160,7 +160,7 @@ def run_reference(
         if isinstance(feeder, CommandFeeder) and len(feeder.acknowledged) < feeder.position:
             what = "the program does not acknowledge each input without a fault"
             raise Unhealthy(what, feeder.refusal)
-        dependencies = dict(run.dependencies.routes()) if only is None else {}
+        dependencies = dict(run.dependencies.used_dependencies()) if only is None else {}
         return ReferenceRun(
             {name: run.read_results(name) for name in _output_names(run)},
             run.ends,
@@ -169,7 +169,7 @@ def run_reference(
             commit_s,
             run.usages,
             run.programs.rss_bytes(),
-            run.programs.processor_s(),
+            run.programs.cpu_time_s(),
             feeder.has_group,
             early_results,
             _written_topics(run),

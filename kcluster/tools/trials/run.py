@@ -196,7 +196,7 @@ class ProgramRun:
 
     def send(self, items: Sequence[Item], *, is_last: bool = False) -> None:
         """Give the program these input records. `is_last` means that the fault is over."""
-        was_idle = self.is_idle
+        was_idle = self.has_exited_cleanly
         self.feeder.send(items, is_last=is_last)
         if was_idle or (self.setup.is_job and not self.instance.is_started):
             self._run_again()
@@ -237,12 +237,12 @@ class ProgramRun:
     def _run_again(self) -> None:
         """Start a batch job again after it has exited, as a scheduler would."""
         self.instance.kill()
-        self.release_members()
+        self.expire_client_sessions()
         self._started_at = self.feeder.position
         self.instance.start(self.plan.program)
 
     @property
-    def is_idle(self) -> bool:
+    def has_exited_cleanly(self) -> bool:
         """Whether the program has exited with 0 after it had committed its input."""
         if self.instance.exit_code != 0 or self.plan.feed:
             return False
@@ -261,7 +261,7 @@ class ProgramRun:
                 changed_s = time.monotonic()
             reads_a_part = why.startswith(NOT_FETCHED) and not self.feeder.has_group
             is_hopeless = reads_a_part and time.monotonic() - changed_s > UNREAD_S
-            return not why or is_hopeless or self.is_idle or bool(or_else())
+            return not why or is_hopeless or self.has_exited_cleanly or bool(or_else())
 
         self.wait(is_over, what="the program to start reading")
         return why
@@ -312,7 +312,7 @@ class ProgramRun:
         self.instance.kill()
         self.log_step("the program is killed")
 
-    def release_members(self) -> None:
+    def expire_client_sessions(self) -> None:
         """Remove all members from their groups and abort all open transactions, as the cluster's
         timeouts would do some time after the program has exited."""
         admin = self.cluster.own_admin
@@ -328,7 +328,7 @@ class ProgramRun:
             self.exits += 1
             self.log_step(f"the program ends with exit code {code}")
         self.instance.kill()
-        self.release_members()
+        self.expire_client_sessions()
         self.refresh()
         self.confirmed_at_restarts.append(self.feeder.is_confirmed)
         self.log_step(f"the program starts again; confirmed: {self.feeder.position_text}")
@@ -358,7 +358,7 @@ class ProgramRun:
                 continue
             if is_over():
                 return True
-            has_ended = exit_code is not None and not self.is_idle
+            has_ended = exit_code is not None and not self.has_exited_cleanly
             stalled_s = max(begun_s, self._confirmed_s) + self.stall_limit_s
             deadline_s = stalled_s if seconds is None else begun_s + seconds
             if has_ended or time.monotonic() > deadline_s:
@@ -447,7 +447,9 @@ class ProgramRun:
     def is_done(self, quiet_s: float) -> bool:
         """Whether the program has committed its input, and has been quiet for this time since. A
         service has to be running, and a job has to have exited."""
-        if not self.is_idle and (self.setup.is_job or self.instance.exit_code is not None):
+        if not self.has_exited_cleanly and (
+            self.setup.is_job or self.instance.exit_code is not None
+        ):
             return False
         if self.feeder.is_confirmed:
             return self.quiet_s >= quiet_s

@@ -140,7 +140,7 @@ class TrialContext(msgspec.Struct):
             ]
 
     @contextlib.contextmanager
-    def hold_mid_work(self) -> Iterator[None]:
+    def stall_program(self) -> Iterator[None]:
         """Send the input that belongs under the fault, and keep the program from finishing it
         during the `with` block. The brokers delay its writes, or its commit if it writes no
         topic."""
@@ -171,13 +171,13 @@ class TrialContext(msgspec.Struct):
     def await_commit(self, faults: list[BegunFault]) -> None:
         self.await_fault(lambda: count_hits(faults), "the program did not commit in time")
 
-    def allow_commit(self) -> None:
+    def await_early_commit(self) -> None:
         """Give a program that does not wait for its writes the time to commit its input."""
         run = self.run
         run.wait(lambda: run.feeder.is_confirmed, self.commit_limit_s, "a commit that is too early")
         run.log_step(f"confirmed meanwhile: {run.feeder.position_text}")
 
-    def outlast_retries(self, refused: Callable[[], int]) -> None:
+    def await_giving_up(self, refused: Callable[[], int]) -> None:
         """Wait until the program gives up a write that is refused: until it has committed all input
         and stopped trying, has written a dead letter, or has exited. A program that retries for the
         time of `--refuse-for` counts as one that retries for ever. `refused` counts its tries.
@@ -204,7 +204,7 @@ class TrialContext(msgspec.Struct):
                 return True
             # A pause of an exponential backoff is about as long as all earlier ones together.
             has_stopped = now_s - hit_s > hit_s - begun_s + 2 * run.plan.settle
-            return has_stopped and (run.feeder.is_confirmed or run.is_idle)
+            return has_stopped and (run.feeder.is_confirmed or run.has_exited_cleanly)
 
         is_over = run.wait(has_given_up, run.plan.refuse_for, "the program to give up its retries")
         if not (is_over or run.feeder.is_confirmed) and run.instance.exit_code is None:

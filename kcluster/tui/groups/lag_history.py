@@ -155,7 +155,7 @@ class LagHistory:
             lag = min(lag, self._cells.pop()[1])
         self._cells.append((cell, lag))
 
-    def restart(self) -> None:
+    def reset_rates(self) -> None:
         """Discard all samples but the last, so that the rates are measured again after the members
         have changed."""
         while len(self.samples) > 1:
@@ -198,11 +198,11 @@ class LagHistory:
     # --- rates ----------------------------------------------------------------------------
 
     @property
-    def is_measured(self) -> bool:
-        return bool(self.samples) and self._length_ms >= MEASURED_MS
+    def has_enough_samples(self) -> bool:
+        return bool(self.samples) and self._sampled_ms >= MEASURED_MS
 
     @property
-    def _length_ms(self) -> int:
+    def _sampled_ms(self) -> int:
         return self.samples[-1].at_ms - self.samples[0].at_ms
 
     @property
@@ -211,9 +211,9 @@ class LagHistory:
 
     @property
     def written_per_s(self) -> float | None:
-        if not self.is_measured:
+        if not self.has_enough_samples:
             return None
-        return 1000 * (self.samples[-1].written - self.samples[0].written) / self._length_ms
+        return 1000 * (self.samples[-1].written - self.samples[0].written) / self._sampled_ms
 
     def read_rate(self, *partitions: TopicPartition) -> float | None:
         """Return the rate at which the group reads these partitions together, in records a second.
@@ -252,10 +252,14 @@ class LagHistory:
 
     @property
     def is_growing(self) -> bool:
-        return self.is_measured and self.growth_per_s > self._steady_per_s and not self.keeps_up
+        return (
+            self.has_enough_samples
+            and self.growth_per_s > self._growth_tolerance_per_s
+            and not self.keeps_up
+        )
 
     @property
-    def _steady_per_s(self) -> float:
+    def _growth_tolerance_per_s(self) -> float:
         return max(0.5, STEADY * (self.written_per_s or 0))
 
     @property
@@ -277,14 +281,14 @@ class LagHistory:
             return CatchUpEstimate("keeps up", "it keeps up with the producers", "good")
         if lag == 0:
             return CatchUpEstimate("caught up", "it has read everything", "good")
-        if not self.is_measured:
+        if not self.has_enough_samples:
             return CatchUpEstimate("…", "not known yet: its rate is being measured", "dim")
         if not self.read_per_s:
             return NOBODY_READS
         growth = self.growth_per_s
-        if growth > self._steady_per_s:
+        if growth > self._growth_tolerance_per_s:
             return CatchUpEstimate("never", "never: it reads slower than producers write", "bad")
-        if growth >= -self._steady_per_s:
+        if growth >= -self._growth_tolerance_per_s:
             text = "not at this rate: it reads as fast as producers write"
             return CatchUpEstimate("not yet", text, "warn")
         time = duration_text(1000 * max(1, lag / -growth), decimals=0)

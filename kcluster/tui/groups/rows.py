@@ -210,7 +210,7 @@ def _share_group_rows(group: WatchedGroup, partitions: Sequence[TopicPartition])
     return rows + [GroupRow(member, partitions=member.partitions) for member in group.members]
 
 
-def longest_name(group: WatchedGroup) -> int:
+def longest_name_width(group: WatchedGroup) -> int:
     """The width that the names of the members and the indented partitions need."""
     names = [*map(member_label, group.members), *(f"  {tp} " for tp in group.partitions)]
     return max(map(width_of, names), default=0)

@@ -96,7 +96,7 @@ class GroupFeed:
         committed = admin.do(ops.committed_offsets_by_group(asked))
         shared = [listing for listing in asked if listing.type == results.SHARE]
         unfinished = {}
-        for name, starts in (admin.do(ops.share_starts_by_group(shared)) if shared else {}).items():
+        for name, starts in (admin.do(ops.share_start_offsets(shared)) if shared else {}).items():
             committed[name] = {tp: at for tp, (at, _) in starts.items() if at is not None}
             unfinished[name] = {tp: lag for tp, (_, lag) in starts.items() if lag is not None}
         described = admin.do(ops.describe_listed(wanted))
@@ -143,7 +143,7 @@ class WatchedGroup:
             or {m.member for m in before.members} != {m.member for m in group.members}
             or (before.state in REBALANCES and group.state not in REBALANCES)
         ):
-            self.course.restart()
+            self.course.reset_rates()
         self.described, self.state = group, group.state
 
     @property

@@ -161,7 +161,7 @@ def _explain_unassigned(group: WatchedGroup, watch: GroupWatch) -> str | None:
 
 def _explain_rates(group: WatchedGroup) -> str:
     course = group.course
-    if not course.is_measured:
+    if not course.has_enough_samples:
         return ""
     read, written = course.read_per_s or 0.0, course.written_per_s or 0.0
     if not read and not written:

@@ -122,7 +122,7 @@ def _draw_card(
             ("  max lag ", ""),
             (figures.short_count(broker.max_lag), "warn" if broker.max_lag else ""),
         ),
-        ((_logs_and_clients(broker, inner), "dim"),),
+        ((_log_size_and_clients_text(broker, inner), "dim"),),
     ]
     lines = draw_box(
         f"{broker.id} {symbol} {state}",
@@ -139,7 +139,7 @@ def _draw_card(
     return lines
 
 
-def _logs_and_clients(broker: BrokerStatus, width: int) -> str:
+def _log_size_and_clients_text(broker: BrokerStatus, width: int) -> str:
     """The size of the logs and the number of clients, or only the clients when space is short."""
     logs = f"logs {figures.size(broker.size)}"
     counters = broker.counters

@@ -62,7 +62,9 @@ def draw_matrix(
         part = f", brokers {first_broker + 1}-{first_broker + len(brokers)}"
         part *= len(brokers) < len(snapshot.brokers)
     else:
-        lines = _external_rows(view, rows[first : first + room], cursor, _longest_name(rows), inner)
+        lines = _external_rows(
+            view, rows[first : first + room], cursor, _longest_name_width(rows), inner
+        )
         part = ""
     if not rows:
         nothing = "no partition matches the filter" if partitions.filter else "no topics yet"
@@ -107,7 +109,7 @@ def row_at(partitions: PartitionRows, height: int, y: int) -> PartitionStatus | 
     return shown[y - 2] if 0 <= y - 2 < len(shown) else None
 
 
-def _longest_name(rows: Sequence[PartitionStatus]) -> int:
+def _longest_name_width(rows: Sequence[PartitionStatus]) -> int:
     """Return the width of the longest partition name."""
     return max((len(row.topic) + len(str(row.partition)) + 1 for row in rows), default=0)
 
@@ -118,7 +120,7 @@ def _column_layout(
     """Return the ids of the brokers that fit, the index of the first one, the width of the names,
     and the width of a cell."""
     ids = [broker.id for broker in view.brokers]
-    longest = _longest_name(rows)
+    longest = _longest_name_width(rows)
     room = inner - 2 - HIGH_WATERMARK
     # The cells get the largest form that fits beside short names. Long names get the rest.
     forms = (FULL, WITHOUT_SIZE + 2, WITHOUT_SIZE, WITHOUT_BAR)

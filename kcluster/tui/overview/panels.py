@@ -65,9 +65,9 @@ def health_line(view: View, width: int) -> Line:
     elif view.is_read_only:
         row.add("  ").add("read-only", "dim")
     if snapshot.external is None:
-        end = _bytes_and_uptime(view, snapshot, is_wide=is_wide)
+        end = _draw_traffic_and_uptime(view, snapshot, is_wide=is_wide)
     else:
-        end = _records_and_interval(view, snapshot.external, width - row.width - 2)
+        end = _draw_rate_and_poll_interval(view, snapshot.external, width - row.width - 2)
     if snapshot.faults:
         row.add(f"  {_faults_text(snapshot.faults, width - row.width - end.width - 4)}", "warn")
     if row.width + 2 + end.width <= width:
@@ -75,7 +75,7 @@ def health_line(view: View, width: int) -> Line:
     return row.line(width)
 
 
-def _bytes_and_uptime(view: View, snapshot: ClusterSnapshot, *, is_wide: bool) -> Row:
+def _draw_traffic_and_uptime(view: View, snapshot: ClusterSnapshot, *, is_wide: bool) -> Row:
     total_in = _total_rate(view.traffic[b.id].rate_in for b in snapshot.brokers)
     total_out = _total_rate(view.traffic[b.id].rate_out for b in snapshot.brokers)
     if is_wide:
@@ -85,7 +85,7 @@ def _bytes_and_uptime(view: View, snapshot: ClusterSnapshot, *, is_wide: bool) -
     return Row().add(f"{text}{figures.format_uptime(snapshot.up_ms)} ")
 
 
-def _records_and_interval(view: View, external: ExternalStatus, width: int) -> Row:
+def _draw_rate_and_poll_interval(view: View, external: ExternalStatus, width: int) -> Row:
     """Draw how often an external cluster is polled, preceded by its record rate if both fit."""
     every = f"every {round(external.every_ms / 1000, 1):g}s "
     total = _total_rate(traffic.records_per_s for traffic in view.traffic.values())
@@ -155,7 +155,7 @@ def _coordinator_status(view: View, snapshot: ClusterSnapshot) -> tuple[Row, lis
     return row.add(f"{symbol} {state}", style), details
 
 
-def unknown_texts(view: View) -> list[str]:
+def missing_info_texts(view: View) -> list[str]:
     """Return which information an external cluster did not provide, with one string for each
     reason."""
     external = view.snapshot.external if view.snapshot is not None else None
@@ -163,10 +163,10 @@ def unknown_texts(view: View) -> list[str]:
     return [clean(f"{names}: {reason}") for reason, names in parts.items()]
 
 
-def unknown_lines(view: View, width: int, height: int) -> list[Line]:
+def missing_info_lines(view: View, width: int, height: int) -> list[Line]:
     """Draw which information an external cluster did not provide, in `height` lines. The help page
     has what does not fit."""
-    texts, lines = unknown_texts(view), []
+    texts, lines = missing_info_texts(view), []
     for place in range(height):
         row = Row().add(" " * 11 if place else " not known ", "warn")
         parts = texts[place:] if place == height - 1 else [texts[place]]
@@ -266,7 +266,7 @@ def _load_spans(view: View, state: LoadState) -> list[Span]:
             ]
     spans: list[Span] = []
     if state.phase == "ending":
-        spans.append((f" {_ending_text(view)}   ", "warn"))
+        spans.append((f" {_load_ending_text(view)}   ", "warn"))
     if latest is None:
         return spans or [(f" {state.phase}", "warn")]
     if state.phase != "ending":
@@ -287,7 +287,7 @@ def _load_spans(view: View, state: LoadState) -> list[Span]:
     return spans
 
 
-def _ending_text(view: View) -> str:
+def _load_ending_text(view: View) -> str:
     """Say what a load that has stopped writing is doing before it reports."""
     if any(partition.is_under_replicated for partition in view.partitions):
         return "waiting for full ISRs"

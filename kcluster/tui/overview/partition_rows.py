@@ -71,7 +71,7 @@ class PartitionRows:
             row = rows[max(0, min(len(rows) - 1, self.cursor_index() + by))]
             self.cursor = row.topic, row.partition
 
-    def reorder(self) -> None:
+    def cycle_sort_order(self) -> None:
         self.order = next_in_cycle(list(_ORDERS), self.order)
 
 

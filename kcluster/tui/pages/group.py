@@ -134,7 +134,7 @@ class GroupPage(ListPage[R]):
     def end_fetch(self) -> None:
         self._feed.connections.close()
 
-    def _is_outdated(self, *more: object) -> bool:
+    def _needs_redraw(self, *more: object) -> bool:
         """Whether `_lines` have to be drawn again, because the groups, the cursor, the filter or
         these further values have changed since the last call."""
         state = self.watch.looks, self.cursor, self.filter, more
@@ -221,7 +221,7 @@ class GroupDetailPage(GroupPage[GroupRow]):
 
     def draw(self, width: int, height: int) -> list[Line]:
         past = self._rebalances.lines(width - 3)
-        if self._is_outdated(width, height, self._is_by_lag, past):
+        if self._needs_redraw(width, height, self._is_by_lag, past):
             self._lines = self._draw_uncached(width, height)
         return self._lines
 
@@ -230,7 +230,7 @@ class GroupDetailPage(GroupPage[GroupRow]):
         if group is None:
             lines: list[Line] = [((" this group does not exist any more", "warn"),)]
         else:
-            self._longest = group_rows.longest_name(group)
+            self._longest = group_rows.longest_name_width(group)
             tall = TALL if height >= TALL_FROM else 1
             lines = group_rows.summary_lines(
                 group, self.watch, width - 2, self.view.symbols, tall=tall

@@ -70,7 +70,7 @@ class Groups(GroupPage[WatchedGroup]):
         return f"{row.name} {group_rows.state_label(row)[0]} {' '.join(row.topics)}"
 
     def draw(self, width: int, height: int) -> list[Line]:
-        if self._is_outdated(width, height):
+        if self._needs_redraw(width, height):
             self._lines = self._draw_uncached(width, height)
         return self._lines
 
@@ -136,7 +136,7 @@ class Groups(GroupPage[WatchedGroup]):
         room = max(height // 2, height - max(LIST_MIN, len(self.watch.groups) + 3))
         tall = 1 if room < TALL_FROM else TALL
         lines = group_rows.summary_lines(group, self.watch, width - 2, symbols, tall=tall)
-        longest = group_rows.longest_name(group)
+        longest = group_rows.longest_name_width(group)
         lines += [
             (),
             ((" ", ""), *group_rows.header_line(width - 4, longest, is_shared=group.is_shared)),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kcluster.tui import keys
-from kcluster.tui.overview.panels import unknown_texts
+from kcluster.tui.overview.panels import missing_info_texts
 from kcluster.tui.page import Page, PageHost
 from kcluster.tui.partitions.why import wrap_lines
 from kcluster.tui.scroll_page import ScrollPage
@@ -51,7 +51,7 @@ class Help(ScrollPage):
         for name, text, only in TERMS:
             if only in (None, self.view.kind):
                 rows += _entry_lines(name, "label", text, width)
-        for place, text in enumerate(unknown_texts(self.view)):
+        for place, text in enumerate(missing_info_texts(self.view)):
             rows += _entry_lines("" if place else "not known", "warn", text, width)
         return rows
 

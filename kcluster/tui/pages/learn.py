@@ -197,7 +197,7 @@ class Learn(ListPage[CheckedLesson]):
             if self.course.open is not None and self.course.open.read is row:
                 self._is_listed = False
             elif row is not None and self.host.may_change():
-                self._confirm_ending(lambda: self._begin_lesson(row.name))
+                self._confirm_ending_lesson(lambda: self._begin_lesson(row.name))
         elif not lesson.place:
             self.course.submit_guess(self._choice + 1, time.monotonic_ns())
         elif lesson.place < lesson.end and lesson.place not in lesson.noticed:
@@ -229,9 +229,9 @@ class Learn(ListPage[CheckedLesson]):
             self._end_lesson()
             self.cursor = lesson.name
 
-        self._confirm_ending(drop_lesson)
+        self._confirm_ending_lesson(drop_lesson)
 
-    def _confirm_ending(self, do: Callable[[], object]) -> None:
+    def _confirm_ending_lesson(self, do: Callable[[], object]) -> None:
         """Call `do`, which ends the open lesson. If steps of it would be lost, ask first."""
         lesson = self.course.open
         if lesson is None or not lesson.noticed or lesson.is_complete:
@@ -336,18 +336,18 @@ class Learn(ListPage[CheckedLesson]):
         noticed = []
         for news in self._commands.take_events() if self._commands is not None else ():
             if isinstance(news, CommandOutput):
-                self._show_line(news)
+                self._store_output_line(news)
             elif news.exit_code and news.command in self._preparing and self.course.open:
-                self._show_not_ready(news)
+                self._show_preparation_error(news)
             noticed.append(self.course.on_event(news, time.monotonic_ns()))
         self._forward_key_presses()
         noticed.append(self.course.update(update.snapshot, update.events, time.monotonic_ns()))
-        self._show_noticed(noticed)
+        self._show_completed_steps(noticed)
         if self.course.needs_groups and time.monotonic() > self._groups_due_s:
             self._groups_due_s = time.monotonic() + GROUPS_MS / 1000
             self.host.run_in_thread(self._describe_groups, self._apply_groups)
 
-    def _show_line(self, printed: CommandOutput) -> None:
+    def _store_output_line(self, printed: CommandOutput) -> None:
         if printed.command not in self._preparing:
             lesson = self.course.open
             if lesson is not None and (step := lesson.step_of.get(printed.command)):
@@ -355,7 +355,7 @@ class Learn(ListPage[CheckedLesson]):
         elif printed.is_note:
             self._preparing_notes.append(printed)
 
-    def _show_not_ready(self, failed: CommandExited) -> None:
+    def _show_preparation_error(self, failed: CommandExited) -> None:
         notes = (n.line.strip() for n in self._preparing_notes if n.command == failed.command)
         problem = "  ".join(notes) or f"{failed.command} has ended with {failed.exit_code}"
         self.view.show_note(f"the lesson is not ready: {problem}", "bad")
@@ -365,7 +365,7 @@ class Learn(ListPage[CheckedLesson]):
         each move to another step, so that an earlier key press cannot complete a later step."""
         new = list(takewhile(lambda done: done is not self._done, reversed(self.view.done)))
         now_ns = time.monotonic_ns()
-        self._show_noticed([
+        self._show_completed_steps([
             self.course.on_event(LearnerAction(press.action, press.page, press.about), now_ns)
             for press in reversed(new)
         ])  # fmt: skip
@@ -377,9 +377,9 @@ class Learn(ListPage[CheckedLesson]):
 
     def _apply_groups(self, groups: list[Group]) -> None:
         self._groups_due_s = time.monotonic() + GROUPS_S
-        self._show_noticed([self.course.update_groups(groups, time.monotonic_ns())])
+        self._show_completed_steps([self.course.update_groups(groups, time.monotonic_ns())])
 
-    def _show_noticed(self, found: Sequence[StepCompleted | None]) -> None:
+    def _show_completed_steps(self, found: Sequence[StepCompleted | None]) -> None:
         for noticed in found:
             if noticed is not None:
                 self._noticed, self._noticed_s = noticed.text, time.monotonic()
@@ -428,7 +428,7 @@ class Learn(ListPage[CheckedLesson]):
             lines = step_lines(
                 self.course, shown, inner, symbols,
                 is_ready=commands is not None and commands.is_ready,
-                advice=self.course.advice(time.monotonic_ns()),
+                advice=self.course.slow_step_advice(time.monotonic_ns()),
             )  # fmt: skip
             hint = "x run   ← back   → skip   esc lessons"
         number = self.course.lessons.index(lesson.read) + 1

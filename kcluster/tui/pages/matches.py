@@ -86,7 +86,7 @@ class SearchResultsPage(RecordList):
 
     def show_fetch_error(self, problem: str) -> None:
         super().show_fetch_error(problem)
-        self._matches.slow_down()
+        self._matches.reset_range_sizes()
 
     # --- lines ----------------------------------------------------------------------------
 
@@ -139,7 +139,7 @@ class SearchResultsPage(RecordList):
     def _search_status(self) -> tuple[str, str]:
         """Return a short text that says whether the search is running, waiting or stopped, and the
         style in which to draw it."""
-        unfinished = self._matches.unfinished()
+        unfinished = self._matches.unfinished_scans()
         if not self._indexes:
             return "the topic was deleted", "warn"
         if self._is_denied:
@@ -213,7 +213,7 @@ class SearchResultsPage(RecordList):
 
     def undo(self) -> bool:
         """Stop the search if it is running, so that only the next Escape leaves the page."""
-        if self._is_stopped or not self._matches.unfinished():
+        if self._is_stopped or not self._matches.unfinished_scans():
             return False
         self._is_stopped, self._next = True, None
         return True

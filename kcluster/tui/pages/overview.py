@@ -67,7 +67,7 @@ def panel_heights(view: View, width: int, height: int) -> PanelHeights:
     events = next((lines for least, lines in sizes if screen >= least), 0)
     load = 3 if screen >= 36 and has_processes else 1 if view.shown_load.phase != "off" else 0
     outage = 1 if view.outages.found and screen >= 20 else 0
-    unknown = min(len(panels.unknown_texts(view)), screen // 10)
+    unknown = min(len(panels.missing_info_texts(view)), screen // 10)
     body = height - coordinator - tall - outage - events - load - unknown
     if events:
         # Lines that the partitions do not need go to the events.
@@ -76,7 +76,7 @@ def panel_heights(view: View, width: int, height: int) -> PanelHeights:
     return PanelHeights(has_cards, has_row, coordinator, tall, body, outage, events, load, unknown)
 
 
-def _newest_outage(view: View, width: int, *, is_active: bool) -> Line:
+def _newest_outage_line(view: View, width: int, *, is_active: bool) -> Line:
     newest = view.outages.found[-1]
     row = Row().add(view.symbols.cursor if is_active else " ", "focus")
     if width < WIDE:
@@ -133,7 +133,7 @@ class Overview(Page):
         is_active = self.panel == "partitions"
         lines += draw_matrix(view, self.partitions, width, room.partitions, is_active=is_active)
         if room.outage:
-            lines.append(_newest_outage(view, width, is_active=self.panel == "outage"))
+            lines.append(_newest_outage_line(view, width, is_active=self.panel == "outage"))
         if room.events:
             lines += event_panel(view, width, room.events, is_active=self.panel == "events")
         if room.load == 3:
@@ -143,7 +143,7 @@ class Overview(Page):
         elif room.load:
             figures = panels.load_line(view, view.shown_load, width - 6)
             lines.append(((" load ", "label"), *figures))
-        return lines + panels.unknown_lines(view, width, room.unknown)
+        return lines + panels.missing_info_lines(view, width, room.unknown)
 
     def watched_partitions(self) -> list[tuple[str, int]]:
         return [(p.topic, p.partition) for p in shown_rows(self.partitions, self._room.partitions)]
@@ -187,7 +187,7 @@ class Overview(Page):
         self.host.show_dialog(filter_prompt(self.partitions.filter, set_filter))
 
     def on_order(self) -> None:
-        self.partitions.reorder()
+        self.partitions.cycle_sort_order()
 
     def on_panel(self) -> None:
         self.panel = next_in_cycle(

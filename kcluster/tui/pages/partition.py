@@ -18,7 +18,7 @@ from kcluster.tui.keys import KeyBinding
 from kcluster.tui.overview.event_panel import STYLES
 from kcluster.tui.page import Page, PageHost
 from kcluster.tui.partitions.files import PartitionData, PartitionFiles
-from kcluster.tui.partitions.picture import ROLES, partition_picture, unequal_records
+from kcluster.tui.partitions.picture import ROLES, partition_picture, unsettled_record_count
 from kcluster.tui.partitions.why import change_rows, leader_text, wrap_lines
 from kcluster.tui.scroll_page import ScrollPage
 from kcluster.tui.widgets import figures
@@ -139,7 +139,7 @@ class PartitionPage(ScrollPage):
         assert self.view.snapshot is not None
         symbols, logs = self.view.symbols, self._found.logs
         records = self._steady_scale(
-            unequal_records(partition, width, symbols, logs), self.view.snapshot.at_ms
+            unsettled_record_count(partition, width, symbols, logs), self.view.snapshot.at_ms
         )
         states = {broker.id: broker.state for broker in self.view.snapshot.brokers}
         return partition_picture(

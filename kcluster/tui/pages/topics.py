@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from kcluster.basics.model import format_duration
 from kcluster.config.topics import TOPIC_SETTINGS
 from kcluster.errors import KclusterError
 from kcluster.tui import keys
@@ -114,9 +113,9 @@ class Topics(ListPage[TopicFigures]):
             self._longest = max((width_of(topic.name) for topic in self._found), default=0)
             self._sort()
             if snapshot.external is not None:
-                self._columns = [column for column in COLUMNS if self._is_known(column)]
+                self._columns = [column for column in COLUMNS if self._has_column_values(column)]
 
-    def _is_known(self, column: Column) -> bool:
+    def _has_column_values(self, column: Column) -> bool:
         return not column.figure or any(
             getattr(topic, column.figure) is not None for topic in self._found
         )
@@ -308,7 +307,7 @@ def format_retention(settings: Mapping[str, str]) -> str:
     words = ["compact"] if "compact" in policy else []
     if "delete" in policy:
         age, size = int(settings["retention.ms"]), int(settings["retention.bytes"])
-        words += [format_duration(age)] if age >= 0 else []
+        words += [_format_retention_ms(age)] if age >= 0 else []
         words += [figures.size(size)] if size >= 0 else []
     return " ".join(words) or "forever"
 

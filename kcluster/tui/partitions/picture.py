@@ -143,12 +143,12 @@ def partition_picture(
     return [*upper, EMPTY, *lower] if len(upper) + len(lower) < height else [*upper, *lower]
 
 
-def unequal_records(
+def unsettled_record_count(
     partition: PartitionStatus, width: int, symbols: Symbols, history: LogHistory = NOTHING
 ) -> int:
     """The number of records at the end of the log that not all replicas have, or not all consumers
     can read yet. Differences that the picture of the whole log shows do not count."""
-    return _LogDrawing(partition, width, symbols, history, {}, 0).unequal_records()
+    return _LogDrawing(partition, width, symbols, history, {}, 0).unsettled_record_count()
 
 
 class _LogDrawing:
@@ -184,9 +184,11 @@ class _LogDrawing:
         """Collects what was drawn, for the legend."""
         self._width = max(BAR_MIN, width - LABEL - NUMBER - SHORT_NUMBER - 3)
         self._whole = whole_axis(self._start, self._end, self._width, DELETED_SHARE)
-        self._newest = newest_axis(self._end, self._width, max(newest, self.unequal_records()))
+        self._newest = newest_axis(
+            self._end, self._width, max(newest, self.unsettled_record_count())
+        )
 
-    def unequal_records(self) -> int:
+    def unsettled_record_count(self) -> int:
         visible = max(self._width, (self._end - self._start) // VISIBLE_SHARE)
         offsets = [r.log_end for r in self._replicas if r.log_end is not None]
         gaps = [self._end - offset for offset in (*offsets, self._high_watermark, self._stable)]
@@ -212,7 +214,7 @@ class _LogDrawing:
         axis = self._whole
         has_sizes = has_segments or any(r.size is not None for r in self._replicas)
         head = "SEGMENTS" if has_segments else "RECORDS", "SIZE" if has_sizes else ""
-        lines = [self._ruler("WHOLE LOG", axis, head)]
+        lines = [self._axis_line("WHOLE LOG", axis, head)]
         for replica in self._replicas:
             if replica.log_end is None:
                 count = figures.NONE
@@ -236,7 +238,7 @@ class _LogDrawing:
 
     def newest_records(self) -> list[Line]:
         axis = self._newest
-        lines = [self._ruler("NEWEST RECORDS", axis, ("LOG END", "LAG"))]
+        lines = [self._axis_line("NEWEST RECORDS", axis, ("LOG END", "LAG"))]
         for replica in self._replicas:
             end = f"{replica.log_end:,}" if replica.log_end is not None else figures.NONE
             lines.append(
@@ -308,18 +310,18 @@ class _LogDrawing:
     def _begin_row(self, name: str, style: str) -> Row:
         return Row().add(" ").add(left(name, LABEL), style)
 
-    def _end_of_row(self, row: Row, numbers: tuple[str, str], style: str = "") -> Line:
+    def _finish_row(self, row: Row, numbers: tuple[str, str], style: str = "") -> Line:
         row.pad_to(1 + LABEL + self._width)
         first = "" if not numbers[0] else right(numbers[0], NUMBER)
         rest = 2 + NUMBER + SHORT_NUMBER - width_of(first)
         return row.add(" " + first, style).add(right(numbers[1], rest - 1), style).line()
 
-    def _ruler(self, title: str, axis: OffsetAxis, columns: tuple[str, str]) -> Line:
+    def _axis_line(self, title: str, axis: OffsetAxis, columns: tuple[str, str]) -> Line:
         """Draw the title, and round offsets above the columns where they begin."""
         row = self._begin_row(title, "title")
         for column, text in axis.ticks(self._end, with_first=axis is self._newest):
             row.pad_to(1 + LABEL + column).add(self._fills.tick + text, "dim")
-        return self._end_of_row(row, columns, "dim")
+        return self._finish_row(row, columns, "dim")
 
     def _replica_line(
         self, replica: ReplicaStatus, axis: OffsetAxis, numbers: tuple[str, str]
@@ -330,7 +332,7 @@ class _LogDrawing:
         is_long = any(r.broker >= LONG_ID for r in self._replicas)
         name = f"{'B' if is_long else 'broker '}{replica.broker} "
         row = Row().add(" ").add(name, "title").add(left(role, LABEL - len(name)), style)
-        return self._end_of_row(row.extend(self._replica_bar(replica, axis)), numbers)
+        return self._finish_row(row.extend(self._replica_bar(replica, axis)), numbers)
 
     def _mark_line(
         self, name: str, offset: int, axis: OffsetAxis, numbers: tuple[str, str]
@@ -341,7 +343,7 @@ class _LogDrawing:
         last = axis.columns_before(offset) - (2 if axis.record_cells > 1 else 1)
         if last >= 0:
             row.add(self._fills.line * last, "dim").add(self._fills.line_end, "label")
-        return self._end_of_row(row, numbers)
+        return self._finish_row(row, numbers)
 
     def _truncation_lines(self, removed: LogTruncation, axis: OffsetAxis) -> list[Line]:
         """Draw the row below a replica that has truncated its log. Return no row if the records are
@@ -352,7 +354,7 @@ class _LogDrawing:
         self._shown.add(CellKind.DIFFERENT)
         row = self._begin_row("  truncated", "bad").pad_to(1 + LABEL + first)
         row.add(self._fills.cells[CellKind.DIFFERENT] * (end - first), "bad")
-        return [self._end_of_row(row, ("", f"removed {removed.end - removed.first:,}"), "bad")]
+        return [self._finish_row(row, ("", f"removed {removed.end - removed.first:,}"), "bad")]
 
     # --- bars -----------------------------------------------------------------------------
 

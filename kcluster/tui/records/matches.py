@@ -86,7 +86,7 @@ class RecordMatches:
             sum(max(scan.end, scan.log.end) - scan.log.start for scan in scans),
         )
 
-    def unfinished(self) -> dict[int, PartitionScan]:
+    def unfinished_scans(self) -> dict[int, PartitionScan]:
         """Return the partitions whose older records still have to be searched, because they may
         contain matches that belong in the list."""
         last_ms = self.rows[-1].order_ms if len(self.rows) >= ROWS_MAX else None
@@ -108,7 +108,7 @@ class RecordMatches:
             del self.rows[:READ_ROWS]
             self.passed += READ_ROWS
 
-    def slow_down(self) -> None:
+    def reset_range_sizes(self) -> None:
         """Go back to short ranges, because a read has taken too long."""
         for scan in self.partitions.values():
             scan.span = READ_ROWS
@@ -116,7 +116,9 @@ class RecordMatches:
     def next_read(self, *, follows: bool) -> PlannedRead | None:
         """Return what to read next, or None. With `follows`, reads of new records alternate with
         reads of older ones."""
-        older = [(index, scan) for index, scan in self.unfinished().items() if not scan.is_waiting]
+        older = [
+            (index, scan) for index, scan in self.unfinished_scans().items() if not scan.is_waiting
+        ]
         newer = [
             (index, scan)
             for index, scan in self.partitions.items()

@@ -118,7 +118,7 @@ def ask_to_change(host: PageHost, topic: TopicFigures, defaults: Mapping[str, st
             host.view, "topic alter", arguments, f"changing {topic.name}",
             f"{topic.name} was changed", alter_topic,
         )  # fmt: skip
-        if topic.records != 0 and _deletes_more(
+        if topic.records != 0 and _may_delete_more_records(
             {**defaults, **topic.settings}, {**defaults, **new}
         ):
             fact = "old records may be deleted with these settings"
@@ -134,7 +134,7 @@ def ask_to_change(host: PageHost, topic: TopicFigures, defaults: Mapping[str, st
     ], on_submit))  # fmt: skip
 
 
-def _deletes_more(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
+def _may_delete_more_records(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
     """Return whether the topic settings `after` may delete records that the settings `before` would
     keep. This is assumed when the retention changes and the brokers' defaults are not known."""
     if any(name not in before or name not in after for name in RETENTION):
@@ -171,7 +171,7 @@ def clean_up_now(host: PageHost, topic: TopicFigures) -> None:
             return f"{topic.name} was deleted"
         most = max(results, key=lambda result: (result.segments, result.compacted is not None))
         others = f" ({pluralize(len(results) - 1, 'other partition')})" if len(results) > 1 else ""
-        return f"{most.tp}: {most.summary}{others}"
+        return f"{most.tp}: {most.text}{others}"
 
     command = command_line(host.view, "topic cleanup", [topic.name])
     host.perform_action(Action(command, -1, f"cleaning up {topic.name}", "", run_cleanup))

@@ -57,9 +57,9 @@ class BrowserTab:
             start_new_session=True,  # Ctrl-C in the terminal is for the server
         )  # fmt: skip
         assert process.stdin is not None
-        output = asyncio.create_task(self._pass_output(process))
+        output = asyncio.create_task(self._forward_output(process))
         try:
-            await self._pass_input(process.stdin)
+            await self._forward_input(process.stdin)
         finally:
             process.stdin.close()
             await asyncio.wait([output], timeout=END_S)
@@ -68,7 +68,7 @@ class BrowserTab:
                 await asyncio.wait([output], timeout=1)
             output.cancel()
 
-    async def _pass_input(self, stdin: asyncio.StreamWriter) -> None:
+    async def _forward_input(self, stdin: asyncio.StreamWriter) -> None:
         """Forward keys and resizes from the browser to the process. Return when the WebSocket is
         closed, or sends something that our page never sends."""
         with contextlib.suppress(ValueError, RecursionError):
@@ -87,13 +87,13 @@ class BrowserTab:
                     case _:
                         return
 
-    async def _pass_output(self, process: asyncio.subprocess.Process) -> None:
+    async def _forward_output(self, process: asyncio.subprocess.Process) -> None:
         """Forward the TUI's output to the browser, and then what the process prints when it
         exits."""
         assert process.stdout is not None and process.stderr is not None
         errors = asyncio.create_task(_read_tail(process.stderr))
         with contextlib.suppress(asyncio.IncompleteReadError):
-            await self._pass_packets(process.stdout)
+            await self._forward_packets(process.stdout)
         text = await _read_tail(process.stdout) + await errors
         if await process.wait() != 0:
             with contextlib.suppress(OSError):  # the terminal of the server may be gone
@@ -103,7 +103,7 @@ class BrowserTab:
         await self._send(["ended", text])
         await self._socket.close()
 
-    async def _pass_packets(self, stdout: asyncio.StreamReader) -> None:
+    async def _forward_packets(self, stdout: asyncio.StreamReader) -> None:
         await stdout.readuntil(GREETING)
         while True:
             head = await stdout.readexactly(5)

@@ -103,7 +103,7 @@ def build_encoder(cls: type[Message], version: int) -> Encoder:
     source = generator.source
     source.line("parts = []; out = []; w = out.append")
     generator.emit_struct(cls, "m", "w")
-    generator.emit_pending("w")
+    generator.emit_fixed_fields("w")
     source.line("if out: parts.append(join(out))")
     source.line("return parts")
     return source.compile_function("def encode(m):", f"<{cls.__name__} {version}>")
@@ -126,7 +126,7 @@ class _EncoderGenerator:
         """Consecutive values of fixed size for which no code was written yet: (format character of
         `struct`, expression, or "" for a zero byte)."""
 
-    def emit_pending(self, w: str) -> None:
+    def emit_fixed_fields(self, w: str) -> None:
         """Write the code that encodes the values in `_run` with one call. `w` is the name of the
         function that appends bytes to the output."""
         run, self._run = self._run, []
@@ -145,7 +145,7 @@ class _EncoderGenerator:
         if not self.flexible:
             self._run.append((code, length))
             return
-        self.emit_pending(w)
+        self.emit_fixed_fields(w)
         name = self.source.fresh_name("n")
         self.source.line(f"{name} = {length} + 1")
         self.source.line(f"{w}(U[{name}] if {name} < {varint.TABLE_SIZE} else unsigned({name}))")
@@ -164,7 +164,7 @@ class _EncoderGenerator:
         if not self.flexible:
             return
         if tagged:
-            self.emit_pending(w)
+            self.emit_fixed_fields(w)
             self._emit_tagged_fields(sorted(tagged, key=lambda field: field.tag or 0), value, w)
         else:
             self._run.append(("x", ""))
@@ -185,7 +185,7 @@ class _EncoderGenerator:
                     inner, body = source.fresh_name("w"), source.fresh_name("body")
                     source.line(f"{body} = []; {inner} = {body}.append")
                     self._emit_field(field, f"{value}.{field.name}", inner)
-                    self.emit_pending(inner)
+                    self.emit_fixed_fields(inner)
                     source.line(f"{body} = join({body})")
                     source.line(
                         f"{tags}.append({varint.encode_unsigned(field.tag or 0)!r}"
@@ -212,14 +212,14 @@ class _EncoderGenerator:
         elif isinstance(field.type, WireType):
             self._emit_value(field.type, value, w, nullable)
         elif nullable:
-            self.emit_pending(w)
+            self.emit_fixed_fields(w)
             name = self.source.fresh_name("s")
             self.source.line(f"{name} = {value}")
             self.source.line(rf"if {name} is None: {w}(b'\xff')")
             with self.source.block("else:"):
                 self._run.append(("b", "1"))
                 self.emit_struct(field.type, name, w)
-                self.emit_pending(w)
+                self.emit_fixed_fields(w)
         else:
             self.emit_struct(field.type, value, w)
 
@@ -244,7 +244,7 @@ class _EncoderGenerator:
             self.source.line(f"{encoded} = {value}.encode()")
             length = f"len({encoded})"
         self._emit_length(length, "h", w)
-        self.emit_pending(w)
+        self.emit_fixed_fields(w)
         self.source.line(f"{w}({encoded})")
 
     def _emit_bytes(self, value: str, w: str, nullable: bool) -> None:
@@ -254,7 +254,7 @@ class _EncoderGenerator:
         if nullable:
             length = f"(-1 if {name} is None else {length})"
         self._emit_length(length, "i", w)
-        self.emit_pending(w)
+        self.emit_fixed_fields(w)
         self.source.line(f"{w}({name} or b'')" if nullable else f"{w}({name})")
 
     def _emit_records(self, value: str, w: str, nullable: bool) -> None:
@@ -265,7 +265,7 @@ class _EncoderGenerator:
         if nullable:
             length = f"(-1 if {name} is None else {length})"
         self._emit_length(length, "i", w)
-        self.emit_pending(w)
+        self.emit_fixed_fields(w)
         guard = f"if {name} is not None: " if nullable else ""
         self.source.line(f"{guard}splice(parts, out, {name})")
 
@@ -276,7 +276,7 @@ class _EncoderGenerator:
         name = source.fresh_name("a")
         source.line(f"{name} = {value}")
         if nullable:
-            self.emit_pending(w)
+            self.emit_fixed_fields(w)
             null = b"\0" if self.flexible else b"\xff\xff\xff\xff"
             source.line(f"if {name} is None: {w}({null!r})")
             with source.block("else:"):
@@ -290,14 +290,14 @@ class _EncoderGenerator:
             self._emit_number_array(kind.code, name, w)
             return
         self._emit_length(f"len({name})", "i", w)
-        self.emit_pending(w)
+        self.emit_fixed_fields(w)
         item = source.fresh_name("i")
         with source.block(f"for {item} in {name}:"):
             if isinstance(kind, WireType):
                 self._emit_value(kind, item, w, nullable=False)
             else:
                 self.emit_struct(kind, item, w)
-            self.emit_pending(w)
+            self.emit_fixed_fields(w)
 
     def _emit_number_array(self, code: str, name: str, w: str) -> None:
         """Write the code for an array of numbers: its count, its elements and the values in `_run`
@@ -321,6 +321,6 @@ class _EncoderGenerator:
         with source.block("else:"):
             if codes:
                 self._run = run
-                self.emit_pending(w)
+                self.emit_fixed_fields(w)
             head = f"unsigned({count} + 1)" if self.flexible else f"pack('>i', {count})"
             source.line(f"{w}({head} + pack(f'>{{{count}}}{code}', *{name}))")

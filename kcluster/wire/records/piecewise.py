@@ -181,7 +181,7 @@ def _codec_pieces(data: Buffer, codec: Compression) -> Iterator[Buffer]:
             yield from _zstd_pieces(view)
 
 
-def _damage_error(why: object) -> DecompressionError:
+def _corrupt_batch_error(why: object) -> DecompressionError:
     return DecompressionError(f"a compressed batch is damaged: {why}")
 
 
@@ -198,7 +198,7 @@ def _gzip_pieces(view: memoryview) -> Iterator[Buffer]:
             try:
                 piece = decoder.decompress(fed, PIECE_BYTES)
             except zlib.error as error:
-                raise _damage_error(error) from None
+                raise _corrupt_batch_error(error) from None
             fed = decoder.unused_data if decoder.eof else decoder.unconsumed_tail
             if piece:
                 yield piece
@@ -209,7 +209,7 @@ def _gzip_pieces(view: memoryview) -> Iterator[Buffer]:
             break
         yield piece
     if not decoder.eof:
-        raise _damage_error("gzip data is cut short")
+        raise _corrupt_batch_error("gzip data is cut short")
 
 
 def _zstd_pieces(view: memoryview) -> Iterator[Buffer]:
@@ -223,12 +223,12 @@ def _zstd_pieces(view: memoryview) -> Iterator[Buffer]:
                 if piece:
                     yield piece
                 elif decoder.needs_input:
-                    raise _damage_error("a zstd frame is cut short")
+                    raise _corrupt_batch_error("a zstd frame is cut short")
                 if decoder.eof:
                     break
                 piece = decoder.decompress(b"", PIECE_BYTES)
         except zstd.ZstdError as error:
-            raise _damage_error(error) from None
+            raise _corrupt_batch_error(error) from None
         fed = decoder.unused_data
 
 
@@ -242,33 +242,35 @@ def _zstd_module() -> Any:
 
 def _snappy_pieces(view: memoryview) -> Iterator[Buffer]:
     if bytes(view[: len(XERIAL_MAGIC)]) != XERIAL_MAGIC:
-        yield from _snappy_block(view)
+        yield from _decompress_snappy_block(view)
         return
     at = XERIAL_HEADER_BYTES
     while at < len(view):
         if len(view) - at < 4:
-            raise _damage_error("a snappy frame is cut short")
+            raise _corrupt_batch_error("a snappy frame is cut short")
         [size] = struct.unpack_from(">i", view, at)
         at += 4
         if not 0 <= size <= len(view) - at:
-            raise _damage_error(f"a snappy block of {size} bytes")
-        yield from _snappy_block(view[at : at + size])
+            raise _corrupt_batch_error(f"a snappy block of {size} bytes")
+        yield from _decompress_snappy_block(view[at : at + size])
         at += size
 
 
-def _snappy_block(block: memoryview) -> Iterator[Buffer]:
+def _decompress_snappy_block(block: memoryview) -> Iterator[Buffer]:
     import cramjam  # noqa: PLC0415
 
     try:
         size = cramjam.snappy.decompress_raw_len(block)
         if size > len(block) * _SNAPPY_RATIO:
-            raise _damage_error(f"a snappy block of {len(block)} bytes claims to contain {size}")
+            raise _corrupt_batch_error(
+                f"a snappy block of {len(block)} bytes claims to contain {size}"
+            )
         output = bytearray(size)
         written = cramjam.snappy.decompress_raw_into(block, output)
     except (cramjam.DecompressionError, OSError, ValueError) as error:
-        raise _damage_error(error) from None
+        raise _corrupt_batch_error(error) from None
     if written != size:
-        raise _damage_error("a snappy block is cut short")
+        raise _corrupt_batch_error("a snappy block is cut short")
     if size:
         yield output
 
@@ -292,7 +294,7 @@ def _lz4_pieces(view: memoryview) -> Iterator[Buffer]:
             is_plain = bool(size & _LZ4_PLAIN)
             size &= _LZ4_PLAIN - 1
             if size > min(room, len(view) - at):
-                raise _damage_error(f"an lz4 block of {size} bytes")
+                raise _corrupt_batch_error(f"an lz4 block of {size} bytes")
             block = view[at : at + size]
             at += size + (4 if flags & _LZ4_BLOCK_CHECKSUM else 0)
             if is_plain:
@@ -311,9 +313,9 @@ def _lz4_pieces(view: memoryview) -> Iterator[Buffer]:
             if piece:
                 yield piece
     except struct.error:
-        raise _damage_error("an lz4 frame is cut short") from None
+        raise _corrupt_batch_error("an lz4 frame is cut short") from None
     except (cramjam.DecompressionError, OSError, ValueError) as error:
-        raise _damage_error(error) from None
+        raise _corrupt_batch_error(error) from None
 
 
 def _read_lz4_header(view: memoryview) -> tuple[int, int, int]:
@@ -321,12 +323,12 @@ def _read_lz4_header(view: memoryview) -> tuple[int, int, int]:
     position of the first block."""
     magic, flags, sizes = struct.unpack_from("<IBB", view)
     if magic != _LZ4_MAGIC or flags & _LZ4_VERSION_MASK != _LZ4_VERSION:
-        raise _damage_error("it does not begin with an lz4 frame")
+        raise _corrupt_batch_error("it does not begin with an lz4 frame")
     if flags & _LZ4_DICTIONARY:
-        raise _damage_error("an lz4 frame with a dictionary")
+        raise _corrupt_batch_error("an lz4 frame with a dictionary")
     code = sizes >> 4 & 7
     if code < 4:
-        raise _damage_error(f"an lz4 frame with blocks of size {code}")
+        raise _corrupt_batch_error(f"an lz4 frame with blocks of size {code}")
     # The header has magic, flags and sizes (6 bytes), maybe the content size, and a checksum.
     return flags, 1 << 8 + 2 * code, 6 + (8 if flags & _LZ4_CONTENT_SIZE else 0) + 1
 

@@ -35,12 +35,12 @@ def may_name_schema(body: bytes, count: int) -> bool:
     if HEADER_ENDING in body:
         return True
     try:
-        return len(_WITHOUT_ZEROS.findall(body)) != count and _begins_with_zero(body)
+        return len(_WITHOUT_ZEROS.findall(body)) != count and _has_schema_prefix(body)
     except IndexError:
         return True
 
 
-def _begins_with_zero(body: bytes) -> bool:
+def _has_schema_prefix(body: bytes) -> bool:
     """Whether a key or a value of at least ID_BYTES begins with a zero byte."""
     end, body_bytes = 0, len(body)
     while end < body_bytes:

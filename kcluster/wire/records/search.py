@@ -163,7 +163,7 @@ class _SearchTerm:
         everything only if `content` has a JSON escape, which is cheap to check."""
         if self._has_escape(content):
             return self._find_pattern
-        return self._find_plain if self._is_ascii else self._find_near_plain
+        return self._find_plain if self._is_ascii else self._find_near_ascii_part
 
     def _has_escape(self, content: bytes) -> bool:
         at = -1
@@ -181,7 +181,7 @@ class _SearchTerm:
         match = self._pattern.search(content, start)
         return match.start() if match else -1
 
-    def _find_near_plain(self, content: bytes, start: int) -> int:
+    def _find_near_ascii_part(self, content: bytes, start: int) -> int:
         if (near := content.find(self._plain, start)) < 0:
             return -1
         return self._find_pattern(content, max(start, near - self._most_bytes))

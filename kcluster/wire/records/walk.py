@@ -185,14 +185,14 @@ def empty_batch(
     return _pack_with_crc(header, b"")
 
 
-def starts_empty_before(batch: Buffer, offset: int) -> bool:
+def has_empty_batch_before(batch: Buffer, offset: int) -> bool:
     """Return whether the first batch in the buffer `batch` has no records and a base offset below
     `offset`."""
     header: Header = HEADER.unpack_from(batch)
     return header[Field.BASE_OFFSET] < offset and not header[Field.RECORD_COUNT]
 
 
-def start_empty_at(batch: Buffer, offset: int) -> bytes:
+def trim_empty_batch(batch: Buffer, offset: int) -> bytes:
     """Replace the empty batch at the beginning of `batch` by one that begins at `offset`, which it
     must cover. The new one has no producer: the rest of the log says what a producer has
     written."""

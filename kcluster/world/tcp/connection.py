@@ -93,7 +93,7 @@ class TcpConnection:
         self.deadline = now + server.idle_s
         """When the connection expires, by the loop's clock, unless the client sends or reads."""
         self._is_queued = False
-        """Whether the connection waits in `ReadingRounds` for its turn to read a large frame."""
+        """Whether the connection waits in `LargeReadQueue` for its turn to read a large frame."""
         self._muting: MuteState | None = None
         self.is_paused = False
         """Whether nothing is read because the process has too many bytes of requests."""
@@ -199,7 +199,7 @@ class TcpConnection:
 
     def _read(self) -> None:
         server = self._server
-        if server.queued_bytes and server.is_over_budget(self):
+        if server.queued_bytes and server.is_over_memory_limit(self):
             server.pause(self)
             return
         arenas = server.arenas

@@ -43,7 +43,7 @@ from kcluster.world.tcp.acceptor import Acceptor, Bind
 from kcluster.world.tcp.arenas import BufferPool, ReceiveArena
 from kcluster.world.tcp.connection import TcpConnection
 from kcluster.world.tcp.meter import RequestMeter
-from kcluster.world.tcp.rounds import PAUSE_S, ReadingRounds
+from kcluster.world.tcp.rounds import PAUSE_S, LargeReadQueue
 from kcluster.world.tcp.socket_stream import ByteStream, SocketStream
 
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ class KafkaServer:
         self.post: Callable[[Event], None] = _fail_before_start
         self.pool = BufferPool()
         self.arenas = ReceiveArena(self.pool)
-        self.rounds = ReadingRounds(loop)
+        self.rounds = LargeReadQueue(loop)
         self.meter = RequestMeter()
         self.connections: dict[int, TcpConnection] = {}
         self.silent: dict[int, TcpConnection] = {}
@@ -204,7 +204,7 @@ class KafkaServer:
 
     # --- connections ----------------------------------------------------------------------
 
-    def is_over_budget(self, connection: TcpConnection) -> bool:
+    def is_over_memory_limit(self, connection: TcpConnection) -> bool:
         budget = self.queued_bytes_max
         if connection.is_incomplete and connection.needs > self.large_bytes:
             budget -= budget // FRESH_PART
@@ -243,7 +243,7 @@ class KafkaServer:
         self._is_unpausing = False
         count = 0
         for connection in list(self._paused.values()):
-            if connection.id not in self._paused or self.is_over_budget(connection):
+            if connection.id not in self._paused or self.is_over_memory_limit(connection):
                 continue
             if count == UNPAUSED_AT_ONCE:
                 self._is_unpausing = True

@@ -23,7 +23,7 @@ SHORT_QUEUE = 8
 PAUSE_S = 0.001
 
 
-class ReadingRounds:
+class LargeReadQueue:
     """Lets connections that receive large requests read one after another, so that they do not hold
     up the event loop."""
 

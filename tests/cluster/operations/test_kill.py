@@ -65,7 +65,7 @@ def test_each_kill_reaches_its_stage_before_the_next() -> None:
 
 def test_a_kill_that_does_not_reach_its_stage_is_the_last() -> None:
     done = run(FakeFailover([5], stuck=2), KillPlan(times=3, until="detected"), [1, 2, 1])
-    assert [kills.is_finished(timeline, "detected") for timeline in done] == [True, False]
+    assert [kills.has_reached_stage(timeline, "detected") for timeline in done] == [True, False]
     assert kills.summarize_stages(done)["detected"].kills == 1
 
 

@@ -239,7 +239,7 @@ def poison(groups: Groups, batch: bytearray) -> None:
     replica = core.replicas[OFFSETS]
     turn = groups.stage[1].turn
     turn.now_ms, turn.wall_ms = groups.stage[1].clock()
-    replica.log.append_own(turn, batch, replica.leader.leader_epoch)
+    replica.log.append_broker_batch(turn, batch, replica.leader.leader_epoch)
     core.pending_work.mark_dirty(replica)
     groups.stage[1].run()
     groups.settle()

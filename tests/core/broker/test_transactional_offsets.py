@@ -216,7 +216,7 @@ def test_groups_that_cannot_be_loaded_hold_up_no_transaction() -> None:
     assert processing.commits(producer, 5) == 0
     stage[1].turn.now_ms, stage[1].turn.wall_ms = stage[1].clock()
     invalid = build_batch([Record(b"?", encode_key(OffsetCommitKey("g", "orders", 1)))])
-    stage[1].core.replicas[OFFSETS].log.append_own(stage[1].turn, invalid, 0)
+    stage[1].core.replicas[OFFSETS].log.append_broker_batch(stage[1].turn, invalid, 0)
     stage[1].run()
     processing.lead(1)
     [shard] = stage[1].core.groups.shards.values()

@@ -148,7 +148,7 @@ def test_when_all_brokers_return_there_is_a_leader_and_the_isr_fills(
         p.register(id)
     for _ in range(3):
         p.heartbeats()
-        for id in sorted(p.core.partitions.brokers_to_report()):
+        for id in sorted(p.core.partitions.brokers_without_log_ends()):
             p.register(id, p.incarnations[id])
         p.pass_time(300)
     state = p.partition()

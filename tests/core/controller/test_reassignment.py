@@ -273,7 +273,7 @@ def _state(**fields: object) -> PartitionChanged:
 
 
 def test_a_partition_can_move_to_entirely_new_brokers() -> None:
-    assignment = reassignment.begin_move(_state(), [4, 5, 6])
+    assignment = reassignment.begin_reassignment(_state(), [4, 5, 6])
     assert assignment == ReplicaAssignment([4, 5, 6, 1, 2, 3], [4, 5, 6], [1, 2, 3])
     assert reassignment.try_complete(assignment, [1, 2, 3, 4, 5], 1) is None
     done = reassignment.try_complete(assignment, [1, 4, 5, 6], 1)
@@ -281,6 +281,6 @@ def test_a_partition_can_move_to_entirely_new_brokers() -> None:
 
 
 def test_min_isr_above_the_replication_factor_asks_for_all() -> None:
-    assignment = reassignment.begin_move(_state(replicas=[1], isr=[1]), [2])
+    assignment = reassignment.begin_reassignment(_state(replicas=[1], isr=[1]), [2])
     assert reassignment.try_complete(assignment, [1], 3) is None
     assert reassignment.try_complete(assignment, [1, 2], 3) is not None

@@ -59,7 +59,7 @@ def test_a_compacted_log_is_loaded_like_a_whole_one(seed: int) -> None:
                 base_sequence=0 if is_transactional else -1,
                 attributes=TRANSACTIONAL * is_transactional,
             )
-            bench.log.append_own(bench.turn, batch, 0)
+            bench.log.append_broker_batch(bench.turn, batch, 0)
         bench.commit()
         bench.log.set_high_watermark(bench.log.log_end_offset)
         data, _ = bench.log.read_bytes(offset, 1, bench.log.log_end_offset)

@@ -24,7 +24,7 @@ from kcluster.wire.records.batches import (
     read_records,
 )
 from kcluster.wire.records.compression import Compression
-from kcluster.wire.records.walk import start_empty_at, starts_empty_before
+from kcluster.wire.records.walk import has_empty_batch_before, trim_empty_batch
 from tests.support.core.log.bench import DIRECTORY, WALL_MS, Bench
 from tests.support.core.log.compacting import (
     Writer,
@@ -266,7 +266,7 @@ def test_control_batches_and_unreadable_ones_stay_and_keyless_records_are_remove
     for data in (lie, keyed((b"a", b"2")), build_batch([Record(b"no key")])):
         bench.produce(data)
     control = build_batch([Record(b"end", b"a")], attributes=CONTROL)
-    bench.log.append_own(bench.turn, control, 0)
+    bench.log.append_broker_batch(bench.turn, control, 0)
     bench.produce(keyed((b"a", b"3")))
     bench.commit()
     bench.log.roll(bench.turn)
@@ -456,8 +456,8 @@ def test_a_follower_can_catch_up_from_every_offset() -> None:
         while follower.log.log_end_offset < end:
             at = follower.log.log_end_offset
             data, following = leader.log.read_bytes(at, 700, end)
-            if starts_empty_before(data, at):
-                data = start_empty_at(data, at)
+            if has_empty_batch_before(data, at):
+                data = trim_empty_batch(data, at)
             follower.replicate(data)
             follower.commit()
             assert follower.log.log_end_offset == following

@@ -349,16 +349,16 @@ def test_a_directory_is_in_place_until_another_one_has_its_path(
     made = Workdir.claim("dev", tmp_path / "data")
     made.open_sockets()
     made.commit_start()
-    assert made.is_in_place()
+    assert made.is_at_original_path()
     with monkeypatch.context() as patched:
         # Some file systems change the inode number of a directory at any time.
         patched.setattr(os.path, "samestat", lambda one, other: False)
-        assert made.is_in_place()
+        assert made.is_at_original_path()
     (tmp_path / "data").rename(tmp_path / "moved")
-    assert not made.is_in_place()
+    assert not made.is_at_original_path()
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "cluster.json").write_text('{"name":"dev"}')
-    assert not made.is_in_place()
+    assert not made.is_at_original_path()
     made.release()
     assert (tmp_path / "data" / "cluster.json").read_text() == '{"name":"dev"}'
 

@@ -41,11 +41,11 @@ def test_a_copy_that_is_killed_at_any_write_is_completed_by_the_next(source: Dir
         target = Direct()
         target.writes_left = writes
         try:
-            SchemaCopy(source, target, None).carry_out()
+            SchemaCopy(source, target, None).copy_all()
             break
         except KeyboardInterrupt:
             target.writes_left = float("inf")
-        SchemaCopy(source, target, None).carry_out()
+        SchemaCopy(source, target, None).copy_all()
         assert target.state() == source.state()
     assert writes > 20
     assert target.state() == source.state()
@@ -66,7 +66,7 @@ def test_a_topic_brings_its_subjects_or_else_those_of_record_types(
     copy = SchemaCopy(source, target, [topic])
     assert not target.store.log
     assert ("named after record types" in "".join(copy.plan_lines())) == (topic == "clicks")
-    copy.carry_out()
+    copy.copy_all()
     assert target.store("GET /subjects?deleted=true") == subjects
 
 
@@ -90,7 +90,7 @@ def test_ids_that_differ_are_reported_before_anything_is_written(
     [found] = copy.conflicts
     assert conflict in found
     with pytest.raises(UsageError, match="cannot be copied with their ids"):
-        copy.carry_out()
+        copy.copy_all()
 
 
 def test_a_schema_in_another_layout_is_no_conflict_but_a_read_only_subject_is() -> None:
@@ -108,26 +108,26 @@ def test_modes_are_restored_after_a_refusal(source: Direct) -> None:
     target.request("PUT", "/mode/orders-key", {"mode": "READWRITE"})
     target.refuses = "POST /subjects/orders-value"
     with pytest.raises(UsageError, match="version 1 of orders-value cannot be copied"):
-        SchemaCopy(source, target, None).carry_out()
+        SchemaCopy(source, target, None).copy_all()
     assert target.store.subjects.modes == {"orders-key": "READWRITE"}
 
 
 def test_a_later_call_writes_only_what_is_new(source: Direct) -> None:
     target = Direct()
     copy = SchemaCopy(source, target, None)
-    copy.carry_out()
+    copy.copy_all()
     target.writes_left = 0
-    copy.carry_out()
+    copy.copy_all()
     source.add("orders-value", "int")
     target.writes_left = 3
-    copy.carry_out()
+    copy.copy_all()
     assert target.state() == source.state()
 
 
 def test_the_level_of_the_source_becomes_that_of_the_copied_subjects(source: Direct) -> None:
     source.request("PUT", "/config", {"compatibility": "FULL"})
     target = Direct()
-    SchemaCopy(source, target, ["orders"]).carry_out()
+    SchemaCopy(source, target, ["orders"]).copy_all()
     levels = [target.compatibility_level(name) for name in ("orders-key", "orders-value", "other")]
     assert levels == ["FULL", "NONE", "BACKWARD"]
 
@@ -135,7 +135,7 @@ def test_the_level_of_the_source_becomes_that_of_the_copied_subjects(source: Dir
 def test_a_user_who_may_not_read_everything_is_told_what_is_left_out(source: Direct) -> None:
     source.refuses, target = "/config", Direct()
     copy = SchemaCopy(source, target, ["orders"])
-    copy.carry_out()
+    copy.copy_all()
     assert "does not let this user read" in copy.plan_lines()[1]
     assert target.version("orders-value").id == 4
     source.refuses = "/subjects"
@@ -147,7 +147,7 @@ def test_an_old_schema_with_a_flaw_is_copied(source: Direct) -> None:
     version = SchemaVersion(subject="old", version=1, id=50, schema=json.dumps(old), deleted=False)
     source.store.append([encode_record(version)])
     target = Direct()
-    SchemaCopy(source, target, None).carry_out()
+    SchemaCopy(source, target, None).copy_all()
     assert target.state() == source.state()
 
 
@@ -155,7 +155,7 @@ def following(source: Direct) -> tuple[SchemaCopy, Direct]:
     """A copy that has been carried out, and its target."""
     target = Direct()
     copy = SchemaCopy(source, target, None)
-    copy.carry_out()
+    copy.copy_all()
     source.asked.clear()
     target.asked.clear()
     return copy, target
@@ -233,7 +233,7 @@ def test_the_last_comparison_sees_changed_levels_and_deletions(source: Direct) -
     for query in ("", "?permanent=true"):
         source.request("DELETE", f"/subjects/orders-eu-value{query}")
     copy.catch_up()
-    copy.carry_out()
+    copy.copy_all()
     assert [target.compatibility_level(name) for name in ("orders-key", "orders-value")] == [
         "FULL",
         "BACKWARD",
@@ -251,7 +251,7 @@ def test_a_version_that_the_target_has_lost_is_copied_again(
     copy, target = following(source)
     for query in queries:
         target.request("DELETE", f"/subjects/orders-key{query}")
-    copy.carry_out()
+    copy.copy_all()
     assert target.state() == source.state()
 
 
@@ -260,7 +260,7 @@ def test_a_subject_that_begins_anew_with_other_ids_is_a_conflict(source: Direct)
     for query in ("", "?permanent=true"):
         source.request("DELETE", f"/subjects/orders-key{query}")
     source.add("orders-key", "int")
-    for call in (copy.catch_up, copy.carry_out):
+    for call in (copy.catch_up, copy.copy_all):
         with pytest.raises(UsageError, match="the id 8 for version 1 of orders-key"):
             call()
 
@@ -269,7 +269,7 @@ def test_a_right_that_is_lost_after_the_plan_fails_the_copy(source: Direct) -> N
     copy, _ = following(source)
     source.refuses = "/subjects"
     with pytest.raises(UsageError, match="not all schemas could be copied"):
-        copy.carry_out()
+        copy.copy_all()
 
 
 def test_a_subject_that_cannot_be_read_is_in_the_plan_or_fails_the_copy(source: Direct) -> None:
@@ -280,7 +280,7 @@ def test_a_subject_that_cannot_be_read_is_in_the_plan_or_fails_the_copy(source: 
     source.store("POST /subjects/c%2Fd/versions", {"schema": '"int"'})
     source.add("e", "int")
     with pytest.raises(UsageError, match="c/d is left out"):
-        copy.carry_out()
+        copy.copy_all()
     assert "e" in target.subjects()
 
 
@@ -289,7 +289,7 @@ def test_a_version_that_the_target_accepts_and_drops_fails_the_copy(source: Dire
     target.proxy = lambda line: line.replace("POST /subjects/orders-key", "POST /subjects/other")
     target.request("PUT", "/mode", {"mode": "IMPORT"})
     with pytest.raises(UsageError, match="does not list this version"):
-        SchemaCopy(source, target, None).carry_out()
+        SchemaCopy(source, target, None).copy_all()
 
 
 def test_the_plan_says_when_subjects_are_left_out_or_none_is_shown(source: Direct) -> None:

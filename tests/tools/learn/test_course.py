@@ -154,10 +154,10 @@ def test_commands_of_a_step_run_once_until_they_fail(tmp_path: Path) -> None:
 def test_a_step_that_takes_too_long_names_the_brokers_that_are_down(tmp_path: Path) -> None:
     made = course(tmp_path, 'run = "topic list"\nuntil = [{ event = "Elected" }]')
     made.update(snapshot(states="running paused killed"), (), 2 * MS)
-    assert made.advice(60_000 * MS) == "", "nothing was started"
+    assert made.slow_step_advice(60_000 * MS) == "", "nothing was started"
     made.start_commands(lambda commands: True, 3 * MS)
-    assert made.advice(10_000 * MS) == ""
-    assert "broker 2, 3" in made.advice(30_000 * MS)
+    assert made.slow_step_advice(10_000 * MS) == ""
+    assert "broker 2, 3" in made.slow_step_advice(30_000 * MS)
 
 
 def test_a_state_counts_only_after_it_was_different(tmp_path: Path) -> None:

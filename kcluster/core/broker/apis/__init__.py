@@ -4,9 +4,9 @@ A file has the name of its API, and a function `handle`. Its docstring says what
 versions there are, and where the responses differ from those of Kafka.
 
 `handle(broker, call, request, turn)` returns the response. It returns None when the request gets
-a response later with `call.respond`, or never, with `call.forget` (Produce with acks=0). `broker`
-has the parts of the broker that handlers may use (`context.py`). A module is imported when the
-first request for its API arrives, which keeps the start of a broker short.
+a response later with `call.respond`, or never, with `call.end_without_response` (Produce with
+acks=0). `broker` has the parts of the broker that handlers may use (`context.py`). A module is
+imported when the first request for its API arrives, which keeps the start of a broker short.
 
 Begin with `produce.py` and `fetch.py`. What several APIs need is one level up: `forwards.py` has
 the controller respond to a request, and `leadership.py` checks that this broker leads a partition.

@@ -43,7 +43,7 @@ def handle(
     def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
         group = shard.find_consumer(id)
         if group is None:
-            shard.report_missing(
+            shard.refuse_missing_group(
                 later, id, "consumer", lambda at, *why: reply(at, _group_error(id, *why))
             )
             return

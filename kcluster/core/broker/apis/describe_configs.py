@@ -186,7 +186,7 @@ def _group_entries(broker: BrokerContext, group: str) -> Iterator[SettingEntry]:
 
 
 def _cluster_entries(broker: BrokerContext) -> Iterator[SettingEntry]:
-    for name, value in _cluster_layer(broker).items():
+    for name, value in _cluster_wide_configs(broker).items():
         definition = definition_to_describe(name)
         yield SettingEntry(
             definition, [(name, value, CLUSTER_OVERRIDE)], value, not definition.is_dynamic
@@ -214,12 +214,12 @@ def _config_layers(broker: BrokerContext) -> tuple[tuple[Mapping[str, str], int]
     identity = {name: value for name, value in state.settings.identity.items() if value}
     return (
         (state.image.config_overrides(BROKER_RESOURCE, str(state.broker_id)), BROKER_OVERRIDE),
-        (_cluster_layer(broker), CLUSTER_OVERRIDE),
+        (_cluster_wide_configs(broker), CLUSTER_OVERRIDE),
         ({**state.settings.static, **identity}, STATIC),
     )
 
 
-def _cluster_layer(broker: BrokerContext) -> Mapping[str, str]:
+def _cluster_wide_configs(broker: BrokerContext) -> Mapping[str, str]:
     """Return the cluster-wide settings, which apply to all brokers."""
     settings, overrides = (
         broker.state.settings,

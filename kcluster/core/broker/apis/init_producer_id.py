@@ -49,7 +49,7 @@ def handle(
     def initialize_producer(
         later: Turn, shard: TransactionShard, waiting: TransactionalRequest
     ) -> None:
-        shard.initialize(
+        shard.init_producer_id(
             later,
             id,
             expected if expected.id >= 0 else None,

@@ -56,7 +56,7 @@ def handle(
     broker: BrokerContext, call: Call, request: MetadataRequest, turn: Turn
 ) -> MetadataResponse | None:
     version = call.header.api_version
-    if _is_invalid(version, request):
+    if _is_invalid_request(version, request):
         return _error_response(request, ErrorCode.INVALID_REQUEST)
     missing = _topics_to_create(broker, version, request)
     if missing and broker.state.settings.like_kafka:
@@ -152,7 +152,7 @@ def _requested_ids(version: int, request: MetadataRequest) -> list[bytes]:
     )
 
 
-def _is_invalid(version: int, request: MetadataRequest) -> bool:
+def _is_invalid_request(version: int, request: MetadataRequest) -> bool:
     """Whether a topic is named in a way that the version does not allow. Before version 12, each
     topic needs a name and may have no id."""
     if version >= 12:

@@ -58,7 +58,7 @@ def handle(broker: BrokerContext, call: Call, request: OffsetFetchRequest, turn:
         reply: Respond[OffsetFetchResponseGroup],
     ) -> None:
         group_id = wanted.group_id
-        commits.check_fetch(shard, group_id, wanted.member_id, wanted.member_epoch)
+        commits.check_offset_fetch(shard, group_id, wanted.member_id, wanted.member_epoch)
         if wanted.topics is None:
             committed = commits.fetch_all_offsets(shard, group_id, is_stable=is_stable)
             topics = _all_topic_offsets(broker, by_id, committed)

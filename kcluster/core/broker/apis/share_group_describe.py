@@ -44,7 +44,7 @@ def handle(
         # Tools ask this about any group, which must not make the broker begin with share groups.
         group = shard.shares.groups.get(id) if shard.shares is not None else None
         if group is None:
-            shard.report_missing(
+            shard.refuse_missing_group(
                 later, id, "share", lambda at, *why: reply(at, _group_error(id, *why))
             )
             return

@@ -45,7 +45,7 @@ def handle(
     def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
         group = shard.find_any(id)
         if not isinstance(group, StreamsGroup):
-            shard.report_missing(
+            shard.refuse_missing_group(
                 later, id, "streams", lambda at, *why: reply(at, _group_error(id, *why))
             )
             return
@@ -86,7 +86,7 @@ def _describe_topology(group: StreamsGroup, image: ClusterImage) -> Topology:
     """The stored topology, with the partition counts of its internal topics once they exist."""
     configured, stored = group.configured_topology(image), group.facts.topology
 
-    def with_counts(topics: list[TopicInfo]) -> list[TopicInfo]:
+    def with_partition_counts(topics: list[TopicInfo]) -> list[TopicInfo]:
         if configured.status:
             return topics
         return [
@@ -98,8 +98,8 @@ def _describe_topology(group: StreamsGroup, image: ClusterImage) -> Topology:
             sub.subtopology_id,
             sub.source_topics,
             sub.repartition_sink_topics,
-            with_counts(sub.state_changelog_topics),
-            with_counts(sub.repartition_source_topics),
+            with_partition_counts(sub.state_changelog_topics),
+            with_partition_counts(sub.repartition_source_topics),
         )
         for sub in stored.subtopologies
     ]

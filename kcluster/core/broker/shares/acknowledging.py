@@ -60,7 +60,7 @@ def acknowledge(
     )
 
     def acknowledge_partition(part: Part, respond: Callable[[Turn, ApiError | None], None]) -> None:
-        runs = _parse_runs(batches[part], renews=renews)
+        runs = _parse_ack_ranges(batches[part], renews=renews)
         shares.require_leader(part, may_read)
         partition = shares.find_partition(session.group_id, part)
         if not runs:
@@ -86,7 +86,7 @@ def acknowledge(
             respond(turn, error)
 
 
-def _parse_runs(
+def _parse_ack_ranges(
     batches: Sequence[AcknowledgementBatch], *, renews: bool
 ) -> list[AcknowledgedRange]:
     """Convert acknowledgement batches to runs of consecutive offsets with the same acknowledge

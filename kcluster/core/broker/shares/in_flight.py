@@ -142,7 +142,7 @@ class InFlightRecords:
             if run.state is ARCHIVING and run.since < before
         ]  # fmt: skip
 
-    def is_held(self, first: int, end: int, holder: LockHolder) -> bool:
+    def is_acquired_by(self, first: int, end: int, holder: LockHolder) -> bool:
         """Return whether `holder` has acquired all records from `first` to `end` (exclusive).
         Records before the start offset are ignored."""
         if end > self.end:

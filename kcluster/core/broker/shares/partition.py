@@ -309,7 +309,9 @@ class SharePartition:
         """Apply all of a member's acknowledgements, and call `done` when they are stored. Raises
         ApiError when none was applied. Those of records before the start offset are ignored."""
         flight = self.flight
-        if flight is None or not all(flight.is_held(first, end, holder) for first, end, _ in runs):
+        if flight is None or not all(
+            flight.is_acquired_by(first, end, holder) for first, end, _ in runs
+        ):
             raise ApiError(ErrorCode.INVALID_RECORD_STATE, "The member does not hold the records.")
         renewed: RecordLock | None = None
         for first, end, kind in runs:

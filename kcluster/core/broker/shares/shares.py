@@ -89,7 +89,7 @@ class SharePartitions:
         commands: Sequence[Command],
         done: Callable[[Turn, list[ShareCommandResult]], None],
     ) -> None:
-        self.states.ask_all(turn, commands, done)
+        self.states.send_commands(turn, commands, done)
 
     def settings_of(self, group_id: str) -> ShareSettings:
         overrides = self.state.image.configs.get((GROUP_RESOURCE, group_id))

@@ -108,7 +108,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         self._queued.setdefault(place, []).append((command, done))
         self._pending_work.wake(self)
 
-    def ask_all(
+    def send_commands(
         self,
         turn: Turn,
         commands: Sequence[Command],

@@ -99,7 +99,7 @@ def _start_reassignment(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             f"The replication factor is changed from {factor} to {len(replicas)}",
         )
-    assignment = reassignment.begin_move(state, replicas)
+    assignment = reassignment.begin_reassignment(state, replicas)
     context.partitions.reassign(context.decision, topic, state, assignment)
 
 

@@ -168,7 +168,7 @@ def _check_consumer_commit(
             raise ApiError(_stale_epoch_error(member))
 
 
-def check_fetch(shard: GroupShard, group_id: str, member_id: str | None, epoch: int) -> None:
+def check_offset_fetch(shard: GroupShard, group_id: str, member_id: str | None, epoch: int) -> None:
     """Raise ApiError when a member may not fetch offsets, because its epoch is not the current
     one (KIP-848)."""
     group = shard.find_any(group_id)

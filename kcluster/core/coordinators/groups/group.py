@@ -157,7 +157,7 @@ def join_error(error: ErrorCode, member_id: str) -> JoinGroupResponse:
     return JoinGroupResponse(error_code=error, protocol_name=None, member_id=member_id)
 
 
-def add_repetition(
+def add_repeated_request(
     asked: Callable[[Turn, R], None] | None, more: Callable[[Turn, R], None]
 ) -> RepeatedRequest[R]:
     """Return a callback that sends one response both to a waiting JoinGroup or SyncGroup (`asked`),
@@ -249,7 +249,7 @@ class ClassicGroup:
         """{protocol: members that support it}"""
 
     def __repr__(self) -> str:
-        return f"Group({self.id}, {self.state.value}, generation {self.generation})"
+        return f"ClassicGroup({self.id}, {self.state.value}, generation {self.generation})"
 
     # --- states ---------------------------------------------------------------------------
 

@@ -30,7 +30,7 @@ from kcluster.core.coordinators.groups.group import (
     JoinProperties,
     PendingMember,
     RespondToJoin,
-    add_repetition,
+    add_repeated_request,
     is_repeated_too_often,
     join_error,
 )
@@ -199,7 +199,7 @@ def _join_again(
             group.update_member(member, terms)
             if is_repeated_too_often(member.join):
                 rebalance.refuse_join(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
-            member.join = add_repetition(member.join, respond)
+            member.join = add_repeated_request(member.join, respond)
             rebalance.advance_rebalance(shard, group, turn, f"{member.id} joined again")
         case _:
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)

@@ -23,7 +23,7 @@ from kcluster.core.coordinators.groups.group import (
     ClassicMember,
     PendingMember,
     RespondToSync,
-    add_repetition,
+    add_repeated_request,
     is_repeated_too_often,
     join_error,
 )
@@ -318,7 +318,7 @@ def handle_sync(
             group.not_synced.discard(member.id)
             if is_repeated_too_often(member.sync):
                 respond_to_sync(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
-            member.sync = add_repetition(member.sync, respond)
+            member.sync = add_repeated_request(member.sync, respond)
             if member.id == group.leader and group.assigned != group.generation:
                 _store_assignment(shard, group, request, turn)
         case ClassicGroupState.STABLE:

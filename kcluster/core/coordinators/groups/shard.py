@@ -88,7 +88,7 @@ class GroupShard(GroupTable):
 
     # --- groups ---------------------------------------------------------------------------
 
-    def report_missing(
+    def refuse_missing_group(
         self,
         turn: Turn,
         id: str,

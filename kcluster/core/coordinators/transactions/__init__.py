@@ -10,7 +10,8 @@ coordinates the id and stores its state there. Begin with `transaction.py`.
 
 A transaction takes these steps:
 
-1. `TransactionShard.initialize` gives a producer its id and epoch. The producer adds each partition
+1. `TransactionShard.init_producer_id` gives a producer its id and epoch. The producer adds each
+   partition
    to its transaction before it writes there.
 2. At the first batch in a partition, `verify` in `core/broker/transaction_verification.py` asks the
    transaction coordinator whether the partition belongs to the transaction. With version 2 of the

@@ -108,7 +108,9 @@ class TransactionShard(Shard):
         self._image = image
         self._new_producer_id = new_producer_id
         self._on_end = on_end
-        self._markers = MarkerSender(log.leader_epoch, image, send, self._complete, deadlines)
+        self._markers = MarkerSender(
+            log.leader_epoch, image, send, self._complete_transaction, deadlines
+        )
 
     # --- loading and closing --------------------------------------------------------------
 
@@ -126,7 +128,7 @@ class TransactionShard(Shard):
         has_fenced = False
         for id, entry in self.entries.items():
             stored = entry.transaction
-            is_fenced = self._is_fenced(stored.producer)
+            is_fenced = self._is_fenced_by_restore(stored.producer)
             has_fenced |= is_fenced
             if stored.partitions:
                 self.open[id] = entry
@@ -165,7 +167,7 @@ class TransactionShard(Shard):
 
     # --- requests -------------------------------------------------------------------------
 
-    def initialize(
+    def init_producer_id(
         self,
         turn: Turn,
         id: str,
@@ -182,7 +184,7 @@ class TransactionShard(Shard):
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "too many transactional ids")
         if (
             old is not None
-            and self._is_fenced(old.producer)
+            and self._is_fenced_by_restore(old.producer)
             and transaction.next_state(TransactionEvent.INITIALIZE, old) is State.EMPTY
         ):
             old = None  # a fenced producer may have the next epochs of this producer id
@@ -192,7 +194,7 @@ class TransactionShard(Shard):
         if new is None:
             self._request_producer_id(
                 turn,
-                lambda later, shard, allocated: shard.initialize(
+                lambda later, shard, allocated: shard.init_producer_id(
                     later, id, expected, timeout_ms, respond, allocated
                 ),
                 respond,
@@ -334,7 +336,7 @@ class TransactionShard(Shard):
         for id, entry in list(self.open.items()):
             if aborted == most:
                 break
-            if entry.deadline_ms > _deadline_clock_ms(turn) or self._is_pending(entry):
+            if entry.deadline_ms > _deadline_clock_ms(turn) or self._has_uncommitted_record(entry):
                 continue
             new = transaction.time_out(entry.transaction, turn.wall_ms, self._protocol_version())
             if new is None:
@@ -345,7 +347,7 @@ class TransactionShard(Shard):
                 # Too few replicas are in sync. This is tried again in the next round.
                 break
             aborted += 1
-            if self._is_fenced(new.producer):
+            if self._is_fenced_by_restore(new.producer):
                 turn.trace(traces.ProducerFenced(id))
             else:
                 turn.trace(traces.TransactionTimedOut(id, new.timeout_ms))
@@ -367,7 +369,7 @@ class TransactionShard(Shard):
             for id, entry in self.entries.items()
             if turn.wall_ms - entry.transaction.updated_ms >= self.settings.expiration_ms
             and transaction.next_state(TransactionEvent.EXPIRE, entry.transaction) is State.DEAD
-            and not self._is_pending(entry)
+            and not self._has_uncommitted_record(entry)
         ]
         if not due:
             return False
@@ -390,11 +392,11 @@ class TransactionShard(Shard):
             TRANSACTION_VERSION, 1
         )
 
-    def _is_pending(self, entry: TransactionEntry) -> bool:
+    def _has_uncommitted_record(self, entry: TransactionEntry) -> bool:
         """Whether the last record of an id is not committed yet."""
         return entry.end_offset > self.log.high_watermark
 
-    def _is_fenced(self, producer: ProducerIdAndEpoch) -> bool:
+    def _is_fenced_by_restore(self, producer: ProducerIdAndEpoch) -> bool:
         """Whether the producer began before the cluster was restored from a snapshot (TXN-5)."""
         return 0 <= producer.id < self._image().fenced_producer_ids_end
 
@@ -403,12 +405,12 @@ class TransactionShard(Shard):
     ) -> TransactionMetadata | None:
         """Return the committed state of a transactional id. Raises ApiError while its last record
         is not committed, and when the producer that makes the request began before a restore."""
-        if producer is not None and self._is_fenced(producer):
+        if producer is not None and self._is_fenced_by_restore(producer):
             raise ApiError(ErrorCode.PRODUCER_FENCED)
         entry = self.entries.get(id)
         if entry is None:
             return None
-        if self._is_pending(entry):
+        if self._has_uncommitted_record(entry):
             raise ApiError(ErrorCode.CONCURRENT_TRANSACTIONS)
         return entry.transaction
 
@@ -455,7 +457,7 @@ class TransactionShard(Shard):
 
         self.log.when_committed(turn, entry.end_offset, on_committed)
 
-    def _complete(self, turn: Turn, id: str, marked: TransactionMetadata) -> None:
+    def _complete_transaction(self, turn: Turn, id: str, marked: TransactionMetadata) -> None:
         """Store that a transaction is complete, now that all its partitions have their marker.
         Raises ApiError."""
         assert self.entries[id].transaction is marked, "only this may follow its decision"

@@ -245,7 +245,9 @@ class Cleaner:
             count = header[Field.RECORD_COUNT]
             self.records_before += count
             data: bytes | None = None
-            if header[Field.BASE_OFFSET] not in self.kept_bases and self._is_replaced(header):
+            if header[Field.BASE_OFFSET] not in self.kept_bases and self._is_batch_superseded(
+                header
+            ):
                 is_changed = True
                 count = 0
             elif count or header[Field.BASE_OFFSET] in self.kept_bases:
@@ -271,7 +273,7 @@ class Cleaner:
                 yield from output.write_buffered()
         return is_changed
 
-    def _is_replaced(self, header: Header) -> bool:
+    def _is_batch_superseded(self, header: Header) -> bool:
         """Whether all records of a batch are replaced by later ones, as is true for most offset
         commits. Such a batch need not be read again."""
         first, last = header[Field.BASE_OFFSET], last_offset_of(header)

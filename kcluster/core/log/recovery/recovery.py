@@ -23,7 +23,7 @@ from kcluster.core.log.partition_metadata import FILE_NAME as METADATA
 from kcluster.core.log.producer_replay import rebuild_producers
 from kcluster.core.log.recovery.epochs import RecoveredEpochs
 from kcluster.core.log.recovery.files import LogFiles
-from kcluster.core.log.recovery.segments import open_trusted, scan_segment
+from kcluster.core.log.recovery.segments import find_end_without_scan, scan_segment
 from kcluster.core.log.restart import Restart
 from kcluster.core.log.segment import (
     INDEX,
@@ -199,7 +199,7 @@ class LogRecovery:
             )
             size = segment.written_size
             if trusted:
-                problem = open_trusted(segment, self.epochs, self.log.repairs)
+                problem = find_end_without_scan(segment, self.epochs, self.log.repairs)
                 if self.restart is not Restart.CLEAN and segment.end_offset > bound:
                     # The next segment was brought back by a power failure, so this one has records
                     # above the recovery point.
@@ -214,14 +214,17 @@ class LogRecovery:
                 if (
                     trusted
                     or expected < self.recovery_point
-                    or (self.restart is Restart.CRASH and self._is_damage(segment, size, is_last))
+                    or (
+                        self.restart is Restart.CRASH
+                        and self._is_worse_than_torn_write(segment, size, is_last)
+                    )
                 ):
                     self._raise_unless_repairing(str(problem))
                 self._cut_log_end(segments[number + 1 :], segment)
                 break
         return kept
 
-    def _is_damage(self, segment: Segment, size: int, is_last: bool) -> bool:
+    def _is_worse_than_torn_write(self, segment: Segment, size: int, is_last: bool) -> bool:
         """Whether the invalid bytes at which a segment's scan stopped are real damage, and not just
         a write that a crash left unfinished."""
         return not is_last or not damage.is_torn(

@@ -15,7 +15,7 @@ from kcluster.errors import CorruptLogError
 from kcluster.wire.records.batch_header import Field, last_offset_of, size_of
 
 
-def open_trusted(
+def find_end_without_scan(
     segment: Segment, epochs: RecoveredEpochs, repairs: list[str]
 ) -> CorruptLogError | None:
     """Find the end of a segment that is known to be durable, by reading only the batch headers from

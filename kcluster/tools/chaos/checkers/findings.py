@@ -132,7 +132,9 @@ def explain_anomalies(
         leaderships = histories[tp].leaderships if tp in histories else []
         elected = [term for term in leaderships if term.at_ms >= begun_ms and term.leader_epoch > 0]
         causes = _CauseFinder(producer, restores, warnings, elected, begun_ms, faults)
-        for run, cause in _merge_runs((run, causes.find_cause(name, brokers, run)) for run in runs):
+        for run, cause in _merge_ranges(
+            (run, causes.find_cause(name, brokers, run)) for run in runs
+        ):
             if run.first_offset >= 0:  # some anomalies are found twice at the same offset
                 run.records = min(run.records, run.last_offset - run.first_offset + 1)
             text = _describe_anomaly(name, tp, brokers, run)
@@ -170,7 +172,7 @@ class _Cause(NamedTuple):
     finding."""
 
 
-def _merge_runs(
+def _merge_ranges(
     explained: Iterable[tuple[AnomalyRange, _Cause]],
 ) -> Iterator[tuple[AnomalyRange, _Cause]]:
     """Merge the offset ranges that a single event has caused. Other ranges with the same cause are

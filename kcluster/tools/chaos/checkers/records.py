@@ -129,7 +129,7 @@ class RecordChecker:
             case.read_replica(replica)
         case.check_equal_replicas()
         if seen is not None:
-            case.check_polls(seen, is_drained=is_drained)
+            case.check_consumed_records(seen, is_drained=is_drained)
         case.count_anomalies()
         self.flags |= case.flags
         return case.held or ()
@@ -195,19 +195,19 @@ class _PartitionChecker:
                 replica.end_offset = batch.last_offset + 1
                 if is_first:
                     headers.add(batch)
-                    self._read_tokens(held, batch)
+                    self._append_record_ids(held, batch)
                     continue
                 assert self.held is not None
                 if difference is None and not self.equal and number == len(self.headers.base):
                     # No replica is in sync, so each may end at another offset. The longest one
                     # becomes the one to compare with.
                     self.headers.add(batch)
-                    self._read_tokens(self.held, batch)
+                    self._append_record_ids(self.held, batch)
                 elif difference is None and self.headers.differs(number, batch):
                     difference = batch.base_offset, "has another batch there"
                     held = self.held[: max(batch.base_offset - self.begin, 0)]
                 if difference is not None:
-                    self._read_tokens(held, batch)
+                    self._append_record_ids(held, batch)
                 number += 1
         except CorruptLogError as error:
             replica.problem = str(error)
@@ -245,7 +245,7 @@ class _PartitionChecker:
         if self.held is not None and self.equal:
             self._check_writes(self.held, self.equal)
 
-    def _read_tokens(self, held: array[int], batch: ReplicaBatch) -> None:
+    def _append_record_ids(self, held: array[int], batch: ReplicaBatch) -> None:
         """Decode the batch, and append to `held` the integer that identifies each record (its
         token). Offsets without a record get EMPTY."""
         if batch.last_offset < self.begin:
@@ -361,7 +361,7 @@ class _PartitionChecker:
 
     # --- received records
 
-    def check_polls(self, seen: ConsumedRecords, *, is_drained: bool) -> None:
+    def check_consumed_records(self, seen: ConsumedRecords, *, is_drained: bool) -> None:
         describe = self.workload.describe
 
         def add_anomaly(name: str, offset: int, text: str) -> None:

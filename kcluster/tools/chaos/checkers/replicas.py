@@ -1,8 +1,8 @@
 """Reads the record batches of a single replica, from its files or from its broker.
 
-    from_files    <log directory>/<topic>-<partition>/*.log, in Kafka's layout
-    from_broker   Fetch requests to the broker of the replica. Kafka lets consumers read from
-                  followers (KIP-392) if the request has version 11 or higher.
+    read_from_files    <log directory>/<topic>-<partition>/*.log, in Kafka's layout
+    read_from_broker   Fetch requests to the broker of the replica. Kafka lets consumers read from
+                       followers (KIP-392) if the request has version 11 or higher.
 
 Both read up to an exclusive end offset, and check the CRC of each batch. `read_from_files` also
 checks that there are no gaps between offsets.

@@ -1,12 +1,11 @@
 """Writes and reads records while faults happen. `checkers/load.py` then checks every replica.
 
     CheckedLoad(plan, cluster)
-      .prepare()      creates the topic, and notes the current end of each partition
-      .start()        starts the writer and reader threads
-      .take_figures()         returns the current figures
-      .finish()       ends the writing; waits for acknowledgements, full ISRs and the readers
-      .check_replicas()        reads every replica from the log start to the high watermark ->
-                               Report
+      .prepare()          creates the topic, and notes the current end of each partition
+      .start()            starts the writer and reader threads
+      .take_figures()     returns the current figures
+      .finish()           ends the writing; waits for acknowledgements, full ISRs and the readers
+      .check_replicas()   reads every replica up to the high watermark, and returns a LoadReport
 
 The cluster may fail in any way between these calls. Each wait has a time limit, and the report says
 when it was exceeded.
@@ -179,7 +178,7 @@ class CheckedLoad:
             return True
         return not any(writer.is_alive() for writer in self._writers)
 
-    def tick(self) -> LoadFigures:
+    def take_figures(self) -> LoadFigures:
         """Return the current figures of the load: the latencies since the last call, and the total
         record counts."""
         recent = self.meter.take_recent()
@@ -195,7 +194,7 @@ class CheckedLoad:
             meter.unknown,
             meter.sent - meter.acknowledged - meter.failed - meter.unknown,
             meter.polled,
-            0.0 if self.plan.acks == 0 else meter.gap_ns(time.monotonic_ns()) / 1e6,
+            0.0 if self.plan.acks == 0 else meter.longest_ack_gap_ns(time.monotonic_ns()) / 1e6,
         )
         return self._figures
 
@@ -204,7 +203,7 @@ class CheckedLoad:
         is_ending = self._stops_writing.is_set()
         figures = self._figures
         if figures is None or (figures is self._published and not is_ending):
-            figures = self.tick()  # nobody else calls it
+            figures = self.take_figures()  # nobody else calls it
         self._published = figures
         return "ending" if is_ending else "running", figures
 

@@ -51,12 +51,12 @@ def run_load(
     with interrupts() as interrupted:
         load.start()
         while not interrupted.wait(TICK_S) and not load.is_over:
-            on_progress(load.tick())
+            on_progress(load.take_figures())
             if is_cleaning and load.seconds >= cleaned_s + CLEAN_UP_S:
                 cleaned_s = load.seconds
                 _delete_old_segments(task)
         load.stop()
-        on_progress(WritingEnded(load.tick()))
+        on_progress(WritingEnded(load.take_figures()))
         on_progress("writing has ended; waiting for acknowledgements and for all replicas in sync")
         load.finish()
         on_progress("reading every replica")

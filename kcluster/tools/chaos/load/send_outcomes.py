@@ -151,7 +151,7 @@ class LoadMetrics:
             for partition, next_offset in next_offsets:
                 self.reader_waits.on_received(partition, next_offset, now_ms)
 
-    def gap_ns(self, now_ns: int) -> int:
+    def longest_ack_gap_ns(self, now_ns: int) -> int:
         """The longest time without an acknowledgement, including the current one."""
         if not self._acknowledged_ns:
             return self.longest_gap_ns

@@ -175,7 +175,9 @@ class PlainWriter(WriterThread):
             if isinstance(event, Delivered):
                 partition = event.tp.partition
                 first, count = event.base_offset, event.count
-                runs = self._resolve_oldest(partition, count, OK, first, self.meter.at_ms(now_ns))
+                runs = self._set_oldest_outcomes(
+                    partition, count, OK, first, self.meter.at_ms(now_ns)
+                )
                 end_offset = first + count if first >= 0 else -1
                 self.meter.count_acknowledged(partition, runs, now_ns, end_offset)
                 continue
@@ -184,12 +186,14 @@ class PlainWriter(WriterThread):
             if event.partition < 0:
                 # The client never found the topic, so it has not sent any record.
                 for partition, waiting in enumerate(self._waiting):
-                    self._resolve_oldest(partition, sum(count for _, count in waiting), outcome)
+                    self._set_oldest_outcomes(
+                        partition, sum(count for _, count in waiting), outcome
+                    )
             else:
-                self._resolve_oldest(event.partition, event.count, outcome)
+                self._set_oldest_outcomes(event.partition, event.count, outcome)
             self.meter.count_unacknowledged(event.count, event.code.name, is_refused=is_refused)
 
-    def _resolve_oldest(
+    def _set_oldest_outcomes(
         self, partition: int, count: int, outcome: int, base_offset: int = -1, at_ms: int = 0
     ) -> list[tuple[int, int]]:
         """Set the outcome of the oldest `count` records in flight of a partition. Returns (time of

@@ -29,7 +29,7 @@ from kcluster.processes.programs import ProgramRunner
 from kcluster.processes.supervisor.waiting import wall_ms
 from kcluster.processes.worker import Interrupts
 from kcluster.supervisor_client.find import recorded_cluster
-from kcluster.supervisor_client.like_kafka import check_release, checked_release
+from kcluster.supervisor_client.like_kafka import parse_like_kafka, require_same_release
 from kcluster.tools.chaos.checkers.hazards import ClientWatch, find_hazards
 from kcluster.tools.chaos.load.load import CheckedLoad, LoadPlan
 from kcluster.tools.chaos.reports import last_verdict
@@ -150,7 +150,9 @@ def _open_cluster(
     options: ScenarioOptions, scenario: Scenario, warn: Callable[[str], None]
 ) -> Cluster:
     if options.cluster is not None:
-        check_release(recorded_cluster(options.cluster)[1], checked_release(options.like_kafka))
+        require_same_release(
+            recorded_cluster(options.cluster)[1], parse_like_kafka(options.like_kafka)
+        )
         return Cluster.attach(options.cluster)
     description = ClusterSpec(
         name=f"chaos-{os.getpid()}", reader="run", warn=warn, brokers=options.brokers,

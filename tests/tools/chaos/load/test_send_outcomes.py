@@ -42,7 +42,7 @@ def test_the_gap_is_the_longest_wait_for_an_acknowledgement() -> None:
     meter.count_acknowledged(0, [(1004 * MS, 3)], 1100 * MS)
     assert meter.longest_gap_ns == 5 * MS
     assert meter.longest_partition_gap_ns == 96 * MS
-    assert meter.gap_ns(2000 * MS) == 900 * MS
+    assert meter.longest_ack_gap_ns(2000 * MS) == 900 * MS
 
 
 def test_the_time_in_which_a_writer_connects_is_no_gap_unless_it_is_long() -> None:

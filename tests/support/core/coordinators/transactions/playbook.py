@@ -149,7 +149,7 @@ class Coordinator:
         self, expected: ProducerIdAndEpoch | None = None, timeout_ms: int = TIMEOUT_MS, id: str = ID
     ) -> list[Any]:
         return self._serve(
-            lambda turn, shard: shard.initialize(
+            lambda turn, shard: shard.init_producer_id(
                 turn,
                 id,
                 expected,
