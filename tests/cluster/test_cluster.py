@@ -268,7 +268,7 @@ def test_old_segments_are_deleted_on_request_and_the_result_says_why_others_stay
     new, old = cluster.clean_up("quiet", "busy")
     assert (old.segments, old.log_start_offset) == (1, 1)
     assert (new.segments, new.log_start_offset) == (0, 0)
-    assert "its oldest one is still being written" in new.summary
+    assert "its oldest one is still being written" in new.text
     assert [len(topic.records()) for topic in (quiet, busy)] == [0, 2]
     shown = kcluster("topic", "cleanup", "quiet", "-c", cluster.name)
     assert shown.stdout.splitlines()[1].split(maxsplit=1) == [

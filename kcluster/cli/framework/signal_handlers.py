@@ -52,11 +52,12 @@ def handle_signals(
 
 @contextmanager
 def until_terminated(*, has_children: bool = False) -> Iterator[None]:
-    """Run a command that prints until it is terminated. It can also be a decorator.
+    """A context manager or decorator for a command that prints until it is terminated.
 
-    If standard output is a terminal, the command exits when that is closed. A signal that ends it
-    first raises KeyboardInterrupt, so that the command can restore the terminal. With
-    `has_children`, signals also do that without a terminal, so that it can end its child processes.
+    If standard output is a terminal, closing the terminal stops the command, and terminating
+    signals raise KeyboardInterrupt, so that the command can restore the terminal. With
+    `has_children`, they also raise it without a terminal, so that the command can stop its
+    child processes.
     """
     is_terminal = os.isatty(1)
     if threading.current_thread() is not threading.main_thread() or not (

@@ -41,7 +41,7 @@ POLL_S: Final = 0.1
 T = TypeVar("T")
 
 
-class ReassignmentError(msgspec.Struct, frozen=True):
+class RefusedReassignment(msgspec.Struct, frozen=True):
     """The error for one partition whose reassignment was refused."""
 
     topic: str
@@ -99,7 +99,7 @@ class MovesCancelled(msgspec.Struct, frozen=True):
     """The reassignments of these partitions are cancelled, except for the refused ones."""
 
     partitions: list[TopicPartition]
-    refused: list[ReassignmentError]
+    refused: list[RefusedReassignment]
 
 
 Step = MovesPlanned | MovesInProgress | MovesCompleted | MovesCancelled
@@ -187,7 +187,7 @@ class Reassigner:
 
     def alter_reassignments(
         self, targets: Mapping[TopicPartition, list[int] | None]
-    ) -> list[ReassignmentError]:
+    ) -> list[RefusedReassignment]:
         """Send an AlterPartitionReassignments request with the target replicas of each partition;
         None cancels its reassignment. Return the errors of the partitions that were refused."""
         from kcluster.client_core import replica_operations  # noqa: PLC0415
@@ -197,7 +197,7 @@ class Reassigner:
             lambda admin: admin.do(alter(targets)), "no partition was reassigned"
         )
         return [
-            ReassignmentError(*tp, error.code.name, error.message or "")
+            RefusedReassignment(*tp, error.code.name, error.message or "")
             for tp, error in errors.items()
         ]
 
@@ -340,7 +340,7 @@ def _retry(call: Callable[[], T], retriable: Collection[int] = (), retry_s: floa
         clock.sleep(POLL_S)
 
 
-def _check_refusals(refusals: Sequence[ReassignmentError], requested: int) -> None:
+def _check_refusals(refusals: Sequence[RefusedReassignment], requested: int) -> None:
     if refusals:
         first = refusals[0]
         what = f"{len(refusals)} of {pluralize(requested, 'partition')} refused"

@@ -63,7 +63,7 @@ class MetadataUpdates(msgspec.Struct, eq=False):
             state.has_image = True
             turn.set_clock(image.clock)
             self._apply_settings(changes, is_whole=True)
-            for replica in self._replica_set.set_aside_strays(turn, image):
+            for replica in self._replica_set.remove_stray_replicas(turn, image):
                 self._roles.stand_down(replica, turn)
             self._apply_changes(changes, turn)
         self._channel.send_heartbeat(turn)

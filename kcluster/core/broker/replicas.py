@@ -204,7 +204,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
             if replica.log.failure or not replica.offline
         ]
 
-    def set_aside_strays(self, turn: Turn, image: ClusterImage) -> list[Replica]:
+    def remove_stray_replicas(self, turn: Turn, image: ClusterImage) -> list[Replica]:
         """Remove the replicas that this broker should not have according to complete metadata.
 
         `clear_directories` then deletes those that have evidently moved, and sets the others aside.

@@ -263,8 +263,8 @@ class Workdir:
         self._unlock()
 
     def abandon(self) -> None:
-        """Unlock the directory and leave its data unchanged. Call this when no process was
-        started."""
+        """Unlock the directory. Delete a cluster that was just created, and leave an existing one
+        unchanged. Call this when no process was started."""
         self._close_sockets()
         # Another directory may have this path by now, for example because a disk was mounted there.
         if self._is_new and self.is_at_original_path():

@@ -1,7 +1,7 @@
-"""Reads a partition on both sides, and compares timestamps, keys, headers and values in order.
+"""Compares a partition in the source and the target: timestamps, keys, headers and values.
 
-Batches with equal bytes are not decoded. A side may lack a record only where it lacks an offset:
-the source's retention and compaction go on during a copy, and so may those of the target after it.
+Batches with equal bytes are not decoded. Retention and compaction go on in the source during a
+copy, and in the target after it. So either may lack a record, but only where it lacks an offset.
 Compaction removes a record because a later one has its key. If the source no longer has that key at
 all, the key was deleted, and the target has to have the tombstone.
 """

@@ -463,7 +463,7 @@ class ClusterCopy:
         return []
 
     def _schema_notes(self) -> list[CopyProblem]:
-        notes = [] if self._schemas is None else self._schemas.later_notes()
+        notes = [] if self._schemas is None else self._schemas.notes_since_plan()
         return [CopyProblem("schemas", text) for text in notes]
 
     def _write_groups(self, records: RecordCopier) -> None:

@@ -100,7 +100,7 @@ class SchemaCopy:
             line += f", of which the target already has {there:,}"
         return [f"Schemas: {line}.", *map(printable, self._notes)]
 
-    def later_notes(self) -> list[str]:
+    def notes_since_plan(self) -> list[str]:
         """Return the notes about schemas that were added after the plan was made. This call does
         not wait for another thread."""
         return [printable(text) for text in list(self._notes) if text not in self._planned]

@@ -239,7 +239,7 @@ def test_the_last_comparison_sees_changed_levels_and_deletions(source: Direct) -
         "BACKWARD",
     ]
     assert "shop.Click" not in target.subjects()
-    assert copy.later_notes() == [
+    assert copy.notes_since_plan() == [
         "The source no longer shows orders-eu-value. The target keeps it."
     ]
 

@@ -4,7 +4,7 @@
     readers --> ConsumedRecords: the records that were received
                          both --> `check_transactions` --> anomalies, by name
 
-The names of the anomalies are those in `check_transactions`, and these two:
+The names of the anomalies are those in `records.py`, and these two:
 
     aborted-read      a record of an aborted transaction was received (TXN-4)
     partial-commit    only some records of a transaction can be read (TXN-1)
