@@ -44,9 +44,9 @@ def wait_until(is_done: Callable[[], object], timeout_s: float, pause_s: float =
     """Call `is_done` until its result is true. Return False if it is not after the timeout."""
     deadline = monotonic() + timeout_s
     while not is_done():
-        if monotonic() >= deadline:
+        if (left_s := deadline - monotonic()) <= 0:
             return False
-        sleep(pause_s)
+        sleep(min(pause_s, left_s))
     return True
 
 

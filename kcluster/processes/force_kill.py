@@ -28,10 +28,11 @@ def kill_cluster(name: str, directory: Path) -> bool:
     has_killed = _kill_lock_holder(directory)
     for id in (COORDINATOR, *(broker.id for broker in cluster.brokers)):
         has_killed |= _kill_lock_holder(directory / process_name(id))
-    if has_killed:  # The lock ends a moment after /proc no longer shows the open file.
+    if has_killed:
+        # The lock ends a moment after /proc no longer shows the open file.
         clock.wait_until(lambda: lock_holder_pid(directory) is None, ENDS_S)
-    if has_killed and not remove_orphaned_cluster(name):
-        Workdir.claim(name, directory).release()
+        if not remove_orphaned_cluster(name):
+            Workdir.claim(name, directory).release()
     return has_killed
 
 

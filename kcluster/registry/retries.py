@@ -69,4 +69,4 @@ def stop_retries_when(is_ended: Callable[[], bool]) -> Iterator[None]:
 
 def wait_before_retry(seconds: float) -> bool:
     """Sleep before a retry. Return False, and early, if `stop_retries_when` ends the retries."""
-    return not clock.wait_until(_is_ended.get(), seconds, min(seconds, _STEP_S))
+    return not clock.wait_until(_is_ended.get(), seconds, _STEP_S)

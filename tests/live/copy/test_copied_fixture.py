@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.live, pytest.mark.long, pytest.mark.timeout(120)]
 
 FURTHER_TESTS = """
 from kcluster.registry.client import RegistryClient
-from kcluster.registry.values import Values
+from kcluster.registry.values import ValueDecoder
 
 def announced_copy(*arguments, copy=Cluster.copy, **options):
     print("production is read")
@@ -32,7 +32,7 @@ Cluster.copy = announced_copy
 def test_each_test_finds_the_masked_records(production, turn):
     orders = production.topic("orders").records()
     with RegistryClient(production.schema_registry_url) as registry:
-        values = Values(registry, is_patient=True)
+        values = ValueDecoder(registry, is_patient=True)
         found = [values.decode(each.value).value for each in orders]
     assert sorted(each["number"] for each in found) == list(range(500, 10_500))
     for order, value in zip(orders, found):
