@@ -28,7 +28,7 @@ unexport PYTHONDONTWRITEBYTECODE
 FUZZ_SECONDS ?= 60
 MODEL_EXAMPLES ?= 1000
 
-.PHONY: up setup setup-test setup-fuzz setup-browser setup-docs test check fix test-pure test-live test-extended test-extended-pure test-extended-live test-portable test-macos-rules test-long test-catalogue test-java test-kafkas test-node test-browser test-clients test-environments test-image bench bench-kafka soak sim fuzz mutants screenshots docs lock
+.PHONY: up setup setup-test setup-fuzz setup-browser setup-docs test check fix test-pure test-core test-front-ends test-live test-extended test-extended-core test-extended-front-ends test-extended-live test-portable test-macos-rules test-long test-catalogue test-java test-kafkas test-node test-browser test-clients test-environments test-image bench bench-kafka soak sim fuzz mutants screenshots docs lock
 
 up: $(RUN_READY)
 	@$(PY) -m kcluster.cli.main up
@@ -51,11 +51,11 @@ setup-docs:
 # The parts run at once, because live tests wait more than they work. Only the imitation of macOS
 # runs alone: it reserves ports in another way, and could take one from a cluster that starts.
 test: $(TEST_READY)
-	@$(PY) -m tests.run test-macos-rules check,test-pure,test-live
+	@$(PY) -m tests.run test-macos-rules check,test-core,test-front-ends,test-live
 
 # The slower tests, whose code the quick ones mostly cover too. CI runs them after `make test`.
 test-extended: $(TEST_READY)
-	@$(PY) -m tests.run test-extended-pure test-extended-live
+	@$(PY) -m tests.run test-extended-core,test-extended-front-ends test-extended-live
 
 # Never writes. Types are also checked as on macOS, where some functions are missing. That concerns
 # only the files that import a module of the operating system.
@@ -72,11 +72,18 @@ fix: $(TEST_READY)
 	$(PY) -m ruff format .
 	$(PY) -m ruff check --fix .
 
-test-pure test-live: WHICH = not extended
-test-extended-pure test-extended-live: WHICH = extended
+test-core test-front-ends test-live: WHICH = not extended
+test-extended-core test-extended-front-ends test-extended-live: WHICH = extended
 
-test-pure test-extended-pure: $(TEST_READY)
-	$(PY) -m pytest -n auto -m "$(WHICH) and not live and not long and not java and not kafkas and not node and not browser and not clients and not environments and not image"
+# The tests without real clusters, in two parts of one process each. Each worker of pytest-xdist
+# would import and collect all of them.
+CORE = $(addprefix tests/,check client_core core fuzz registry sim wire world)
+test-core test-extended-core: WHERE = $(CORE)
+test-front-ends test-extended-front-ends: WHERE = $(addprefix --ignore=,$(CORE))
+test-core test-front-ends test-extended-core test-extended-front-ends: $(TEST_READY)
+	$(PY) -m pytest -m "$(WHICH) and not live and not long and not java and not kafkas and not node and not browser and not clients and not environments and not image" $(WHERE)
+
+test-pure: test-core test-front-ends
 
 # Of real processes, several files at a time: they wait more than they work. Those of a file share a
 # cluster. Files begin in the order of these directories, so that short ones are left for the end.

@@ -11,6 +11,7 @@ from __future__ import annotations
 import contextlib
 import gc
 import os
+import re
 import signal
 import sys
 from collections.abc import Generator, Iterator
@@ -20,14 +21,18 @@ import pytest
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
-from kcluster.basics import command_hints
+from kcluster.basics import command_hints, interpreter
 from kcluster.cli.framework import output
 from tests import run
+from tests.support import commands, forked_supervisors
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 os.environ["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', '')}"
+
+# With the default threshold of 700 objects, collections take a tenth of the time of the tests.
+gc.set_threshold(50_000)
 
 settings.register_profile("random", deadline=None, derandomize=False)
 settings.register_profile("seeded", deadline=None, derandomize=True)
@@ -54,11 +59,13 @@ def no_garbage_collection() -> Iterator[None]:
 @pytest.fixture(scope="session")
 def live_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Where the clusters of this test run are recorded, apart from the user's own, whose config
-    file is not read either."""
+    file is not read either. Their supervisors are forked."""
     home = tmp_path_factory.mktemp("home")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("KCLUSTER_HOME", str(home))
         patch.setenv("XDG_CONFIG_HOME", str(home / "config"))
+        command = forked_supervisors.python_command_with(forked_supervisors.server_address())
+        patch.setattr(interpreter, "python_command", command)
         yield home
 
 
@@ -102,6 +109,22 @@ def pytest_configure(config: pytest.Config) -> None:
     neither workers nor the runs of pytest that tests start report as well."""
     if path := os.environ.pop(run.OUTCOMES_VARIABLE, None):
         config.pluginmanager.register(run.Outcomes(path))
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_setupnodes() -> None:
+    """Start the fork servers before the workers, so that all of them share these."""
+    commands.server_address()
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Do not import a file if `-m` would deselect all its tests because of its `pytestmark`."""
+    expression = config.option.markexpr
+    if collection_path.suffix != ".py" or re.search(r"\bor\b|\(", expression):
+        return None
+    line = re.search(r"^pytestmark = .*", collection_path.read_text("utf-8"), re.MULTILINE)
+    marks = re.findall(r"pytest\.mark\.(\w+)", line[0]) if line else []
+    return any(f"not {mark}" in expression.split(" and ") for mark in marks) or None
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,24 +1,15 @@
-"""Runs commands of `kcluster` in tests, without a new interpreter for each.
+"""Runs commands of `kcluster` in tests, each in a fork of a server (`fork_server.py`).
 
-    kcluster("status") --> server process: has built all commands --fork--> runs the command
-
-`program` and `write_program` do the same for commands with an input, and for shell scripts.
-
-A new interpreter needs 0.4 s of processor time to import what a command needs, a fork 0.02 s. The
-server has no threads and runs no command itself, so each command begins with the same state as in a
-new process. Tests that stop or interrupt a command start a process of their own.
+`program` and `write_program` do the same for commands with an input, and for shell scripts. Tests
+that stop or interrupt a command start a process of their own.
 """
 
 from __future__ import annotations
 
-import atexit
 import gc
-import importlib
 import marshal
 import os
-import select
 import shlex
-import shutil
 import signal
 import socket
 import subprocess
@@ -27,14 +18,11 @@ import tempfile
 from functools import partial
 from pathlib import Path
 
-COMMAND_S = 60
-SIZE_BYTES = 4
-"""A request begins with its size, and with the standard streams of the command."""
-NUMBER_BYTES = 16
-"""The answers are the pid and the exit code, as text of this length."""
+from kcluster.basics import interpreter
+from tests.support import fork_server, forked_supervisors
+from tests.support.fork_server import NUMBER_BYTES, SIZE_BYTES
 
-_server: tuple[int, Path, subprocess.Popen[bytes]] | None = None
-"""The pid of the process that uses it, its socket in a directory of its own, and the server."""
+COMMAND_S = 60
 
 
 def kcluster(*words: str, timeout_s: float = COMMAND_S) -> subprocess.CompletedProcess[str]:
@@ -45,7 +33,7 @@ def kcluster(*words: str, timeout_s: float = COMMAND_S) -> subprocess.CompletedP
         tempfile.TemporaryFile() as err,
         socket.socket(socket.AF_UNIX) as connection,
     ):
-        connection.connect(str(_address()))
+        connection.connect(str(server_address()))
         message = marshal.dumps(([*words], dict(os.environ), str(Path.cwd())))
         streams = [nothing.fileno(), out.fileno(), err.fileno()]
         socket.send_fds(connection, [len(message).to_bytes(SIZE_BYTES)], streams)
@@ -67,8 +55,7 @@ def kcluster(*words: str, timeout_s: float = COMMAND_S) -> subprocess.CompletedP
 
 def program() -> list[str]:
     """The words that another process can run in place of `kcluster` while this process lives."""
-    client = Path(__file__).with_name("command_client.py")
-    return [sys.executable, "-IS", str(client), str(_address())]
+    return fork_server.client_command(server_address())
 
 
 def write_program(path: Path) -> None:
@@ -77,81 +64,21 @@ def write_program(path: Path) -> None:
     path.chmod(0o755)
 
 
-def _address() -> Path:
-    """The server's socket. Starts the server if necessary."""
-    global _server  # noqa: PLW0603 - one server for each process
-    if _server is None or _server[0] != os.getpid():
-        address = Path(tempfile.mkdtemp(prefix="kcluster-tests-"), "commands")
-        with socket.socket(socket.AF_UNIX) as listener:
-            listener.bind(str(address))
-            listener.listen()
-            process = subprocess.Popen(
-                [sys.executable, "-m", "tests.support.commands", str(listener.fileno())],
-                pass_fds=[listener.fileno()], stdin=subprocess.PIPE,
-            )  # fmt: skip
-        _server = os.getpid(), address, process
-        atexit.register(_close)
-    return _server[1]
-
-
-def _close() -> None:
-    if _server is not None and _server[0] == os.getpid():
-        _server[2].communicate()
-        shutil.rmtree(_server[1].parent)
-
-
-# --- in the server --------------------------------------------------------------------------
-
-
-def _serve(listener: socket.socket) -> None:
-    main = importlib.import_module("kcluster.cli.main")
-    loader = importlib.import_module("kcluster.cli.framework.loader")
-    roots = {name: loader.load_commands(name) for name in loader.cached_commands().commands}
-    gc.freeze()  # A collection in a command would copy all pages of the server.
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel forgets ended commands at once
-    # The test process closes our standard input at its end.
-    while 0 not in select.select([listener, 0], [], [])[0]:
-        connection, _ = listener.accept()
-        size, streams, _, _ = socket.recv_fds(connection, SIZE_BYTES, 3)
-        message = connection.recv(int.from_bytes(size), socket.MSG_WAITALL)
-        if message and os.fork() == 0:
-            listener.close()
-            _run(partial(main.run, roots=roots), connection, streams, *marshal.loads(message))
-        for descriptor in (connection.detach(), *streams):
-            os.close(descriptor)
-
-
-def _run(
-    run: object,
-    connection: socket.socket,
-    streams: list[int],
-    words: list[str],
-    environment: dict[str, str],
-    cwd: str,
-) -> None:
-    assert callable(run)
-    code = 1
-    try:
-        signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-        connection.send(b"%*d" % (NUMBER_BYTES, os.getpid()))
-        for number, stream in enumerate(streams):
-            os.dup2(stream, number)
-            os.close(stream)
-        os.environ.clear()
-        os.environ.update(environment)
-        os.chdir(cwd)
-        sys.argv = ["kcluster", *words]
-        code = run(words)
-    except SystemExit as leaving:
-        code = leaving.code if isinstance(leaving.code, int) else 1
-    except BaseException:
-        sys.excepthook(*sys.exc_info())
-    finally:
-        sys.stdout.flush()
-        sys.stderr.flush()
-        connection.send(b"%*d" % (NUMBER_BYTES, code))
-        os._exit(code)
+def server_address() -> Path:
+    supervisors = forked_supervisors.server_address()
+    return fork_server.server_address("tests.support.commands", str(supervisors))
 
 
 if __name__ == "__main__":
-    _serve(socket.socket(fileno=int(sys.argv[1])))
+    gc.disable()  # `main.run` enables it, as in a new process.
+    from kcluster.cli import main
+    from kcluster.cli.framework import loader
+
+    interpreter.python_command = forked_supervisors.python_command_with(Path(sys.argv[1]))
+    roots = {name: loader.load_commands(name) for name in loader.cached_commands().commands}
+    fork_server.preload(
+        "kcluster.cli.framework", "kcluster.cli.reports", "kcluster.client",
+        "kcluster.client.transport", "kcluster.client_core", "kcluster.cluster",
+        "kcluster.cluster.project", "kcluster.registry", "kcluster.supervisor_client",
+    )  # fmt: skip
+    fork_server.serve(partial(main.run, roots=roots))

@@ -14,9 +14,9 @@ import sys
 import msgspec
 import pytest
 
-from kcluster.basics import interpreter
 from kcluster.tools.trials.report import Report
 from tests.live.trials.catalogue import BROKEN, CATALOGUE, HELD, Entry
+from tests.support.commands import program as kcluster_program
 from tests.support.live import service
 from tests.support.live.servers import PASSWORD, free_port
 
@@ -86,7 +86,7 @@ def check(entry: Entry, trials: list[str], request: pytest.FixtureRequest) -> No
         options += ["--brokers", "1"]
     options += [f"--trial={name}" for name in trials]
     program = [sys.executable, "-P", service.__file__, *words]
-    command = interpreter.python_command("kcluster.cli.main", "test-app", *options, "--", *program)
+    command = [*kcluster_program(), "test-app", *options, "--", *program]
     environment = os.environ | {"STORE_URL": url}
     done = subprocess.run(
         command, cwd=folder, env=environment, capture_output=True, text=True, check=False

@@ -254,7 +254,7 @@ def test_a_supervisor_leaves_the_terminal_also_where_its_start_cannot_request_th
         return spawn(*arguments, **options)
 
     monkeypatch.setattr(posix, "posix_spawn", without_setsid)
-    supervisor = SupervisorProcess()
+    supervisor = SupervisorProcess("tests.support.processes.toy")
     wait_until(lambda: os.getsid(supervisor.pid) == supervisor.pid, "it has its own session")
     supervisor.close()
     assert supervisor.wait(20) == 0

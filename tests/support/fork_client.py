@@ -1,7 +1,6 @@
-"""Has the server of `tests/support/commands.py` run a command with the standard streams of this
-process.
+"""Has a server of `fork_server.py` run its program with the standard streams of this process.
 
-python -IS command_client.py SOCKET WORD...
+python -IS fork_client.py SOCKET WORD...
 
 It runs for each command of a shell script, so it imports as little as possible: `socket` alone
 would double its processor time.
@@ -20,4 +19,5 @@ size = len(message).to_bytes(4)
 connection.sendmsg([size], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, streams)])
 connection.sendall(message)
 connection.recv(16, _socket.MSG_WAITALL)  # the pid
+os.closerange(0, 3)  # Readers see the end of a stream as soon as the program closes it.
 os._exit(int(connection.recv(16) or 1))
