@@ -50,13 +50,10 @@ class LoadShard(Timer, msgspec.Struct):
     replica: Replica
 
 
-class _CommitCallback:
+class _CommitCallback(msgspec.Struct, eq=False):
     """Calls a shard's callback when the high watermark has reached an offset."""
 
-    __slots__ = ("_done",)
-
-    def __init__(self, done: Done) -> None:
-        self._done = done
+    _done: Done
 
     def on_wait_ended(self, turn: Turn, index: int, error: ErrorCode) -> None:
         self._done(turn, error)

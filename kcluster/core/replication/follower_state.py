@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import enum
 
+import msgspec
+
 from kcluster.core.replication.leader import FetchWaiter
 
 
@@ -17,35 +19,22 @@ class FollowerPhase(enum.Enum):
     STREAMING = "streaming"
 
 
-class FollowerState:
+class FollowerState(msgspec.Struct, eq=False):
     """The state of one partition's follower during one leader epoch."""
 
-    __slots__ = (
-        "due_ms",
-        "fetches",
-        "last_push_ms",
-        "leader",
-        "leader_high_watermark",
-        "leader_log_start",
-        "needs_ack",
-        "phase",
-        "stream",
-    )
-
-    def __init__(self, leader: int) -> None:
-        self.leader = leader
-        """Broker id, or -1 for none."""
-        self.phase = FollowerPhase.IDLE
-        self.stream = 0
-        """Id of the stream that is open or being opened; 0 for none."""
-        self.due_ms = 0
-        self.last_push_ms = 0
-        self.leader_high_watermark = -1
-        """The highest high watermark that the leader has sent on this stream."""
-        self.leader_log_start = -1
-        self.needs_ack = False
-        self.fetches: dict[FetchWaiter, None] = {}
-        """Consumers that read from this follower and wait for new records (KIP-392)."""
+    leader: int
+    """Broker id, or -1 for none."""
+    phase: FollowerPhase = FollowerPhase.IDLE
+    stream: int = 0
+    """Id of the stream that is open or being opened; 0 for none."""
+    due_ms: int = 0
+    last_push_ms: int = 0
+    leader_high_watermark: int = -1
+    """The highest high watermark that the leader has sent on this stream."""
+    leader_log_start: int = -1
+    needs_ack: bool = False
+    fetches: dict[FetchWaiter, None] = {}
+    """Consumers that read from this follower and wait for new records (KIP-392)."""
 
     def resign(self) -> list[FetchWaiter]:
         """Stop following. Returns the fetches that wait here, which must be woken."""

@@ -112,7 +112,7 @@ class LeaderState:
         """Exclusive end of the records that this leader counts for itself and pushes.
         `update_position` sets it to the log's `acknowledgeable_end` at the end of a turn."""
         self.followers = {
-            id: FollowerProgress(id, now_ms, is_in_sync=id in self.isr)
+            id: FollowerProgress(id, caught_up_ms=now_ms if id in self.isr else NEVER)
             for id in self.replicas
             if id != me
         }
@@ -355,13 +355,13 @@ class LeaderState:
         self.pause_until_ms = 0
         return True
 
-    def update_replicas(self, replicas: Iterable[int], now_ms: int) -> None:
+    def update_replicas(self, replicas: Iterable[int]) -> None:
         """Use the partition's new list of replicas. It may have additional ones, but lacks none:
         when a replica is removed, a new leader epoch begins, with a new `LeaderState`."""
         self.replicas = tuple(replicas)
         for id in self.replicas:
             if id != self.me and id not in self.followers:
-                self.followers[id] = FollowerProgress(id, now_ms, is_in_sync=False)
+                self.followers[id] = FollowerProgress(id)
         assert len(self.followers) == len(self.replicas) - 1, "removed without a new leader epoch"
 
     def _drop_proposal(self) -> None:

@@ -14,6 +14,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 if TYPE_CHECKING:
     from kcluster.core.replication.stream import PushStream
 
@@ -24,35 +26,23 @@ UNKNOWN: Final = -1
 """Stands for an offset that is not known yet in this leader epoch."""
 
 
-class FollowerProgress:
+class FollowerProgress(msgspec.Struct, eq=False):
     """The position of one follower of one partition, during one leader epoch."""
 
-    __slots__ = (
-        "broker_id",
-        "caught_up_ms",
-        "incarnation",
-        "log_end",
-        "newest_stream",
-        "stream",
-        "target_end",
-        "target_ms",
-    )
-
-    def __init__(self, broker_id: int, now_ms: int, *, is_in_sync: bool) -> None:
-        self.broker_id = broker_id
-        self.incarnation = 0
-        """Incarnation of the broker that sent `log_end`; 0 as long as none has."""
-        self.log_end = UNKNOWN
-        """The follower's log end offset. It only falls when the follower opens a new stream."""
-        self.caught_up_ms = now_ms if is_in_sync else NEVER
-        """When the follower last had all records of the leader. For members of the ISR, a new
-        leader begins with the current time, as in Kafka."""
-        self.target_end = UNKNOWN
-        self.target_ms = NEVER
-        self.newest_stream = (0, 0)
-        """(incarnation, stream id) of the last `Open` message that was processed."""
-        self.stream: PushStream | None = None
-        """The open stream, if any. It shows that the follower has connected in this epoch."""
+    broker_id: int
+    incarnation: int = 0
+    """Incarnation of the broker that sent `log_end`; 0 as long as none has."""
+    log_end: int = UNKNOWN
+    """The follower's log end offset. It only falls when the follower opens a new stream."""
+    caught_up_ms: int = NEVER
+    """When the follower last had all records of the leader. For members of the ISR, a new leader
+    begins with the current time, as in Kafka."""
+    target_end: int = UNKNOWN
+    target_ms: int = NEVER
+    newest_stream: tuple[int, int] = (0, 0)
+    """(incarnation, stream id) of the last `Open` message that was processed."""
+    stream: PushStream | None = None
+    """The open stream, if any. It shows that the follower has connected in this epoch."""
 
     def is_caught_up(self, leader_end: int, now_ms: int, lag_max_ms: int) -> bool:
         return self.log_end == leader_end or now_ms - self.caught_up_ms <= lag_max_ms
@@ -61,12 +51,8 @@ class FollowerProgress:
         """Record that the follower has opened a stream at `log_end`. Up to there, both logs are
         equal."""
         self.incarnation = incarnation
-        self.log_end = log_end
         self.target_end = UNKNOWN
-        if log_end >= leader_end:
-            self.caught_up_ms = now_ms
-        else:
-            self.target_end, self.target_ms = leader_end, now_ms
+        self.on_ack(log_end, leader_end, now_ms)
 
     def on_ack(self, log_end: int, leader_end: int, now_ms: int) -> None:
         """Record that the follower has acknowledged `log_end`. The leader's own position is

@@ -124,7 +124,7 @@ class OutgoingStreams:
             turn.send(source, Diverge([diverges]))
             return
         progress.on_stream_open(incarnation, entry.log_end_offset, leader.position, turn.now_ms)
-        stream = PushStream(entry.stream, peer, replica, leader, progress)
+        stream = PushStream(entry.stream, peer, replica, leader, progress, progress.log_end)
         progress.stream = stream
         peer.streams[entry.stream] = stream
         self._enqueue(stream)

@@ -117,7 +117,7 @@ class Replica(msgspec.Struct, eq=False):
         if state.leader_epoch == self.leader_epoch and self.leader is not None:
             # Only the ISR may have changed, or replicas may have been added. The high watermark is
             # computed again after any such change (KAFKA-13091).
-            self.leader.update_replicas(state.replicas, turn.now_ms)
+            self.leader.update_replicas(state.replicas)
             return self._apply_isr(turn, state)
         return False
 

@@ -5,60 +5,37 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
+import msgspec
+
 if TYPE_CHECKING:
     from kcluster.core.replication.leader import LeaderState
     from kcluster.core.replication.progress import FollowerProgress
     from kcluster.core.replication.replica import Replica
 
 
-class PushStream:
+class PushStream(msgspec.Struct, eq=False):
     """An open stream: the leader's pushes of one partition to one follower."""
 
-    __slots__ = (
-        "acked_high_watermark",
-        "acked_log_start",
-        "id",
-        "in_flight",
-        "is_queued",
-        "leader",
-        "needs_push",
-        "peer",
-        "progress",
-        "pushed_end",
-        "pushed_ms",
-        "replica",
-        "sent_high_watermark",
-        "sent_log_start",
-    )
-
-    def __init__(
-        self,
-        id: int,
-        peer: FollowerBroker,
-        replica: Replica,
-        leader: LeaderState,
-        progress: FollowerProgress,
-    ) -> None:
-        self.id = id
-        self.peer = peer
-        self.replica = replica
-        self.leader = leader
-        self.progress = progress
-        self.pushed_end = progress.log_end
-        """Exclusive end of the pushed records. Invariant: progress.log_end <= pushed_end <= the
-        leader's position."""
-        self.pushed_ms = 0
-        self.in_flight: deque[tuple[int, int]] = deque()
-        """(exclusive end, bytes) of the unacknowledged pushes, oldest first."""
-        self.sent_high_watermark = -1
-        self.sent_log_start = -1
-        self.acked_high_watermark = -1
-        self.acked_log_start = -1
-        self.needs_push = True
-        """Whether to send a push even without records: as the response to `Open`, as a probe, or
-        for new watermarks."""
-        self.is_queued = False
-        """Whether the stream is in `peer.queue`."""
+    id: int
+    peer: FollowerBroker
+    replica: Replica
+    leader: LeaderState
+    progress: FollowerProgress
+    pushed_end: int
+    """Exclusive end of the pushed records. Invariant: progress.log_end <= pushed_end <= the
+    leader's position."""
+    pushed_ms: int = 0
+    in_flight: deque[tuple[int, int]] = msgspec.field(default_factory=deque)
+    """(exclusive end, bytes) of the unacknowledged pushes, oldest first."""
+    sent_high_watermark: int = -1
+    sent_log_start: int = -1
+    acked_high_watermark: int = -1
+    acked_log_start: int = -1
+    needs_push: bool = True
+    """Whether to send a push even without records: as the response to `Open`, as a probe, or for
+    new watermarks."""
+    is_queued: bool = False
+    """Whether the stream is in `peer.queue`."""
 
     @property
     def has_unsent_watermarks(self) -> bool:
@@ -85,17 +62,14 @@ class PushStream:
         )
 
 
-class FollowerBroker:
+class FollowerBroker(msgspec.Struct, eq=False):
     """The leader's replication streams to one follower broker, and their unacknowledged bytes. It
     is replaced when that broker restarts."""
 
-    __slots__ = ("broker_id", "incarnation", "queue", "streams", "unacknowledged_bytes")
-
-    def __init__(self, broker_id: int, incarnation: int) -> None:
-        self.broker_id = broker_id
-        self.incarnation = incarnation
-        self.streams: dict[int, PushStream] = {}
-        self.queue: deque[PushStream] = deque()
-        """The streams with something to push, each at most once."""
-        self.unacknowledged_bytes = 0
-        """Invariant: the sum of `in_flight` over all streams."""
+    broker_id: int
+    incarnation: int
+    streams: dict[int, PushStream] = {}
+    queue: deque[PushStream] = msgspec.field(default_factory=deque)
+    """The streams with something to push, each at most once."""
+    unacknowledged_bytes: int = 0
+    """Invariant: the sum of `in_flight` over all streams."""

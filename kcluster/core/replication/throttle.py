@@ -19,6 +19,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from kcluster.config import LONG_MAX
 
 if TYPE_CHECKING:
@@ -29,17 +31,14 @@ SHORTEST_WAIT_MS: Final = 20
 LONGEST_WAIT_MS: Final = 1000
 
 
-class TokenBucket:
+class TokenBucket(msgspec.Struct, eq=False):
     """A token bucket that limits bytes per second."""
 
-    __slots__ = ("_at_ms", "_room", "rate")
-
-    def __init__(self, rate: int) -> None:
-        self.rate = rate
-        """Bytes per second."""
-        self._room = 0.0
-        """Bytes that may be sent; negative after a batch that took more than there was."""
-        self._at_ms = 0
+    rate: int
+    """Bytes per second."""
+    _room: float = 0.0
+    """Bytes that may be sent; negative after a batch that took more than there was."""
+    _at_ms: int = 0
 
     def available_bytes(self, now_ms: int) -> int:
         """Bytes that may be sent now. 0 or less means none."""

@@ -232,16 +232,13 @@ class DeniedParts:
         return sort_results(response, self._places) if responses else response
 
 
-class ResponseFilter:
+class ResponseFilter(msgspec.Struct, eq=False):
     """Applies the ACLs to the response of a request that was not refused as a whole. It removes
     what the client may not see, and adds the errors for the denied items."""
 
-    def __init__(
-        self, client: ClientAuthorization, needs: ApiPermissions, refused: DeniedParts
-    ) -> None:
-        self._client = client
-        self._needs = needs
-        self._refused = refused
+    _client: ClientAuthorization
+    _needs: ApiPermissions
+    _refused: DeniedParts
 
     def apply(self, response: Message) -> Message:
         response = copy.copy(response)  # some responses are shared by several requests

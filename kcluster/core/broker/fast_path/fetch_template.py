@@ -45,26 +45,9 @@ class FetchTemplate:
     encoding."""
 
     __slots__ = (
-        "_after",
-        "_before",
-        "_fixed_bytes",
-        "_is_flexible",
-        "_layout",
-        "_tail",
-        "head",
-        "is_committed",
-        "kind",
-        "leader_epoch",
-        "max_bytes",
-        "middle",
-        "min_bytes",
-        "offset_at",
-        "partition",
-        "rest",
-        "session_at",
-        "topic_id",
-        "view",
-        "wanted",
+        "_after", "_before", "_fixed_bytes", "_is_flexible", "_layout", "_tail", "head",
+        "is_committed", "kind", "leader_epoch", "max_bytes", "middle", "min_bytes", "offset_at",
+        "partition", "rest", "session_at", "topic_id", "view", "wanted",
     )  # fmt: skip
 
     def __init__(

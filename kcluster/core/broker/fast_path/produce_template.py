@@ -35,19 +35,8 @@ class ProduceTemplate:
     their records, so they need no decoding and their responses no encoding."""
 
     __slots__ = (
-        "_after",
-        "_before",
-        "_layout",
-        "_size",
-        "head",
-        "is_flexible",
-        "kind",
-        "partition",
-        "size_at",
-        "tail",
-        "timeout_ms",
-        "topic_id",
-        "version",
+        "_after", "_before", "_layout", "_size", "head", "is_flexible", "kind", "partition",
+        "size_at", "tail", "timeout_ms", "topic_id", "version",
     )  # fmt: skip
 
     def __init__(

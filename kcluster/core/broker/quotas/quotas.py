@@ -71,18 +71,13 @@ class MeteredCall(Protocol):
     session_id: int
 
 
-class QuotaMeter:
+class QuotaMeter(msgspec.Struct, eq=False):
     """The quotas of one client. A rate is None when the client has no quota of that kind."""
 
-    __slots__ = ("fetch", "produce", "request", "stopwatch")
-
-    def __init__(
-        self, produce: Rate | None, fetch: Rate | None, request: Rate | None, stopwatch: Stopwatch
-    ) -> None:
-        self.produce = produce
-        self.fetch = fetch
-        self.request = request
-        self.stopwatch = stopwatch
+    produce: Rate | None
+    fetch: Rate | None
+    request: Rate | None
+    stopwatch: Stopwatch
 
     def start_timing(self, call: MeteredCall) -> None:
         """Start to measure the time that the broker spends on a request."""

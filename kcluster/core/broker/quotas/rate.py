@@ -15,6 +15,8 @@ from __future__ import annotations
 import math
 from typing import Final
 
+import msgspec
+
 LONGEST_MS: Final = 2**31 - 1
 """The longest throttle time that the protocol can represent."""
 
@@ -32,17 +34,14 @@ class _Sample:
         self.value = 0.0
 
 
-class Rate:
+class Rate(msgspec.Struct, eq=False):
     """The rate of one client, or of all clients that share a quota. `limit` is per second."""
 
-    __slots__ = ("_current", "_samples", "_samples_max", "limit", "sample_ms")
-
-    def __init__(self, limit: float, samples_max: int, sample_ms: int) -> None:
-        self.limit = limit
-        self.sample_ms = sample_ms
-        self._samples_max = samples_max
-        self._samples: list[_Sample] = []
-        self._current = -1
+    limit: float
+    _samples_max: int
+    sample_ms: int
+    _samples: list[_Sample] = []
+    _current: int = -1
 
     @property
     def burst(self) -> float:

@@ -17,6 +17,8 @@ from collections import deque
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import NO_LEADER, TopicId
 from kcluster.config.dead_letters import ENABLED, why_topic_is_refused
@@ -62,24 +64,16 @@ _RETRIED: Final = frozenset({
 })  # fmt: skip
 
 
-class DeadLetterWriter:
-    def __init__(
-        self,
-        state: BrokerState,
-        context: ShareContext,
-        forwards: RequestForwarder,
-        peers: Peers,
-        bus_requests: BusRequests,
-    ) -> None:
-        self._state = state
-        self._context = context
-        self._forwards = forwards
-        self._peers = peers
-        self._bus_requests = bus_requests
-        self._waiting: deque[PendingDeadLetters] = deque()
-        self._under_way_bytes = 0
-        self._traced = EventRateLimit(), EventRateLimit()
-        """These limit the traces of letters that are written, and of those that are not."""
+class DeadLetterWriter(msgspec.Struct, eq=False):
+    _state: BrokerState
+    _context: ShareContext
+    _forwards: RequestForwarder
+    _peers: Peers
+    _bus_requests: BusRequests
+    _waiting: deque[PendingDeadLetters] = msgspec.field(default_factory=deque)
+    _under_way_bytes: int = 0
+    _success_events: EventRateLimit = msgspec.field(default_factory=EventRateLimit)
+    _failure_events: EventRateLimit = msgspec.field(default_factory=EventRateLimit)
 
     def write(self, letters: PendingDeadLetters) -> None:
         """Queue dead letters. The attempt to write them begins at the end of this turn, or when
@@ -211,16 +205,13 @@ class DeadLetterWriter:
         were given up for the reason `failure`."""
         if failure and letters.done is None:
             return  # The next leader tries again.
+        rate_limit = self._failure_events if failure else self._success_events
+        group, topic, failure = map(traces.shorten_text, (letters.group, letters.topic, failure))
         for run in runs:
-            if self._traced[bool(failure)].allows(turn.now_ms):
-                turn.trace(
-                    traces.DeadLettersWritten(
-                        *letters.replica.tp, traces.shorten_text(letters.group), run.first,
-                        run.end - 1,
-                        traces.shorten_text(letters.topic), partition, -1 if failure else offset,
-                        traces.shorten_text(failure),
-                    )
-                )  # fmt: skip
+            if rate_limit.allows(turn.now_ms):
+                source = *letters.replica.tp, group, run.first, run.end - 1
+                target = topic, partition, -1 if failure else offset
+                turn.trace(traces.DeadLettersWritten(*source, *target, failure))
             offset += run.end - run.first
         if letters.done is not None:
             letters.done(runs)
