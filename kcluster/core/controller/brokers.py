@@ -197,17 +197,8 @@ class BrokerSessions:
         if message.follows_silent_end and id in self._fenced_ms:
             self._fenced_ms[id] -= self.session_timeout_ms
         broker_epoch = decision.next_offset
-        decision.add(
-            r.BrokerRegistered(
-                id,
-                broker_epoch,
-                message.incarnation,
-                message.host,
-                message.port,
-                message.endpoint,
-                message.rack,
-            )
-        )
+        location = message.host, message.port, message.endpoint, message.rack
+        decision.add(r.BrokerRegistered(id, broker_epoch, message.incarnation, *location))
         decision.add_trace(BrokerRegistered(id, broker_epoch, message.restart))
         self.partitions.on_broker_registered(id, message.logs)
         self.partitions.on_data_lost(decision, id, is_all=message.restart == "lossy")
@@ -235,13 +226,9 @@ class BrokerSessions:
         """Return the session of the broker that sent a message, or None when its incarnation or its
         broker epoch is not the current one."""
         session = self.sessions.get(source)
-        if (
-            session is None
-            or session.incarnation != source_epoch
-            or session.broker_epoch != broker_epoch
-        ):
+        if session is None or session.incarnation != source_epoch:
             return None
-        return session
+        return session if session.broker_epoch == broker_epoch else None
 
     def handle_heartbeat(
         self, decision: MetadataDecision, session: BrokerSession, message: Heartbeat
@@ -293,14 +280,12 @@ class BrokerSessions:
         """Whether the broker may stop: its leaderships have moved as far as possible, and the new
         leaders know it, so that no partition is without a leader. This also holds when the broker
         has been fenced meanwhile."""
-        return (
-            session.shutdown_offset >= 0
-            and not self.partitions.is_starting
-            and all(
-                other.applied >= session.shutdown_offset
-                for id, other in sorted(self.sessions.items())
-                if id != session.broker_id and self.image.is_alive(id)
-            )
+        if session.shutdown_offset < 0 or self.partitions.is_starting:
+            return False
+        return all(
+            other.applied >= session.shutdown_offset
+            for id, other in self.sessions.items()
+            if id != session.broker_id and self.image.is_alive(id)
         )
 
     def ready_for_shutdown(self) -> list[BrokerSession]:
@@ -317,9 +302,7 @@ class BrokerSessions:
         for broker in fenced:
             decision.add(r.BrokerFenced(broker.id, broker.broker_epoch))
             session = self.sessions.get(broker.id)
-            silent_ms = (
-                decision.now_ms - self.last_contact_ms(session) if session is not None else -1
-            )
+            silent_ms = -1 if session is None else decision.now_ms - self.last_contact_ms(session)
             decision.add_trace(BrokerFenced(broker.id, cause, silent_ms))
             self._fenced_ms[broker.id] = decision.now_ms
             self.partitions.forget_log_ends(broker.id)

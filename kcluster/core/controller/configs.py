@@ -17,6 +17,7 @@ from kcluster.config.dynamic_updates import check_broker_change
 from kcluster.config.groups import check_group_bounds, check_group_config
 from kcluster.config.releases import STORES_MIN_ISR, is_since
 from kcluster.config.topics import MIN_ISR, check_topic_conflicts
+from kcluster.core.controller.decision import invalid_request, store_error_in
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.image import (
@@ -46,7 +47,7 @@ def check_resource(context: DecisionContext, resource: int, name: str) -> None:
     image = context.image
     if resource == TOPIC_RESOURCE:
         if not name:
-            raise ApiError(ErrorCode.INVALID_REQUEST, "Default topic resources are not allowed.")
+            raise invalid_request("Default topic resources are not allowed.")
         if name not in image.topics:
             raise ApiError(
                 ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{name}' does not exist."
@@ -58,15 +59,14 @@ def check_resource(context: DecisionContext, resource: int, name: str) -> None:
             )
     elif resource == GROUP_RESOURCE and context.settings.definitions.groups:
         if not name:
-            raise ApiError(ErrorCode.INVALID_REQUEST, "Default group resources are not allowed.")
+            raise invalid_request("Default group resources are not allowed.")
     elif resource in _UNCONFIGURED:
-        raise ApiError(
-            ErrorCode.INVALID_REQUEST,
+        raise invalid_request(
             f"{_UNCONFIGURED[resource]} cannot be configured in kcluster:"
-            " only topics (2), brokers (4) and groups (32) can.",
+            " only topics (2), brokers (4) and groups (32) can."
         )
     else:
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown resource type {resource}")
+        raise invalid_request(f"Unknown resource type {resource}")
 
 
 def definition_of(settings: Settings, resource: int, key: str) -> Definition | None:
@@ -122,25 +122,20 @@ def alter_resources(
     for entry in request.resources:
         resource, name = entry.resource_type, entry.resource_name
         result = one(resource_type=resource, resource_name=name, error_message=None)
-        try:
+        with store_error_in(result):
             if times[resource, name] > 1:
-                raise ApiError(ErrorCode.INVALID_REQUEST, "Each resource must appear at most once.")
+                raise invalid_request("Each resource must appear at most once.")
             if len({config.name for config in entry.configs}) < len(entry.configs):
-                raise ApiError(ErrorCode.INVALID_REQUEST, "Error due to duplicate config keys")
+                raise invalid_request("Error due to duplicate config keys")
             check_resource(context, resource, name)
             changes = changes_of(context, entry)
             if resource == BROKER_RESOURCE:
                 _check_min_isr(context.settings, name, changes)
             after = {**context.image.config_overrides(resource, name), **changes}
-            check_config_conflicts(
-                context.settings,
-                resource,
-                {key: value for key, value in after.items() if value is not None},
-            )
+            overrides = {key: value for key, value in after.items() if value is not None}
+            check_config_conflicts(context.settings, resource, overrides)
             if not request.validate_only:
                 change_configs(context, resource, name, changes)
-        except ApiError as error:
-            result.error_code, result.error_message = error.code, error.message
         results.append(result)
     return results
 
@@ -167,9 +162,7 @@ def _check_min_isr(settings: Settings, broker: str, changes: Mapping[str, str | 
 def reject_null_values(names: list[str]) -> None:
     """Raise ApiError if `names`, the settings that need a value and have none, is not empty."""
     if names:
-        raise ApiError(
-            ErrorCode.INVALID_REQUEST, f"Null value not supported for : {', '.join(names)}"
-        )
+        raise invalid_request(f"Null value not supported for : {', '.join(names)}")
 
 
 def change_configs(

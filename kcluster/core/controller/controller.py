@@ -17,14 +17,13 @@ decisions, and `outbox.py` sends the results.
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from random import Random
 
 import msgspec
 
-from kcluster.basics.model import COORDINATOR, SUPERVISOR
+from kcluster.basics.model import COORDINATOR, SUPERVISOR, topic_id_text
 from kcluster.config import Settings
 from kcluster.core.controller.apis import decide_request
 from kcluster.core.controller.brokers import BrokerSession, BrokerSessions
@@ -88,7 +87,8 @@ class RebalanceTimer(Timer, msgspec.Struct, eq=False):
 
 
 class ControllerCore:
-    """The controller's state machine, which turns messages and timers into metadata records. ¶
+    """The controller's state machine, which turns messages and timers into metadata records.
+
     `expected_brokers` are the ids of the brokers that a start waits for, for at most
     `START_WAIT_MS`. `cluster_id` replaces the id of the cluster; when it is empty, the cluster
     keeps its id. `ignores_case` says whether the file system of the brokers ignores case."""
@@ -188,7 +188,7 @@ class ControllerCore:
         self.image = self.log.load(turn)
         if self._ignores_case:
             check_case_collisions(self.image)
-        self._apply_dynamic_settings()
+        self.settings.dynamic = dict(self.image.config_overrides(BROKER_RESOURCE, ""))
         self.partitions = PartitionControl(self.image, self.settings)
         self.brokers = BrokerSessions(
             self.image, self.partitions, self.settings, self.expected_brokers
@@ -197,15 +197,13 @@ class ControllerCore:
         self.outbox = ControllerOutbox(self.log, self.image, self.brokers)
         with self._decision_scope(turn) as decision:
             if not self.image.cluster_id or self._wanted_id not in ("", self.image.cluster_id):
-                id = base64.urlsafe_b64encode(self.random.randbytes(16)).rstrip(b"=").decode()
+                # A cluster id has the same format as a topic id.
+                id = topic_id_text(self.random.randbytes(16))
                 decision.add(r.ClusterCreated(self._wanted_id or id))
             if self.first_users is not None:
                 for record in self.first_users(self.image):
                     decision.add(record)
         self._schedule_leader_check(turn)
-
-    def _apply_dynamic_settings(self) -> None:
-        self.settings.dynamic = dict(self.image.config_overrides(BROKER_RESOURCE, ""))
 
     # --- decide and commit --------------------------------------------------------------------
 
@@ -223,8 +221,7 @@ class ControllerCore:
     def _append_decision(self, turn: Turn, decision: MetadataDecision) -> None:
         if decision.records:
             self.log.append(turn, decision.records)
-        for trace in decision.traces:
-            turn.trace(trace)
+        turn.traces.extend(decision.traces)
 
     # --- messages -----------------------------------------------------------------------------
 
@@ -307,10 +304,8 @@ class ControllerCore:
             return
         with self._decision_scope(turn) as decision:
             self.brokers.handle_heartbeat(decision, session, message)
-        must_report = (
-            session.broker_id in self.partitions.brokers_without_log_ends()
-            and self.image.is_alive(session.broker_id)
-        )
+        lacks_log_ends = session.broker_id in self.partitions.brokers_without_log_ends()
+        must_report = lacks_log_ends and self.image.is_alive(session.broker_id)
         self._reply_to_heartbeat(session, must_report)
         for waiting in self.brokers.ready_for_shutdown():
             self._reply_to_heartbeat(waiting, must_report=False)
@@ -322,25 +317,17 @@ class ControllerCore:
         again: it keeps its broker epoch, and reports the ends of its logs."""
         may_shut_down = self.brokers.may_shut_down(session)
         session.was_told_to_stop = may_shut_down
-        self.outbox.respond(
-            session.broker_id,
-            bus.HeartbeatReply(
-                session.broker_epoch,
-                session.nonce,
-                is_fenced=not self.image.is_alive(session.broker_id),
-                may_shut_down=may_shut_down,
-                unknown_epoch=must_report,
-            ),
+        is_fenced = not self.image.is_alive(session.broker_id)
+        reply = bus.HeartbeatReply(
+            session.broker_epoch, session.nonce, is_fenced, may_shut_down, unknown_epoch=must_report
         )
+        self.outbox.respond(session.broker_id, reply)
 
     def _alter_partition(self, event: Received, message: bus.AlterPartition, turn: Turn) -> None:
         session = self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
-        error = ErrorCode.NONE
-        if self.is_frozen:
-            error = ErrorCode.OPERATION_NOT_ATTEMPTED
-        if session is None or not self.image.is_alive(event.source):
-            error = ErrorCode.STALE_BROKER_EPOCH
-        if session is None or error != ErrorCode.NONE:
+        is_stale = session is None or not self.image.is_alive(event.source)
+        if session is None or is_stale or self.is_frozen:
+            error = ErrorCode.STALE_BROKER_EPOCH if is_stale else ErrorCode.OPERATION_NOT_ATTEMPTED
             self.outbox.respond(event.source, bus.PartitionAltered(message.request, [], error))
             return
         if message.request <= session.last_alter:
@@ -358,10 +345,8 @@ class ControllerCore:
     def _allocate_producer_ids(
         self, event: Received, message: bus.AllocateProducerIds, turn: Turn
     ) -> None:
-        if (
-            self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
-            is None
-        ):
+        session = self.brokers.find_session(event.source, event.source_epoch, message.broker_epoch)
+        if session is None:
             stale = bus.ProducerIdBlock(message.request, 0, 0, ErrorCode.STALE_BROKER_EPOCH)
             self.outbox.respond(event.source, stale)
             return
@@ -395,7 +380,6 @@ class ControllerCore:
             self.log,
             self.settings,
             self.random,
-            len(self.brokers.expected),
             self._ignores_case,
         )
         body = b"".join(event.payload)

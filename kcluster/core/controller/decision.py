@@ -9,11 +9,14 @@ Records cannot be taken back. So code must check everything before it adds the f
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from kcluster.core.metadata.image import ClusterImage
 from kcluster.core.metadata.records import Record
 from kcluster.core.turn import Turn
+from kcluster.errors import ApiError, ErrorCode
 
 
 class MetadataDecision:
@@ -39,3 +42,17 @@ class MetadataDecision:
 
     def add_trace(self, trace: Any) -> None:
         self.traces.append(trace)
+
+
+@contextmanager
+def store_error_in(result: Any) -> Iterator[None]:
+    """Catch an ApiError of the block, and set `error_code` and `error_message` of `result`, which
+    is a response or one of its items."""
+    try:
+        yield
+    except ApiError as error:
+        result.error_code, result.error_message = error.code, error.message
+
+
+def invalid_request(message: str) -> ApiError:
+    return ApiError(ErrorCode.INVALID_REQUEST, message)

@@ -43,6 +43,7 @@ from kcluster.core.traces import (
     ReassignmentCancelled,
     ReassignmentCompleted,
     ReassignmentStarted,
+    Trace,
     Warned,
 )
 from kcluster.errors import ApiError, ErrorCode
@@ -64,11 +65,8 @@ class PartitionControl:
         """For each broker, the ends of its logs, as it reported them when it registered."""
         self.is_expected: Callable[[int], bool] = lambda _: False
         """Whether a broker is running or starting, so that unclean recovery waits for it."""
-        self._lost = {
-            _partition_key(state)
-            for _, state in self._partition_states()
-            if _needs_unclean_recovery(state)
-        }
+        states = [state for _, state in self._partition_states()]
+        self._lost = {_partition_key(state) for state in states if _needs_unclean_recovery(state)}
         """Partitions that need unclean recovery. Some of them may have a leader again."""
         self.returned: set[int] = set()
         """The preferred leaders that have rejoined an ISR, and for which no leader rebalance is
@@ -83,15 +81,10 @@ class PartitionControl:
         self.record_log_ends(broker_id, logs)
 
     def record_log_ends(self, broker_id: int, logs: Iterable[LogEnd]) -> None:
-        reports = {
-            (log.topic_id, log.partition): log
-            for log in logs
-            if not self._has_wrong_topic_name(log)
-        }
-        self._reports[broker_id] = reports
-        self._offline.setdefault(broker_id, set()).update(
-            key for key, log in reports.items() if log.is_offline
-        )
+        logs = [log for log in logs if not self._has_wrong_topic_name(log)]
+        reports = self._reports[broker_id] = {(log.topic_id, log.partition): log for log in logs}
+        offline = [key for key, log in reports.items() if log.is_offline]
+        self._offline.setdefault(broker_id, set()).update(offline)
 
     def _has_wrong_topic_name(self, log: LogEnd) -> bool:
         topic = self.image.topic_by_id(log.topic_id)
@@ -180,14 +173,13 @@ class PartitionControl:
             if len(isr) < len(state.isr) or state.leader == NO_LEADER or state.is_reassigning:
                 self._update_partition(decision, topic, state, isr, Cause.NOT_BACK_IN_TIME)
 
-    def elect_leaders(self, decision: MetadataDecision, topic_id: bytes | None = None) -> None:
-        """Elect leaders for partitions without one, of one topic or of all. Also complete
-        reassignments that can be completed now."""
+    def elect_leaders(self, decision: MetadataDecision) -> None:
+        """Elect leaders for partitions without one, and complete the reassignments that can be
+        completed now."""
         if self.is_starting:
             return
         for topic, state in self._partition_states():
-            needs_election = state.leader == NO_LEADER or state.is_reassigning
-            if needs_election and topic_id in (None, topic.id):
+            if state.leader == NO_LEADER or state.is_reassigning:
                 self._update_partition(decision, topic, state, state.isr, Cause.CANDIDATE_RETURNED)
 
     def move_leaderships(self, decision: MetadataDecision, broker_id: int) -> None:
@@ -197,11 +189,9 @@ class PartitionControl:
             return
         for topic, state in self._partition_states():
             others = [id for id in state.isr if id != broker_id]
-            if len(others) == len(state.isr) or not any(
-                self.can_lead(id, (topic.id, state.partition)) for id in others
-            ):
-                continue
-            self._update_partition(decision, topic, state, others, Cause.SHUTTING_DOWN)
+            key = _partition_key(state)
+            if broker_id in state.isr and any(self.can_lead(id, key) for id in others):
+                self._update_partition(decision, topic, state, others, Cause.SHUTTING_DOWN)
 
     def on_log_dir_failed(
         self, decision: MetadataDecision, broker_id: int, partitions: Iterable[PartitionKey]
@@ -242,15 +232,12 @@ class PartitionControl:
     ) -> None:
         """Hold the election that a client has requested. Raises ApiError when it is not needed, or
         when no replica can be elected."""
-        topic = self.image.topics.get(topic_name)
-        state = topic.partitions.get(partition) if topic is not None else None
-        if topic is None or state is None:
-            raise ApiError(
-                ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
-                f"No such topic as {topic_name}"
-                if topic is None
-                else f"No such partition as {TopicPartition(topic_name, partition)}",
-            )
+        topic, unknown = self.image.topics.get(topic_name), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        if topic is None:
+            raise ApiError(unknown, f"No such topic as {topic_name}")
+        state = topic.partitions.get(partition)
+        if state is None:
+            raise ApiError(unknown, f"No such partition as {TopicPartition(topic_name, partition)}")
         preferred = NO_LEADER if is_unclean else state.replicas[0]
         if state.leader != NO_LEADER and (is_unclean or state.leader == preferred):
             raise ApiError(
@@ -298,14 +285,11 @@ class PartitionControl:
         self, decision: MetadataDecision, broker_id: int, change: IsrChange
     ) -> IsrOutcome:
         topic = self.image.topic_by_id(change.topic_id)
-        state = topic.partitions.get(change.partition) if topic is not None else None
-        if topic is None or state is None:
-            code = (
-                ErrorCode.UNKNOWN_TOPIC_ID
-                if topic is None
-                else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            )
-            return IsrOutcome(change.topic_id, change.partition, code)
+        if topic is None:
+            return IsrOutcome(change.topic_id, change.partition, ErrorCode.UNKNOWN_TOPIC_ID)
+        state = topic.partitions.get(change.partition)
+        if state is None:
+            return IsrOutcome(topic.id, change.partition, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         error = self._isr_change_error(state, broker_id, change)
         if error != ErrorCode.NONE:
             decision.add_trace(IsrRefused(topic.name, change.partition, error.name))
@@ -435,7 +419,8 @@ class PartitionControl:
                 self._forget_replica(id, _partition_key(state))
             if _needs_unclean_recovery(outcome.state):
                 self._lost.add(_partition_key(outcome.state))
-            _trace_partition_change(decision, topic, state, outcome, cause)
+            tp = TopicPartition(topic.name, state.partition)
+            decision.traces += _partition_traces(tp, state, outcome, cause)
 
     def _forget_replica(self, broker_id: int, key: PartitionKey) -> None:
         """Forget the log of a removed replica. If the broker gets one again, it has a new log."""
@@ -488,57 +473,27 @@ def _needs_unclean_recovery(state: PartitionChanged) -> bool:
     return state.leader == NO_LEADER and not state.isr and not state.elr
 
 
-def _trace_partition_change(
-    decision: MetadataDecision,
-    topic: TopicImage,
-    before: PartitionChanged,
-    outcome: ElectionResult,
-    cause: str,
-) -> None:
+def _partition_traces(
+    tp: TopicPartition, before: PartitionChanged, outcome: ElectionResult, cause: str
+) -> Iterator[Trace]:
+    """Yield the events that report a change of a partition's replicas, ISR and leader."""
     after = outcome.state
-    _trace_reassignment(decision, topic, before, outcome)
+    leader, leader_epoch = after.leader, after.leader_epoch
     if outcome.has_completed:
         cause = Cause.REASSIGNED
-    if not set(before.isr) <= set(after.isr):
-        decision.add_trace(IsrShrunk(topic.name, after.partition, before.isr, after.isr, cause))
-    elif len(after.isr) > len(before.isr):
-        decision.add_trace(IsrExpanded(topic.name, after.partition, before.isr, after.isr))
-    if outcome.elected_from:
-        decision.add_trace(
-            Elected(
-                topic.name,
-                after.partition,
-                before.leader,
-                after.leader,
-                after.leader_epoch,
-                outcome.elected_from,
-                cause,
-            )
-        )
-    if after.recovering and outcome.elected_from in ("unclean", "lossy"):
-        tp = TopicPartition(topic.name, after.partition)
-        decision.add_trace(
-            Warned(f"{tp}: broker {after.leader} leads although records may be missing")
-        )
-
-
-def _trace_reassignment(
-    decision: MetadataDecision, topic: TopicImage, before: PartitionChanged, outcome: ElectionResult
-) -> None:
-    after = outcome.state
-    place = topic.name, after.partition
-    if outcome.has_completed:
         gone = sorted({*before.replicas} - {*after.replicas})
-        decision.add_trace(
-            ReassignmentCompleted(*place, after.replicas, gone, after.leader, after.leader_epoch)
-        )
+        yield ReassignmentCompleted(*tp, after.replicas, gone, leader, leader_epoch)
     elif after.is_reassigning and (before.target != after.target or not before.is_reassigning):
-        decision.add_trace(
-            ReassignmentStarted(*place, before.replicas, after.target, after.adding, after.removing)
-        )
+        yield ReassignmentStarted(*tp, before.replicas, after.target, after.adding, after.removing)
     elif before.is_reassigning and not after.is_reassigning:
-        decision.add_trace(
-            ReassignmentCancelled(
-                *place, after.replicas, before.adding, after.leader, after.leader_epoch
-            )
-        )
+        yield ReassignmentCancelled(*tp, after.replicas, before.adding, leader, leader_epoch)
+
+    if not set(before.isr) <= set(after.isr):
+        yield IsrShrunk(*tp, before.isr, after.isr, cause)
+    elif len(after.isr) > len(before.isr):
+        yield IsrExpanded(*tp, before.isr, after.isr)
+
+    if outcome.elected_from:
+        yield Elected(*tp, before.leader, leader, leader_epoch, outcome.elected_from, cause)
+    if after.recovering and outcome.elected_from in ("unclean", "lossy"):
+        yield Warned(f"{tp}: broker {leader} leads although records may be missing")

@@ -46,25 +46,21 @@ def place_replicas(
     the cluster again when many topics are created. Raises ApiError with
     INVALID_REPLICATION_FACTOR."""
     live = initial_isr(image, sorted(image.brokers))
-    fenced = [id for id in sorted(image.brokers) if id not in live]
-    registered = len(live) + len(fenced)
+    registered = len(image.brokers)
+    unable = f"Unable to replicate the partition {replication_factor} time(s)"
     if not live:
-        raise ApiError(
-            ErrorCode.INVALID_REPLICATION_FACTOR,
-            f"Unable to replicate the partition {replication_factor} time(s): All brokers are"
-            " currently fenced or in controlled shutdown.",
-        )
+        problem = f"{unable}: All brokers are currently fenced or in controlled shutdown."
+        raise ApiError(ErrorCode.INVALID_REPLICATION_FACTOR, problem)
     if replication_factor > registered:
         raise ApiError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
-            f"Unable to replicate the partition {replication_factor} time(s): The target"
-            f" replication factor of {replication_factor} cannot be reached because only"
-            f" {registered} broker(s) are registered.",
+            f"{unable}: The target replication factor of {replication_factor} cannot be reached"
+            f" because only {registered} broker(s) are registered.",
         )
-    ring = _ReplicaPlacer(
-        image, live, fenced, random, existing, load or BrokerLoad.of_cluster(image)
-    )
-    return ring.assignments(partitions, replication_factor)
+    start = random.randrange(len(live))
+    ring = live[start:] + live[:start]
+    placer = _ReplicaPlacer(image, ring, existing, load or BrokerLoad.of_cluster(image))
+    return placer.assignments(partitions, replication_factor)
 
 
 def initial_isr(image: ClusterImage, replicas: Sequence[int]) -> list[int]:
@@ -114,14 +110,12 @@ class _ReplicaPlacer:
         self,
         image: ClusterImage,
         live: list[int],
-        fenced: list[int],
-        random: Random,
         existing: Sequence[Sequence[int]],
         load: BrokerLoad,
     ) -> None:
-        start = random.randrange(len(live))
-        self.live = live[start:] + live[:start]
-        self.fenced = fenced
+        self.live = live
+        """The running brokers, in the order of the ring."""
+        self.fenced = [id for id in sorted(image.brokers) if id not in live]
         self.racks = {id: broker.rack for id, broker in image.brokers.items()}
         self.shift = len(existing)
         self.existing = BrokerLoad(existing)

@@ -17,7 +17,7 @@ from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import TopicId
 from kcluster.config import Settings
 from kcluster.core.controller.brokers import BrokerSessions
-from kcluster.core.controller.decision import MetadataDecision
+from kcluster.core.controller.decision import MetadataDecision, invalid_request
 from kcluster.core.controller.partitions import PartitionControl
 from kcluster.core.controller.placement import BrokerLoad, initial_isr
 from kcluster.core.metadata import records as r
@@ -39,8 +39,6 @@ class DecisionContext(msgspec.Struct, dict=True):
     log: MetadataLog
     settings: Settings
     random: Random
-    expected_brokers: int
-    """How many brokers the cluster was started with. Some may not have registered yet."""
     ignores_case: bool = False
     """Whether the file system of the brokers ignores case."""
 
@@ -69,7 +67,7 @@ class DecisionContext(msgspec.Struct, dict=True):
 def check_new_topic_name(context: DecisionContext, name: str) -> None:
     """Raise ApiError if no topic of this name can be created."""
     if name == METADATA_TOPIC:
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"{name} is the metadata log of the controller")
+        raise invalid_request(f"{name} is the metadata log of the controller")
     problem = topic_name_problem(name)
     if problem is not None:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION, problem)
@@ -81,10 +79,8 @@ def check_new_topic_name(context: DecisionContext, name: str) -> None:
             ErrorCode.INVALID_TOPIC_EXCEPTION,
             f"Topic '{name}' collides with '{other}': '.' and '_' count as the same.",
         )
-    if (
-        context.ignores_case
-        and (other := context.names_by_lower_case.get(name.lower(), name)) != name
-    ):
+    other = context.names_by_lower_case.get(name.lower(), name) if context.ignores_case else name
+    if other != name:
         raise ApiError(
             ErrorCode.INVALID_TOPIC_EXCEPTION,
             f"Topic '{name}' collides with '{other}': the cluster is on a file system that ignores "
@@ -124,7 +120,7 @@ def default_replication_factor(context: DecisionContext) -> int:
     factor = context.settings.int("default.replication.factor")
     if factor != -1:
         return factor
-    return min(3, max(len(context.image.brokers), context.expected_brokers, 1))
+    return min(3, max(len(context.image.brokers), len(context.brokers.expected), 1))
 
 
 def new_topic_id(context: DecisionContext) -> TopicId:
@@ -165,14 +161,7 @@ def add_partitions(
         isr = initial_isr(context.image, replicas)
         assert isr, "placement and check_assignment ensure that a replica is running"
         load.add_partition(replicas)
-        context.decision.add(
-            r.PartitionChanged(
-                topic_id=topic_id,
-                partition=index,
-                replicas=list(replicas),
-                isr=isr,
-                leader=isr[0],
-                leader_epoch=0,
-                partition_epoch=0,
-            )
+        state = r.PartitionChanged(
+            topic_id, index, list(replicas), isr, leader=isr[0], leader_epoch=0, partition_epoch=0
         )
+        context.decision.add(state)

@@ -113,14 +113,9 @@ class ClusterImage:
                     self.partition_count += record.partition not in topic.partitions
                     topic.partitions[record.partition] = record
             case r.BrokerRegistered():
+                location = record.host, record.port, record.endpoint, record.rack
                 self.brokers[record.broker_id] = BrokerImage(
-                    record.broker_id,
-                    record.broker_epoch,
-                    record.incarnation,
-                    record.host,
-                    record.port,
-                    record.endpoint,
-                    record.rack,
+                    record.broker_id, record.broker_epoch, record.incarnation, *location
                 )
             case r.BrokerFenced() | r.BrokerUnfenced() | r.BrokerShuttingDown():
                 broker = self.brokers.get(record.broker_id)
@@ -187,18 +182,9 @@ class ClusterImage:
         this order."""
         out: list[r.Record] = [r.ClusterCreated(self.cluster_id)] if self.cluster_id else []
         out += [r.FeatureChanged(name, level) for name, level in sorted(self.features.items())]
-        for _, broker in sorted(self.brokers.items()):
-            out.append(
-                r.BrokerRegistered(
-                    broker.id,
-                    broker.broker_epoch,
-                    broker.incarnation,
-                    broker.host,
-                    broker.port,
-                    broker.endpoint,
-                    broker.rack,
-                )
-            )
+        for id, broker in sorted(self.brokers.items()):
+            location = broker.host, broker.port, broker.endpoint, broker.rack
+            out.append(r.BrokerRegistered(id, broker.broker_epoch, broker.incarnation, *location))
             if not broker.is_fenced:
                 out.append(r.BrokerUnfenced(broker.id, broker.broker_epoch))
             if broker.is_shutting_down:

@@ -181,24 +181,20 @@ class MetadataLog(msgspec.Struct, eq=False):
         committed = self._read_committed(turn)
         self.end_offset = self.committed_offset = self._tail_offset = start
         self._segments = segments.base_offsets(self.files, self.directory)
+        missing = f"{self.directory}: committed records of the metadata log are missing"
         if (start and not self._segments) or (self._segments and self._segments[0] > start):
             begin = f"begins at {self._segments[0]}" if self._segments else "has no segments"
             raise CorruptLogError(
-                f"{self.directory}: committed records of the metadata log are missing: it {begin}, "
-                f"and no undamaged snapshot has the records before that"
+                f"{missing}: it {begin}, and no undamaged snapshot has the records before that"
             )
         end = max((base for base in self._segments if base <= start), default=0)
         for base in [base for base in self._segments if base >= end]:
             if base != end and not end < base == start:
-                raise CorruptLogError(
-                    f"{self.directory}: committed records of the metadata log are missing: no "
-                    f"segment has the offsets {end} to {base - 1}"
-                )
+                raise CorruptLogError(f"{missing}: no segment has the offsets {end} to {base - 1}")
             end = base + self._load_segment(turn, base, committed)
         if self.end_offset < committed:
             raise CorruptLogError(
-                f"{self.directory}: committed records of the metadata log are missing: it ends at "
-                f"{self.end_offset}, but was committed to {committed}"
+                f"{missing}: it ends at {self.end_offset}, but was committed to {committed}"
             )
         if end < start:
             turn.trace(Warned(f"the metadata log ends at {end}, before its snapshot at {start}"))

@@ -11,6 +11,7 @@ import math
 from collections import Counter
 
 from kcluster.basics.limits import LIMITS
+from kcluster.core.controller.decision import invalid_request, store_error_in
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.quotas import (
@@ -21,7 +22,6 @@ from kcluster.core.metadata.quotas import (
     WHOLE_NUMBERS,
     Entity,
 )
-from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages import alter_client_quotas_request as wire
 from kcluster.wire.messages.alter_client_quotas import AlterClientQuotasResponse, EntryData
 
@@ -38,12 +38,10 @@ def decide(
         # Kafka responds with `client-id` before `user`, whatever the order of the request is.
         parts = sorted(entry.entity, key=lambda part: part.entity_type)
         result = EntryData(entity=parts, error_message=None)
-        try:
+        with store_error_in(result):
             if times[_entity_key(entry.entity)] > 1:
-                raise _invalid_request("The request names an entity twice.")
+                raise invalid_request("The request names an entity twice.")
             _alter_quotas(context, entry, validate_only=request.validate_only)
-        except ApiError as error:
-            result.error_code, result.error_message = error.code, error.message
         results.append(result)
     return AlterClientQuotasResponse(entries=results)
 
@@ -53,12 +51,12 @@ def _alter_quotas(context: DecisionContext, entry: wire.EntryData, *, validate_o
     changes: dict[str, float | None] = {}
     for op in entry.ops:
         if op.key in changes:
-            raise _invalid_request(f"The request names {op.key} twice.")
+            raise invalid_request(f"The request names {op.key} twice.")
         changes[op.key] = None if op.remove else _quota_value(op)
     quotas = context.image.quotas
     adds = any(value is not None for value in changes.values())
     if adds and entity not in quotas and len(quotas) >= LIMITS.quota_entities:
-        raise _invalid_request(f"{len(quotas)} entities have quotas, which is the maximum.")
+        raise invalid_request(f"{len(quotas)} entities have quotas, which is the maximum.")
     if validate_only:
         return
     present = dict(quotas.get(entity, {}))
@@ -69,20 +67,20 @@ def _alter_quotas(context: DecisionContext, entry: wire.EntryData, *, validate_o
 
 def _parse_entity(parts: list[wire.EntityData]) -> Entity:
     if not parts:
-        raise _invalid_request("Invalid empty client quota entity")
+        raise invalid_request("Invalid empty client quota entity")
     kinds = [part.entity_type for part in parts]
     for part in parts:
         kind = part.entity_type
         if kind == IP:
-            raise _invalid_request(
+            raise invalid_request(
                 f"Quotas of an ip are refused: {NOT_HONOURED['connection_creation_rate']}."
             )
         if kind not in (USER, CLIENT_ID):
-            raise _invalid_request(f"Unhandled client quota entity type: {kind}")
+            raise invalid_request(f"Unhandled client quota entity type: {kind}")
         if kinds.count(kind) > 1:
-            raise _invalid_request(f"The entity has two names of type {kind}.")
+            raise invalid_request(f"The entity has two names of type {kind}.")
         if part.entity_name == "":
-            raise _invalid_request(f"Empty {kind} not supported")
+            raise invalid_request(f"Empty {kind} not supported")
     return _entity_key(parts)
 
 
@@ -93,15 +91,11 @@ def _entity_key(parts: list[wire.EntityData]) -> Entity:
 def _quota_value(op: wire.OpData) -> float:
     key, value = op.key, op.value
     if key in NOT_HONOURED:
-        raise _invalid_request(f"{key} is refused: {NOT_HONOURED[key]}.")
+        raise invalid_request(f"{key} is refused: {NOT_HONOURED[key]}.")
     if key not in WHOLE_NUMBERS:
-        raise _invalid_request(f"Invalid configuration key {key}")
+        raise invalid_request(f"Invalid configuration key {key}")
     if not math.isfinite(value) or value <= 0:
-        raise _invalid_request(f"Quota {key} must be greater than 0")
+        raise invalid_request(f"Quota {key} must be greater than 0")
     if WHOLE_NUMBERS[key] and abs(round(value) - value) > WHOLE_WITHIN:
-        raise _invalid_request(f"{key} cannot be a fractional value.")
+        raise invalid_request(f"{key} cannot be a fractional value.")
     return value
-
-
-def _invalid_request(why: str) -> ApiError:
-    return ApiError(ErrorCode.INVALID_REQUEST, why)

@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kcluster.core.controller import reassignment
+from kcluster.core.controller.decision import store_error_in
 from kcluster.core.controller.placement import check_replicas
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata.image import TopicImage
@@ -37,20 +38,16 @@ def decide(
     context: DecisionContext, request: AlterPartitionReassignmentsRequest, version: int
 ) -> AlterPartitionReassignmentsResponse:
     may_change_factor = request.allow_replication_factor_change
-    return AlterPartitionReassignmentsResponse(
-        allow_replication_factor_change=may_change_factor,
-        error_message=None,
-        responses=[
-            ReassignableTopicResponse(
-                name=topic.name,
-                partitions=[
-                    _alter_reassignment(context, topic.name, partition, may_change_factor)
-                    for partition in topic.partitions
-                ],
-            )
-            for topic in request.topics
-        ],
+    response = AlterPartitionReassignmentsResponse(
+        allow_replication_factor_change=may_change_factor, error_message=None
     )
+    for topic in request.topics:
+        results = [
+            _alter_reassignment(context, topic.name, partition, may_change_factor)
+            for partition in topic.partitions
+        ]
+        response.responses.append(ReassignableTopicResponse(name=topic.name, partitions=results))
+    return response
 
 
 def _alter_reassignment(
@@ -59,14 +56,12 @@ def _alter_reassignment(
     result = ReassignablePartitionResponse(
         partition_index=wanted.partition_index, error_message=None
     )
-    try:
+    with store_error_in(result):
         topic, state = _find_partition(context, name, wanted.partition_index)
         if wanted.replicas is None:
             _cancel_reassignment(context, topic, state)
         else:
             _start_reassignment(context, topic, state, wanted.replicas, may_change_factor)
-    except ApiError as error:
-        result.error_code, result.error_message = error.code, error.message
     return result
 
 
@@ -74,15 +69,12 @@ def _find_partition(
     context: DecisionContext, name: str, partition: int
 ) -> tuple[TopicImage, PartitionChanged]:
     topic = context.image.topics.get(name)
-    state = topic.partitions.get(partition) if topic is not None else None
-    if topic is None or state is None:
-        raise ApiError(
-            ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
-            f"Unable to find a topic named {name}."
-            if topic is None
-            else f"Unable to find partition {name}:{partition}.",
-        )
-    return topic, state
+    unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    if topic is None:
+        raise ApiError(unknown, f"Unable to find a topic named {name}.")
+    if partition not in topic.partitions:
+        raise ApiError(unknown, f"Unable to find partition {name}:{partition}.")
+    return topic, topic.partitions[partition]
 
 
 def _start_reassignment(
@@ -93,7 +85,7 @@ def _start_reassignment(
     may_change_factor: bool,
 ) -> None:
     check_replicas(context.image, replicas)
-    factor = len(reassignment.assignment_of(state).target)
+    factor = len(state.target)
     if len(replicas) != factor and not may_change_factor:
         raise ApiError(
             ErrorCode.INVALID_REPLICATION_FACTOR,

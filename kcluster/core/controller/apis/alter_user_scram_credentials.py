@@ -11,6 +11,7 @@ from collections import Counter
 from typing import Final
 
 from kcluster.basics.limits import LIMITS
+from kcluster.core.controller.decision import store_error_in
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.credentials import ScramMechanism
@@ -39,15 +40,13 @@ def decide(
     results = {}
     for change in changes:
         result = AlterUserScramCredentialsResult(user=change.name, error_message=None)
-        try:
+        with store_error_in(result):
             if times[change.name] > 1:
                 raise ApiError(
                     ErrorCode.DUPLICATE_RESOURCE,
                     "A user credential cannot be altered twice in the same request",
                 )
             _alter_credential(context, change)
-        except ApiError as error:
-            result.error_code, result.error_message = error.code, error.message
         results[change.name] = result
     return AlterUserScramCredentialsResponse(results=list(results.values()))
 

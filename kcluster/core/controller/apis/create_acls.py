@@ -8,9 +8,9 @@ one without, and fails later, when it uses that ACL.
 from __future__ import annotations
 
 from kcluster.basics.limits import LIMITS
+from kcluster.core.controller.decision import invalid_request, store_error_in
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
-from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.acl import CLUSTER_NAME, Acl, Resource, acl_from_request
 from kcluster.wire.messages.create_acls import (
     AclCreation,
@@ -26,37 +26,33 @@ def decide(
     results = []
     for creation in request.creations:
         result = AclCreationResult(error_message=None)
-        try:
-            acl = _validate_acl(creation)
-            if acl not in context.image.acls:
-                if len(context.image.acls) >= LIMITS.acls:
-                    raise _invalid_request(
-                        f"The cluster has {LIMITS.acls} ACLs, which is the maximum."
-                    )
-                context.decision.add(r.AclCreated(acl))
-        except ApiError as error:
-            result.error_code, result.error_message = error.code, error.message
+        with store_error_in(result):
+            _create_acl(context, _validate_acl(creation))
         results.append(result)
     return CreateAclsResponse(results=results)
+
+
+def _create_acl(context: DecisionContext, acl: Acl) -> None:
+    if acl in context.image.acls:
+        return
+    if len(context.image.acls) >= LIMITS.acls:
+        raise invalid_request(f"The cluster has {LIMITS.acls} ACLs, which is the maximum.")
+    context.decision.add(r.AclCreated(acl))
 
 
 def _validate_acl(creation: AclCreation) -> Acl:
     try:
         acl = acl_from_request(creation)
     except ValueError as error:
-        raise _invalid_request(f"The ACL is invalid: {error}.") from None
+        raise invalid_request(f"The ACL is invalid: {error}.") from None
     if not acl.name:
-        raise _invalid_request("Invalid empty resource name")
+        raise invalid_request("Invalid empty resource name")
     if acl.resource == Resource.CLUSTER and acl.name != CLUSTER_NAME:
-        raise _invalid_request(f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}")
+        raise invalid_request(f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}")
     if not all(acl.principal.partition(":")):
-        raise _invalid_request(
+        raise invalid_request(
             f"The principal must have a type and a name, like User:{acl.principal}."
         )
     if max(map(len, (acl.name, acl.principal, acl.host))) > LIMITS.acl_characters:
-        raise _invalid_request(f"Names in an ACL have at most {LIMITS.acl_characters} characters.")
+        raise invalid_request(f"Names in an ACL have at most {LIMITS.acl_characters} characters.")
     return acl
-
-
-def _invalid_request(why: str) -> ApiError:
-    return ApiError(ErrorCode.INVALID_REQUEST, why)

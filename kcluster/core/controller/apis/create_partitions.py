@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from kcluster.core.controller.decision import invalid_request, store_error_in
 from kcluster.core.controller.placement import check_assignment, place_replicas
 from kcluster.core.controller.topics import DecisionContext, add_partitions, check_partition_budget
 from kcluster.core.traces import PartitionsAdded
@@ -27,12 +28,10 @@ def decide(
     results: dict[str, CreatePartitionsTopicResult] = {}
     for topic in request.topics:
         result = CreatePartitionsTopicResult(name=topic.name)
-        try:
+        with store_error_in(result):
             if times[topic.name] > 1:
-                raise ApiError(ErrorCode.INVALID_REQUEST, "Duplicate topic name.")
+                raise invalid_request("Duplicate topic name.")
             _expand_topic(context, topic, validate_only=request.validate_only)
-        except ApiError as error:
-            result.error_code, result.error_message = error.code, error.message
         results[topic.name] = result
     return CreatePartitionsResponse(results=list(results.values()))
 

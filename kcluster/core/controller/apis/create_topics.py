@@ -13,6 +13,7 @@ from collections import Counter
 from kcluster.basics.model import ZERO_TOPIC_ID
 from kcluster.config import Settings
 from kcluster.core.controller.configs import check_config, check_config_conflicts, effective_configs
+from kcluster.core.controller.decision import invalid_request
 from kcluster.core.controller.placement import check_assignment, place_replicas
 from kcluster.core.controller.topics import (
     DecisionContext,
@@ -42,20 +43,16 @@ def decide(
     for topic in request.topics:
         try:
             if times[topic.name] > 1:
-                raise ApiError(ErrorCode.INVALID_REQUEST, "Duplicate topic name.")
+                raise invalid_request("Duplicate topic name.")
             result = _create_topic(
                 context, topic, config_results, validate_only=request.validate_only
             )
         except ApiError as error:
-            result = _error_result(topic, error)
+            result = CreatableTopicResult(
+                name=topic.name, error_code=error.code, error_message=error.message, configs=None
+            )
         results[topic.name] = result
     return CreateTopicsResponse(topics=list(results.values()))
-
-
-def _error_result(topic: CreatableTopic, error: ApiError) -> CreatableTopicResult:
-    return CreatableTopicResult(
-        name=topic.name, error_code=error.code, error_message=error.message, configs=None
-    )
 
 
 class ConfigResults:
@@ -142,24 +139,19 @@ def _assign_replicas(context: DecisionContext, topic: CreatableTopic) -> list[li
 
 
 def _manual_assignments(context: DecisionContext, topic: CreatableTopic) -> list[list[int]]:
-    for value, what in (
-        (topic.replication_factor, "replication factor"),
-        (topic.num_partitions, "numPartitions"),
-    ):
+    counts = {"replication factor": topic.replication_factor, "numPartitions": topic.num_partitions}
+    for what, value in counts.items():
         if value != -1:
-            raise ApiError(
-                ErrorCode.INVALID_REQUEST,
-                f"A manual partition assignment was specified, but {what} was not set to -1.",
+            raise invalid_request(
+                f"A manual partition assignment was specified, but {what} was not set to -1."
             )
     by_index: dict[int, list[int]] = {}
     for entry in topic.assignments:
-        if entry.partition_index in by_index:
-            raise ApiError(
-                ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-                "Found multiple manual partition assignments for partition"
-                f" {entry.partition_index}",
-            )
-        by_index[entry.partition_index] = list(entry.broker_ids)
+        index = entry.partition_index
+        if index in by_index:
+            problem = f"Found multiple manual partition assignments for partition {index}"
+            raise ApiError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, problem)
+        by_index[index] = list(entry.broker_ids)
     if sorted(by_index) != list(range(len(topic.assignments))):
         raise ApiError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,

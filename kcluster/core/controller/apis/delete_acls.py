@@ -31,11 +31,8 @@ def _delete_matching(context: DecisionContext, asked: DeleteAclsFilter) -> Delet
     try:
         acls = context.image.acls.matching(filter_from_request(asked))
     except ValueError as error:
-        return DeleteAclsFilterResult(
-            error_code=ErrorCode.INVALID_REQUEST,
-            error_message=f"The filter is invalid: {error}.",
-            matching_acls=[],
-        )
+        problem = f"The filter is invalid: {error}."
+        return DeleteAclsFilterResult(error_code=ErrorCode.INVALID_REQUEST, error_message=problem)
     for acl in acls:
         context.decision.add(r.AclDeleted(acl))
     return DeleteAclsFilterResult(

@@ -38,14 +38,9 @@ def decide(
         elif not error and times[id] > 1:
             error, message = ErrorCode.INVALID_REQUEST, "Duplicate topic name."
         if error:
-            results.append(
-                DeletableTopicResult(
-                    name=topic.name,
-                    topic_id=topic.topic_id,
-                    error_code=error,
-                    error_message=message or _MESSAGES[error],
-                )
-            )
+            refusal = DeletableTopicResult(name=topic.name, topic_id=topic.topic_id)
+            refusal.error_code, refusal.error_message = error, message or _MESSAGES[error]
+            results.append(refusal)
             continue
         context.decision.add(r.TopicDeleted(id))
         context.decision.add_trace(TopicDeleted(name))

@@ -28,20 +28,14 @@ _LARGEST_ID = (1 << 31) - 1
 def decide(
     context: DecisionContext, request: DescribeQuorumRequest, version: int
 ) -> DescribeQuorumResponse:
-    return DescribeQuorumResponse(
-        error_message=None,
-        topics=[
-            TopicData(
-                topic_name=topic.topic_name,
-                partitions=[
-                    _describe_partition(context, topic.topic_name, wanted.partition_index)
-                    for wanted in topic.partitions
-                ],
-            )
-            for topic in request.topics
-        ],
-        nodes=[Node(node_id=_voter_id(context), listeners=[])],
-    )
+    response = DescribeQuorumResponse(error_message=None, nodes=[Node(node_id=_voter_id(context))])
+    for topic in request.topics:
+        partitions = [
+            _describe_partition(context, topic.topic_name, wanted.partition_index)
+            for wanted in topic.partitions
+        ]
+        response.topics.append(TopicData(topic_name=topic.topic_name, partitions=partitions))
+    return response
 
 
 def _voter_id(context: DecisionContext) -> int:

@@ -14,8 +14,9 @@ Based on Kafka's ReplicationControlManager.
 
 from __future__ import annotations
 
+from kcluster.core.controller.decision import invalid_request, store_error_in
 from kcluster.core.controller.topics import DecisionContext
-from kcluster.errors import ApiError, ErrorCode
+from kcluster.errors import ErrorCode
 from kcluster.wire.messages.elect_leaders import (
     ElectLeadersRequest,
     ElectLeadersResponse,
@@ -30,19 +31,13 @@ def decide(
     context: DecisionContext, request: ElectLeadersRequest, version: int
 ) -> ElectLeadersResponse:
     kind, wanted = request.election_type, request.topic_partitions
+    results = []
     if wanted is not None or kind not in _TYPES:
-        results = [
-            ReplicaElectionResult(
-                topic=topic.topic,
-                partition_result=[
-                    _elect_leader(context, topic.topic, p, kind) for p in topic.partitions
-                ],
-            )
-            for topic in wanted or ()
-        ]
+        for topic in wanted or ():
+            parts = [_elect_leader(context, topic.topic, index, kind) for index in topic.partitions]
+            results.append(ReplicaElectionResult(topic=topic.topic, partition_result=parts))
         error = ErrorCode.NONE if kind in _TYPES else ErrorCode.INVALID_REQUEST
         return ElectLeadersResponse(error_code=error, replica_election_results=results)
-    results = []
     for name, image in sorted(context.image.topics.items()):
         parts = [_elect_leader(context, name, index, kind) for index in sorted(image.partitions)]
         parts = [part for part in parts if part.error_code != ErrorCode.ELECTION_NOT_NEEDED]
@@ -55,13 +50,11 @@ def _elect_leader(
     context: DecisionContext, topic: str, partition: int, kind: int
 ) -> PartitionResult:
     part = PartitionResult(partition_id=partition, error_message=None)
-    try:
+    with store_error_in(part):
         if kind not in _TYPES:
-            raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown election type {kind}")
+            raise invalid_request(f"Unknown election type {kind}")
         is_unclean = kind == _UNCLEAN
         context.partitions.elect_on_request(
             context.decision, topic, partition, is_unclean=is_unclean
         )
-    except ApiError as error:
-        part.error_code, part.error_message = error.code, error.message
     return part

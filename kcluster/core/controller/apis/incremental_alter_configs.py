@@ -13,6 +13,7 @@ from kcluster.core.controller.configs import (
     definition_of,
     reject_null_values,
 )
+from kcluster.core.controller.decision import invalid_request
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata.image import TOPIC_RESOURCE
 from kcluster.errors import ApiError, ErrorCode
@@ -37,13 +38,8 @@ def decide(
 
 
 def _config_changes(context: DecisionContext, entry: AlterConfigsResource) -> dict[str, str | None]:
-    reject_null_values(
-        [
-            config.name
-            for config in entry.configs
-            if config.value is None and config.config_operation != _DELETE
-        ]
-    )
+    needing_value = [config for config in entry.configs if config.config_operation != _DELETE]
+    reject_null_values([config.name for config in needing_value if config.value is None])
     return {
         config.name: _new_value(context, entry.resource_type, entry.resource_name, config)
         for config in entry.configs
@@ -60,9 +56,7 @@ def _new_value(
     if operation == _DELETE:
         return None
     if operation not in _VERBS:
-        raise ApiError(
-            ErrorCode.INVALID_REQUEST, f"There is no config operation {config.config_operation}."
-        )
+        raise invalid_request(f"There is no config operation {operation}.")
     definition = definition_of(context.settings, resource, config.name)
     if definition is None or definition.kind is not Kind.LIST:
         raise ApiError(

@@ -7,6 +7,7 @@ refer to a missing broker.
 
 from __future__ import annotations
 
+from kcluster.core.controller.decision import invalid_request
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.errors import ApiError, ErrorCode
@@ -33,17 +34,16 @@ def _unregister(context: DecisionContext, id: int) -> None:
         problem = f"Broker ID {id} is not currently registered"
         raise ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, problem)
     if not broker.is_fenced:
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"Broker {id} is running. Stop it first.")
+        raise invalid_request(f"Broker {id} is running. Stop it first.")
     replicas = sum(
         id in state.replicas
         for topic in image.topics.values()
         for state in topic.partitions.values()
     )
     if replicas:
-        raise ApiError(
-            ErrorCode.INVALID_REQUEST,
+        raise invalid_request(
             f"Broker {id} has replicas of {replicas} partition(s). Move them to other brokers"
-            " first.",
+            " first."
         )
     context.decision.add(r.BrokerUnregistered(id, broker.broker_epoch))
     context.brokers.remove_broker(id)

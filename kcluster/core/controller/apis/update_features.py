@@ -10,6 +10,7 @@ that the level would fall although the request does not allow it. It allows that
 
 from __future__ import annotations
 
+from kcluster.core.controller.decision import invalid_request
 from kcluster.core.controller.topics import DecisionContext
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.features import feature_levels, supported_features
@@ -30,23 +31,17 @@ def decide(
     updates = request.feature_updates
     try:
         if len({update.feature for update in updates}) < len(updates):
-            raise ApiError(ErrorCode.INVALID_REQUEST, "A feature is named more than once.")
+            raise invalid_request("A feature is named more than once.")
         for update in updates:
             _check_update(context, update, version)
     except ApiError as error:
-        return UpdateFeaturesResponse(
-            error_code=error.code, error_message=error.message, results=[]
-        )
+        return UpdateFeaturesResponse(error_code=error.code, error_message=error.message)
     if not request.validate_only:
         for update in updates:
             if _feature_level(context, update.feature) != update.max_version_level:
                 context.decision.add(r.FeatureChanged(update.feature, update.max_version_level))
-    return UpdateFeaturesResponse(
-        error_message=None,
-        results=[
-            UpdatableFeatureResult(feature=update.feature, error_message=None) for update in updates
-        ],
-    )
+    results = [UpdatableFeatureResult(update.feature, error_message=None) for update in updates]
+    return UpdateFeaturesResponse(error_message=None, results=results)
 
 
 def _feature_level(context: DecisionContext, name: str) -> int:
@@ -71,7 +66,7 @@ def _check_update(context: DecisionContext, update: FeatureUpdateKey, version: i
     if version == 0:
         kind = _SAFE_DOWNGRADE if update.allow_downgrade else _UPGRADE
     if kind not in (_UPGRADE, _SAFE_DOWNGRADE, _UNSAFE_DOWNGRADE):
-        raise ApiError(ErrorCode.INVALID_REQUEST, f"There is no upgrade type {kind}.")
+        raise invalid_request(f"There is no upgrade type {kind}.")
     present = _feature_level(context, name)
     if level < present and kind == _UPGRADE:
         raise ApiError(
