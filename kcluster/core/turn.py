@@ -226,10 +226,6 @@ class Send(msgspec.Struct):
     payload: Sequence[Buffer] = ()
 
 
-class Trace(Protocol):
-    """A state change that is reported as an event; see `core/traces.py`."""
-
-
 class Turn:
     """Collects what a broker's or controller's state machine wants done in one pass of its event
     loop (a *turn*): disk operations, messages, replies, timers and traces. One object is reused for

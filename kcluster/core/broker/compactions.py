@@ -20,8 +20,8 @@ same number until it receives the report.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -90,9 +90,6 @@ class Compactions:
         """How often the broker has looked for a log to compact, and found none."""
         self.failures = 0
         """How many compactions have failed since the broker started."""
-        self.events: dict[type[Any], Callable[[Any, Turn], None]] = {
-            CompactionDue: self._check_logs
-        }
 
     def begin(self, turn: Turn) -> None:
         if self._state.settings.bool("log.cleaner.enable"):
@@ -149,7 +146,7 @@ class Compactions:
         self._backoff_ms = self._configured_backoff_ms()
         self._schedule_check(turn, self._backoff_ms)
 
-    def _check_logs(self, event: CompactionDue, turn: Turn) -> None:
+    def on_check_due(self, event: CompactionDue, turn: Turn) -> None:
         if event.clock != self._clock:
             return
         self._check_after_backoff(turn)
@@ -219,24 +216,24 @@ class Compactions:
         if state.replicas.get(replica.tp) is not replica or replica.offline:
             # The replica was deleted. Its directory may belong to a new replica by now, or have
             # only the compactor's files in it.
-            self._delete_cleaned_files(turn, log.directory)
+            delete_cleaned(state.files, log.directory, turn)
             if all(name.endswith(files.CLEANED) for name in state.files.list(log.directory)):
                 turn.disk.append(Delete(log.directory))
             return
         if log.losses != running.losses:
             # The compactor has worked on segments that the log no longer has.
-            self._delete_cleaned_files(turn, log.directory)
+            delete_cleaned(state.files, log.directory, turn)
             return
         try:
             outcome = self._read_result(message)
         except CorruptLogError as error:
             self._record_failure(turn, replica, str(error))
-            self._delete_cleaned_files(turn, log.directory)
+            delete_cleaned(state.files, log.directory, turn)
             return
         if outcome.damage:
             # Take the log offline, as after a read that finds damage (C3).
             self._pending_work.fail_corrupt_log(replica, CorruptLogError(outcome.damage))
-            self._delete_cleaned_files(turn, log.directory)
+            delete_cleaned(state.files, log.directory, turn)
             return
         swap = SegmentSwap(log, outcome, running.plan.segments)
         swap.prepare(turn)
@@ -255,9 +252,6 @@ class Compactions:
         self._check_after_backoff(turn)
         self._passed_over[replica.tp] = turn.now_ms + FAILURE_PAUSE * self._backoff_ms
         turn.trace(traces.Warned(f"{replica.tp} was not compacted: {why}"))
-
-    def _delete_cleaned_files(self, turn: Turn, directory: str) -> None:
-        delete_cleaned(self._state.files, directory, turn)
 
     # --- within a turn ----------------------------------------------------------------------
 

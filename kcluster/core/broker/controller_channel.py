@@ -22,7 +22,7 @@ import msgspec
 from kcluster.basics.model import COORDINATOR
 from kcluster.core import traces
 from kcluster.core.turn import Timer, Turn
-from kcluster.errors import ErrorCode
+from kcluster.errors import error_name
 from kcluster.wire.bus.servers import (
     AlterPartition,
     Heartbeat,
@@ -49,11 +49,11 @@ REQUESTS_KEPT: Final = 100
 
 
 class HeartbeatDue(Timer, msgspec.Struct):
-    pass
+    """The timer for sending the next heartbeat."""
 
 
 class RegisterDue(Timer, msgspec.Struct):
-    pass
+    """The timer for repeating a registration that has not succeeded."""
 
 
 class ControllerChannel(msgspec.Struct, eq=False, dict=True):
@@ -62,8 +62,6 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
     """The message that registers the broker, without its log ends, which `_log_ends` returns."""
     _heartbeat_ms: int
     _log_ends: Callable[[], list[LogEnd]]
-    is_fenced: bool = True
-    """Whether the broker was fenced in the last response to a heartbeat."""
     wants_shutdown: bool = False
     may_shut_down: bool = False
     _nonce: int = 0
@@ -78,7 +76,6 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
     """Offline partitions that this broker still leads, or of whose ISR it is a member."""
 
     def __post_init__(self) -> None:
-        self.restart = self._identity.restart
         self._request = self._state.first_number
 
     # --- registration ---------------------------------------------------------------------
@@ -90,10 +87,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
     def register(self, turn: Turn) -> None:
         """Register this broker with the controller. This is repeated until it gets a response."""
         self._state.broker_epoch = -1
-        identity = msgspec.structs.replace(
-            self._identity, restart=self.restart, logs=self._log_ends()
-        )
-        turn.send(COORDINATOR, identity)
+        turn.send(COORDINATOR, msgspec.structs.replace(self._identity, logs=self._log_ends()))
         if not self._is_registering:
             self._is_registering = True
             turn.after(REGISTER_RETRY_MS, RegisterDue())
@@ -108,9 +102,6 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
         if reason != self._refusal:
             self._refusal = reason
             turn.trace(traces.Warned(f"the controller refused the registration: {reason}"))
-
-    def on_registered(self, broker_epoch: int) -> None:
-        self._state.broker_epoch = broker_epoch
 
     # --- heartbeats -----------------------------------------------------------------------
 
@@ -146,7 +137,6 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
         if reply.unknown_epoch:
             self.register(turn)
             return
-        self.is_fenced = reply.is_fenced
         if self.wants_shutdown and reply.may_shut_down:
             self.may_shut_down = True
         if (
@@ -204,8 +194,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
                 replica.trace_isr(turn, before)
                 changed.append(replica)
             elif outcome.error:
-                name = _error_name(outcome.error)
-                turn.trace(traces.IsrRefused(replica.tp.topic, replica.tp.partition, name))
+                turn.trace(traces.IsrRefused(*replica.tp, error_name(outcome.error)))
         return changed
 
     # --- offline partitions ---------------------------------------------------------------
@@ -219,10 +208,3 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
         self._failed = {key for key in self._failed if is_counted_on(*key)}
         if self._failed and self._state.broker_epoch >= 0:
             turn.send(COORDINATOR, LogDirFailed(self._state.broker_epoch, sorted(self._failed)))
-
-
-def _error_name(code: int) -> str:
-    try:
-        return ErrorCode(code).name
-    except ValueError:
-        return str(code)

@@ -52,7 +52,7 @@ class MetadataUpdates(msgspec.Struct, eq=False):
         next_offset = state.image.next_offset
         if message.broker_epoch == state.broker_epoch and message.metadata_offset <= next_offset:
             return False
-        self._channel.on_registered(message.broker_epoch)
+        state.broker_epoch = message.broker_epoch
         self._replica_set.clear_damage_markers(turn)
         if message.metadata_offset >= next_offset:
             image = ClusterImage()

@@ -12,7 +12,7 @@ import msgspec
 
 from kcluster.basics.model import SUPERVISOR, TopicPartition
 from kcluster.config import LONG_MAX, Settings
-from kcluster.core.broker.compactions import Compactions
+from kcluster.core.broker.compactions import CompactionDue, Compactions
 from kcluster.core.log.retention import DeletionDue
 from kcluster.core.turn import Received, Timer, Turn
 from kcluster.errors import CorruptLogError
@@ -136,7 +136,7 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
             FlushDue: self._flush_logs,
             WatermarkCheckpointDue: self._checkpoint_watermarks,
             RecoveryPointsDue: self._checkpoint_recovery_points,
-            **self.compactions.events,
+            CompactionDue: self.compactions.on_check_due,
         }
 
     def begin(self, turn: Turn) -> None:

@@ -40,17 +40,13 @@ REPLICAS_MS_MAX: Final = 2_000
 longer than this. So a broker with a thousand replicas spends less than 1 % of its time on that."""
 
 
-def _no_measurements() -> tuple[list[monitoring.RequestTimes], int]:
-    return [], 0
-
-
 class StatusReporter(msgspec.Struct, eq=False):
     _state: BrokerState
     _replica_set: LocalReplicas
     _connections: ClientConnections
     _traffic: TrafficCounts
     _transactions: TransactionCoordinator
-    meter: Callable[[], tuple[list[monitoring.RequestTimes], int]] = _no_measurements
+    meter: Callable[[], tuple[list[monitoring.RequestTimes], int]] = lambda: ([], 0)
     """Returns the request times and the number of open connections. The process sets this,
     because a state machine cannot measure them."""
     shortages: Callable[[], list[monitoring.ResourceShortage]] = list

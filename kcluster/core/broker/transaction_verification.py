@@ -135,14 +135,13 @@ class TransactionVerifier(msgspec.Struct, eq=False):
         but the guard has been removed meanwhile."""
         replica = self._state.replicas.get(tp)
         guards = replica.log.producers.transactions.guards if replica is not None else {}
-        stands = guards.get(producer_id) is guard
-        if error and stands:
-            del guards[producer_id]
-        elif not error and not stands:
+        if guards.get(producer_id) is not guard:
             # The transaction has ended, or the log was truncated. When the client repeats its
             # request, the result is certain.
-            return ErrorCode.CONCURRENT_TRANSACTIONS
-        elif not error:
+            return error or ErrorCode.CONCURRENT_TRANSACTIONS
+        if error:
+            del guards[producer_id]
+        else:
             guard.is_verified = True
         return error
 

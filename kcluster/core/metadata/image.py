@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from kcluster.basics.model import NO_LEADER, TopicPartition
+from kcluster.basics.model import TopicPartition
 from kcluster.core.cluster_clock import REAL_TIME
 from kcluster.core.metadata import records as r
 from kcluster.core.metadata.acls import Acls
@@ -259,8 +259,3 @@ class ImageDelta(msgspec.Struct):
                 case _:
                     pass
             image.replay(record)
-
-
-def leader_of(image: ClusterImage, tp: TopicPartition) -> int:
-    state = image.partition(tp)
-    return state.leader if state is not None else NO_LEADER

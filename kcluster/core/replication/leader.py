@@ -83,19 +83,12 @@ class IsrProposal(msgspec.Struct):
 
     isr: tuple[int, ...]
     broker_epochs: tuple[int, ...]
-    cause: str
     due_ms: int = NEVER
     """When to send the request, or to send it again."""
 
 
 class LeaderState:
-    def __init__(
-        self,
-        me: int,
-        state: PartitionChanged,
-        log: PartitionLog,
-        now_ms: int,
-    ) -> None:
+    def __init__(self, me: int, state: PartitionChanged, log: PartitionLog, now_ms: int) -> None:
         self.me = me
         self.log = log
         """The partition's log. It has the high watermark, which only `advance_high_watermark` moves
@@ -279,19 +272,19 @@ class LeaderState:
             # INV-10: the position must come from the incarnation that is registered.
             return False
         isr = (*self.isr, follower.broker_id)
-        return self._propose_isr(isr, {follower.broker_id: epoch}, "caught up", members)
+        return self._propose_isr(isr, {follower.broker_id: epoch}, members)
 
     def propose_shrink(self, gone: Iterable[int], now_ms: int, members: BrokerMembership) -> bool:
         if self.proposal is not None or now_ms < self.pause_until_ms:
             return False
         isr = tuple(id for id in self.isr if id not in gone)
-        return self._propose_isr(isr, {}, "lags behind", members)
+        return self._propose_isr(isr, {}, members)
 
     def _propose_isr(
-        self, isr: tuple[int, ...], known: dict[int, int], cause: str, members: BrokerMembership
+        self, isr: tuple[int, ...], known: dict[int, int], members: BrokerMembership
     ) -> bool:
         epochs = tuple(known.get(id, members.registered_epoch(id)) for id in isr)
-        self.proposal = IsrProposal(isr, epochs, cause)
+        self.proposal = IsrProposal(isr, epochs)
         self.maximal_isr = frozenset((*self.isr, *isr))
         return True
 

@@ -2,7 +2,7 @@
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
 from kcluster.core.metadata import records as r
-from kcluster.core.metadata.image import ClusterImage, ImageDelta, leader_of
+from kcluster.core.metadata.image import ClusterImage, ImageDelta
 from kcluster.core.metadata.snapshot import decode_snapshot, encode_snapshot
 
 ID = bytes(range(16))
@@ -40,7 +40,7 @@ def test_the_partitions_and_configs_of_a_deleted_topic_are_deleted_too() -> None
         r.TopicDeleted(ID),
     )
     assert image.records() == []
-    assert leader_of(image, TopicPartition("t", 0)) == -1
+    assert image.partition(TopicPartition("t", 0)) is None
 
 
 def test_a_partition_is_counted_once_however_often_it_changes() -> None:

@@ -94,8 +94,6 @@ def _matches_filter(entity: Entity, request: DescribeClientQuotasRequest) -> boo
     components = request.components
     if request.strict and len(components) != len(names):
         return False
-    if not components:
-        return not request.strict
     return all(
         component.entity_type in names
         and (component.match_type == SPECIFIED or names[component.entity_type] == component.match)
