@@ -53,6 +53,15 @@ def build_endpoints(
     return elements
 
 
+def leader_endpoints(
+    state: BrokerState, origin: RequestOrigin, leaders: set[int], make: Callable[..., Endpoint]
+) -> list[Endpoint]:
+    """Return the endpoints of the new leaders that a response names (KIP-951), in the order of
+    their ids. Ids that are not registered are left out."""
+    brokers = state.image.brokers
+    return build_endpoints(origin, [brokers[id] for id in sorted(leaders) if id in brokers], make)
+
+
 def advertised_controller(state: BrokerState) -> int:
     """The broker that clients should send requests like CreateTopics to; -1 when none is running.
 

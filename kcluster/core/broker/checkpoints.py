@@ -109,31 +109,23 @@ class Checkpoints:
 
     def write_high_watermarks(self, turn: Turn, replicas: Iterable[Replica]) -> None:
         marks = {r.tp: r.log.high_watermark for r in replicas if not r.offline}
-        self._write_offsets(
-            turn,
-            files.HIGH_WATERMARKS,
-            self._previous_offsets(files.HIGH_WATERMARKS, replicas) | marks,
-        )
+        self._update_offsets(turn, files.HIGH_WATERMARKS, replicas, marks)
 
     def write_recovery_points(self, turn: Turn, replicas: Iterable[Replica]) -> None:
         healthy = [replica for replica in replicas if not replica.offline]
         points = {r.tp: r.log.flushed_end for r in healthy}
         starts = {r.tp: r.log.log_start_offset for r in healthy if not r.log.has_lost_start}
-        self._write_offsets(
-            turn,
-            files.RECOVERY_POINTS,
-            self._previous_offsets(files.RECOVERY_POINTS, replicas) | points,
-        )
-        starts = self._previous_offsets(files.LOG_STARTS, replicas) | starts
-        self._write_offsets(turn, files.LOG_STARTS, starts, durable=True)
+        self._update_offsets(turn, files.RECOVERY_POINTS, replicas, points)
+        self._update_offsets(turn, files.LOG_STARTS, replicas, starts)
 
-    def _previous_offsets(
-        self, path: str, replicas: Iterable[Replica]
-    ) -> dict[TopicPartition, int]:
-        """The checkpointed offsets of these logs. They are written again for logs that are offline
-        or have lost their start, because the next start of the broker needs them."""
-        offsets = self._written.get(path, {})
-        return {r.tp: offsets[r.tp] for r in replicas if r.tp in offsets}
+    def _update_offsets(
+        self, turn: Turn, path: str, replicas: Iterable[Replica], offsets: dict[TopicPartition, int]
+    ) -> None:
+        """Write a checkpoint file with `offsets`. The other `replicas`, which are offline or have
+        lost their start, keep their offsets, because the next start of the broker needs them."""
+        written = self._written.get(path, {})
+        previous = {r.tp: written[r.tp] for r in replicas if r.tp in written}
+        self._write_offsets(turn, path, previous | offsets, durable=path == files.LOG_STARTS)
 
     def write_first_dirty(self, turn: Turn, replicas: Iterable[Replica]) -> None:
         """Write how far each log is compacted. Call this only when the compacted segments are on

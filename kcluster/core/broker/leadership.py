@@ -5,16 +5,14 @@ Used by all APIs that have to be sent to the leader of a partition, such as Prod
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from kcluster.basics.model import NO_EPOCH, NO_LEADER, TopicId, TopicPartition
+from kcluster.basics.model import NO_EPOCH, TopicId, TopicPartition
 from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
     from kcluster.core.broker.peers import Peers
     from kcluster.core.broker.state import BrokerState
-    from kcluster.core.metadata.image import BrokerImage
     from kcluster.core.replication.leader import LeaderState
     from kcluster.core.replication.replica import Replica
 
@@ -22,12 +20,11 @@ MOVED: Final = frozenset({ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEA
 """Errors after which the response names the current leader (KIP-951)."""
 
 
-def missing_replica_error(broker_state: BrokerState, topic: str, partition: int) -> ErrorCode:
+def missing_replica_error(state: BrokerState, topic: str, partition: int) -> ErrorCode:
     """The error for a partition that has no replica on this broker."""
-    state = broker_state.image.partition(TopicPartition(topic, partition))
-    return (
-        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if state is None else ErrorCode.NOT_LEADER_OR_FOLLOWER
-    )
+    if state.image.partition(TopicPartition(topic, partition)) is None:
+        return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    return ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
 def replica_of(state: BrokerState, tp: TopicPartition, topic_id: TopicId) -> Replica | None:
@@ -71,18 +68,6 @@ def require_replica(
     return replica
 
 
-def current_leader(
-    broker_state: BrokerState, peers: Peers, topic: str, partition: int
-) -> tuple[int, int]:
-    """Return the (leader id, leader epoch) of a partition as far as this broker knows. Both are -1
-    when there is no leader, or when its process has exited."""
-    state = broker_state.image.partition(TopicPartition(topic, partition))
-    if state is None or state.leader == NO_LEADER or peers.is_dead(state.leader):
-        return NO_LEADER, NO_EPOCH
-    return state.leader, state.leader_epoch
-
-
-def registered_brokers(state: BrokerState, ids: Iterable[int]) -> list[BrokerImage]:
-    """Those of the brokers that are registered, in the order of their ids."""
-    brokers = state.image.brokers
-    return [brokers[id] for id in sorted(ids) if id in brokers]
+def current_leader(state: BrokerState, peers: Peers, topic: str, partition: int) -> tuple[int, int]:
+    """See `Peers.current_leader`."""
+    return peers.current_leader(topic, partition)

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from kcluster.basics.model import COORDINATOR
+from kcluster.basics.model import COORDINATOR, NO_EPOCH, NO_LEADER, TopicPartition
 from kcluster.core.turn import Received, Turn
 
 if TYPE_CHECKING:
@@ -40,6 +40,14 @@ class Peers:
 
     def has_dead_brokers(self) -> bool:
         return any(self.is_dead(id) for id in self._dead)
+
+    def current_leader(self, topic: str, partition: int) -> tuple[int, int]:
+        """Return the (leader id, leader epoch) of a partition as far as this broker knows. Both are
+        -1 when there is no leader, or when its process has exited."""
+        state = self._state.image.partition(TopicPartition(topic, partition))
+        if state is None or state.leader == NO_LEADER or self.is_dead(state.leader):
+            return NO_LEADER, NO_EPOCH
+        return state.leader, state.leader_epoch
 
     # --- for leaders ----------------------------------------------------------------------
 

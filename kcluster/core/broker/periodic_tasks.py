@@ -50,6 +50,7 @@ shorter. So space is also freed in clusters that never run for 5 minutes. This i
 Kafka's `log.initial.task.delay.ms`."""
 
 
+OFFSETS_INTERVAL: Final = "offsets.retention.check.interval.ms"
 ABORT_INTERVAL: Final = "transaction.abort.timed.out.transaction.cleanup.interval.ms"
 REMOVE_INTERVAL: Final = "transaction.remove.expired.transaction.cleanup.interval.ms"
 PRODUCERS_INTERVAL: Final = "producer.id.expiration.check.interval.ms"
@@ -57,12 +58,10 @@ MARKS_INTERVAL: Final = "replica.high.watermark.checkpoint.interval.ms"
 RECOVERY_POINTS_INTERVAL: Final = "log.flush.offset.checkpoint.interval.ms"
 
 
-class ProbeDue(Timer, msgspec.Struct):
-    pass
+class TaskDue(Timer, msgspec.Struct):
+    """The timer of a periodic task. The task gets this event, and schedules it again."""
 
-
-class LagCheckDue(Timer, msgspec.Struct):
-    pass
+    task: Callable[[TaskDue, Turn], None]
 
 
 class RetentionDue(Timer, msgspec.Struct):
@@ -72,40 +71,12 @@ class RetentionDue(Timer, msgspec.Struct):
     """The logs that are still to be checked in this round; empty at the start of a round."""
 
 
-class OffsetExpiryDue(Timer, msgspec.Struct):
-    """The timer for deleting the expired offsets of groups."""
-
-
-class OverdueTransactionsDue(Timer, msgspec.Struct):
-    """The timer for aborting transactions that have exceeded their timeout."""
-
-
-class TransactionalIdsDue(Timer, msgspec.Struct):
-    """The timer for deleting transactional ids that have not been used for a long time."""
-
-
-class ProducerExpiryDue(Timer, msgspec.Struct):
-    """The timer for removing the state of producers that have not written for a long time."""
-
-
 class ClockJumpDue(Timer, msgspec.Struct):
     """The timer for continuing the work that became due when the cluster's clock was moved."""
 
     message: MoveClock
     work: ClockJump
     is_done: bool = False
-
-
-class FlushDue(Timer, msgspec.Struct):
-    pass
-
-
-class WatermarkCheckpointDue(Timer, msgspec.Struct):
-    """The timer for writing the checkpoint of high watermarks."""
-
-
-class RecoveryPointsDue(Timer, msgspec.Struct):
-    pass
 
 
 class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
@@ -124,34 +95,27 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
 
     def __post_init__(self) -> None:
         self.events: dict[type[Any], Callable[[Any, Turn], None]] = {
-            ProbeDue: self._on_probe_due,
-            LagCheckDue: self._shrink_isrs,
+            TaskDue: lambda event, turn: event.task(event, turn),
             RetentionDue: self._on_retention_due,
-            OffsetExpiryDue: self._expire_offsets,
-            OverdueTransactionsDue: self._abort_overdue,
-            TransactionalIdsDue: self._expire_transactional_ids,
-            ProducerExpiryDue: self._on_producer_expiry_due,
             DeletionDue: lambda event, turn: event.delete_paths(turn),
             ClockJumpDue: self._continue_clock_jump,
-            FlushDue: self._flush_logs,
-            WatermarkCheckpointDue: self._checkpoint_watermarks,
-            RecoveryPointsDue: self._checkpoint_recovery_points,
             CompactionDue: self.compactions.on_check_due,
         }
 
     def begin(self, turn: Turn) -> None:
         settings = self._state.settings
         self.compactions.begin(turn)
-        turn.at_next_interval(PROBE_INTERVAL_MS, ProbeDue())
-        turn.after(max(self._state.lag_max_ms // 2, 1), LagCheckDue())
+        turn.at_next_interval(PROBE_INTERVAL_MS, TaskDue(self._on_probe_due))
+        turn.after(max(self._state.lag_max_ms // 2, 1), TaskDue(self._shrink_isrs))
         retention_ms = settings.int("log.retention.check.interval.ms")
         turn.after(min(retention_ms, FIRST_RETENTION_MS), RetentionDue())
-        turn.after(settings.int("offsets.retention.check.interval.ms"), OffsetExpiryDue())
-        turn.after(settings.int(ABORT_INTERVAL), OverdueTransactionsDue())
-        turn.after(settings.int(REMOVE_INTERVAL), TransactionalIdsDue())
-        turn.after(settings.int(PRODUCERS_INTERVAL), ProducerExpiryDue())
-        turn.after(self._checkpoint_interval_ms(MARKS_INTERVAL), WatermarkCheckpointDue())
-        turn.after(self._checkpoint_interval_ms(RECOVERY_POINTS_INTERVAL), RecoveryPointsDue())
+        turn.after(settings.int(OFFSETS_INTERVAL), TaskDue(self._expire_offsets))
+        turn.after(settings.int(ABORT_INTERVAL), TaskDue(self._abort_overdue))
+        turn.after(settings.int(REMOVE_INTERVAL), TaskDue(self._expire_transactional_ids))
+        turn.after(settings.int(PRODUCERS_INTERVAL), TaskDue(self._on_producer_expiry_due))
+        interval_ms = self._checkpoint_interval_ms
+        turn.after(interval_ms(MARKS_INTERVAL), TaskDue(self._checkpoint_watermarks))
+        turn.after(interval_ms(RECOVERY_POINTS_INTERVAL), TaskDue(self._checkpoint_recovery_points))
 
     def roll_for_snapshot(self, message: Seal, received: Received, turn: Turn) -> None:
         """Roll each log whose active segment has at least `message.size` bytes, because a snapshot
@@ -164,12 +128,12 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
                 self._context.pending_work.mark_dirty(replica)
         turn.send(received.source, Sealed(message.number))
 
-    def _shrink_isrs(self, event: LagCheckDue, turn: Turn) -> None:
-        turn.after(max(self._state.lag_max_ms // 2, 1), LagCheckDue())
+    def _shrink_isrs(self, event: TaskDue, turn: Turn) -> None:
+        turn.after(max(self._state.lag_max_ms // 2, 1), event)
         self._roles.shrink_isrs(turn)
 
-    def _on_probe_due(self, event: ProbeDue, turn: Turn) -> None:
-        turn.at_next_interval(PROBE_INTERVAL_MS, ProbeDue())
+    def _on_probe_due(self, event: TaskDue, turn: Turn) -> None:
+        turn.at_next_interval(PROBE_INTERVAL_MS, event)
         self._outgoing.send_probes(turn.now_ms)
         self._incoming.acknowledge_idle_streams(turn)
         self._context.producer_ids.request_block_if_needed(turn)
@@ -179,9 +143,9 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
             replica.log.config.flush_ms < LONG_MAX for replica in self._state.replicas.values()
         ):
             self._is_flush_armed = True
-            turn.after(1, FlushDue())
+            turn.after(1, TaskDue(self._flush_logs))
 
-    def _flush_logs(self, event: FlushDue, turn: Turn) -> None:
+    def _flush_logs(self, event: TaskDue, turn: Turn) -> None:
         """Sync logs whose oldest unsynced record is older than the topic's `flush.ms`. The timer
         runs only when a topic has this setting."""
         timed = [
@@ -195,7 +159,7 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
         self._is_flush_armed = bool(timed)
         if timed:
             shortest = min(replica.log.config.flush_ms for replica in timed)
-            turn.after(min(max(shortest // 2, 10), 1000), FlushDue())
+            turn.after(min(max(shortest // 2, 10), 1000), event)
 
     def clean_up(self, message: CleanUp, received: Received, turn: Turn) -> None:
         if self._state.is_closing:
@@ -266,8 +230,8 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
                 self._context.pending_work.mark_dirty(replica)
         return rest
 
-    def _on_producer_expiry_due(self, event: ProducerExpiryDue, turn: Turn) -> None:
-        turn.after(self._state.settings.int(PRODUCERS_INTERVAL), ProducerExpiryDue())
+    def _on_producer_expiry_due(self, event: TaskDue, turn: Turn) -> None:
+        turn.after(self._state.settings.int(PRODUCERS_INTERVAL), event)
         self._expire_producers(turn)
 
     def _expire_producers(self, turn: Turn) -> None:
@@ -278,30 +242,27 @@ class PeriodicTasks(msgspec.Struct, eq=False, dict=True):
                 if not replica.offline:
                     replica.log.expire_producers(turn)
 
-    def _expire_offsets(self, event: OffsetExpiryDue, turn: Turn) -> None:
+    def _expire_offsets(self, event: TaskDue, turn: Turn) -> None:
         has_more = self._context.groups.expire(turn)
         if self._context.used_shares is not None:
             self._context.used_shares.states.forget_deleted_topics(turn)
-        interval_ms = self._state.settings.int("offsets.retention.check.interval.ms")
-        _reschedule(turn, OffsetExpiryDue(), interval_ms, has_more=has_more)
+        _reschedule(turn, event, self._state.settings.int(OFFSETS_INTERVAL), has_more=has_more)
 
-    def _abort_overdue(self, event: OverdueTransactionsDue, turn: Turn) -> None:
+    def _abort_overdue(self, event: TaskDue, turn: Turn) -> None:
         has_more = self._context.transactions.abort_overdue(turn)
-        interval_ms = self._state.settings.int(ABORT_INTERVAL)
-        _reschedule(turn, OverdueTransactionsDue(), interval_ms, has_more=has_more)
+        _reschedule(turn, event, self._state.settings.int(ABORT_INTERVAL), has_more=has_more)
 
-    def _expire_transactional_ids(self, event: TransactionalIdsDue, turn: Turn) -> None:
+    def _expire_transactional_ids(self, event: TaskDue, turn: Turn) -> None:
         has_more = self._context.transactions.expire(turn)
-        interval_ms = self._state.settings.int(REMOVE_INTERVAL)
-        _reschedule(turn, TransactionalIdsDue(), interval_ms, has_more=has_more)
+        _reschedule(turn, event, self._state.settings.int(REMOVE_INTERVAL), has_more=has_more)
 
-    def _checkpoint_watermarks(self, event: WatermarkCheckpointDue, turn: Turn) -> None:
-        turn.after(self._checkpoint_interval_ms(MARKS_INTERVAL), WatermarkCheckpointDue())
+    def _checkpoint_watermarks(self, event: TaskDue, turn: Turn) -> None:
+        turn.after(self._checkpoint_interval_ms(MARKS_INTERVAL), event)
         self._checkpoints.write_high_watermarks(turn, self._state.replicas.values())
         self._replica_set.rebuild_stale_indexes(turn)
 
-    def _checkpoint_recovery_points(self, event: RecoveryPointsDue, turn: Turn) -> None:
-        turn.after(self._checkpoint_interval_ms(RECOVERY_POINTS_INTERVAL), RecoveryPointsDue())
+    def _checkpoint_recovery_points(self, event: TaskDue, turn: Turn) -> None:
+        turn.after(self._checkpoint_interval_ms(RECOVERY_POINTS_INTERVAL), event)
         self._checkpoints.write_recovery_points(turn, self._state.replicas.values())
 
     def _checkpoint_interval_ms(self, setting: str) -> int:

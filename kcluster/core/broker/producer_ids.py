@@ -57,18 +57,16 @@ class ProducerIds:
         if self._next < self._end:
             self._next += 1
             done(turn, ErrorCode.NONE, self._next - 1)
-            return
-        if self._state.settings.like_kafka and not self._end:
+        elif self._state.settings.like_kafka and not self._end:
             self._request_block(turn)
             done(turn, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, -1)
-            return
-        if self._deadlines.is_full:
+        elif self._deadlines.is_full:
             done(turn, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, -1)
-            return
-        request = ProducerIdWaiter(self, done)
-        self._waiting[request] = None
-        self._deadlines.add(turn, WAIT_MS, request)
-        self.request_block_if_needed(turn)
+        else:
+            request = ProducerIdWaiter(self, done)
+            self._waiting[request] = None
+            self._deadlines.add(turn, WAIT_MS, request)
+            self._request_block(turn)
 
     def request_block_if_needed(self, turn: Turn) -> None:
         if self._waiting:
@@ -96,8 +94,7 @@ class ProducerIds:
             request = next(iter(self._waiting))
             self.drop(request)
             self._deadlines.remove(request)
-            self._next += 1
-            request.done(turn, ErrorCode.NONE, self._next - 1)
+            self.allocate(turn, request.done)
 
     def drop(self, request: ProducerIdWaiter) -> None:
         self._waiting.pop(request, None)

@@ -26,7 +26,7 @@ import msgspec
 
 from kcluster.basics.model import SUPERVISOR
 from kcluster.core.broker import leadership
-from kcluster.core.broker.addresses import build_endpoints
+from kcluster.core.broker.addresses import leader_endpoints
 from kcluster.core.broker.connection import NAME_CHARACTERS
 from kcluster.core.purgatory import Deadlines, Waiter
 from kcluster.errors import ErrorCode
@@ -251,13 +251,13 @@ class RequestFaults(msgspec.Struct, eq=False):
             for part in topic.partition_responses if is_produce else topic.partitions:
                 if part.error_code in leadership.MOVED:
                     index = part.index if is_produce else part.partition_index
-                    leader, epoch = leadership.current_leader(self._state, self._peers, name, index)
+                    leader, epoch = self._peers.current_leader(name, index)
                     part.current_leader.leader_id = leader
                     part.current_leader.leader_epoch = epoch
                     leaders.add(leader)
         endpoint: Any = produce.NodeEndpoint if is_produce else fetch.NodeEndpoint
-        brokers = leadership.registered_brokers(self._state, leaders)
-        response.node_endpoints = build_endpoints(call.connection.origin, brokers, endpoint)
+        origin = call.connection.origin
+        response.node_endpoints = leader_endpoints(self._state, origin, leaders, endpoint)
 
     def delay(self, turn: Turn, number: int, wait_ms: int, then: Callable[[Turn], None]) -> None:
         """Call `then` after `wait_ms`, or earlier if the injected fault with this number is

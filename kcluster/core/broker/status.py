@@ -6,6 +6,7 @@ A process on the bus can request them once, or watch them and receive every chan
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from copy import copy
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -76,11 +77,8 @@ class StatusReporter(msgspec.Struct, eq=False):
         self, message: monitoring.DescribeImage, received: Received, turn: Turn
     ) -> None:
         image = self._state.image
-        turn.send(
-            received.source,
-            monitoring.Image(message.request, image.next_offset),
-            [records.encode_all(image.records())],
-        )
+        payload = records.encode_all(image.records())
+        turn.send(received.source, monitoring.Image(message.request, image.next_offset), [payload])
 
     def watch(self, message: monitoring.Watch, received: Received, turn: Turn) -> None:
         if self._watchers.start_or_renew(received.source, message, turn):
@@ -101,12 +99,8 @@ class StatusReporter(msgspec.Struct, eq=False):
             self._replicas_due_ms = turn.now_ms + pause_ms
         counters = self._collect_counters(turn.now_ms)
         transactions = self._open_transactions(turn)
-        if (
-            not changed
-            and not gone
-            and counters == self._sent_counters
-            and transactions == self._sent_transactions
-        ):
+        is_same = counters == self._sent_counters and transactions == self._sent_transactions
+        if is_same and not changed and not gone:
             return
         self._sent_counters, self._sent_transactions = counters, transactions
         for source in sources:
@@ -129,10 +123,8 @@ class StatusReporter(msgspec.Struct, eq=False):
         return changed, gone
 
     def _full_status(self, request: int, number: int, turn: Turn) -> monitoring.Replicas:
-        replicas = self._replica_set
-        everything = [
-            replicas.describe(replica) for _, replica in sorted(self._state.replicas.items())
-        ]
+        replicas = sorted(self._state.replicas.items())
+        everything = [self._replica_set.describe(replica) for _, replica in replicas]
         counters, transactions = self._collect_counters(turn.now_ms), self._open_transactions(turn)
         return self._status_message(request, number, everything, [], counters, transactions)
 
@@ -165,12 +157,7 @@ class StatusReporter(msgspec.Struct, eq=False):
         self._traffic.retain_topics(self._state.image.topics)
         clients = self._connections
         requests, connections = self.meter()
-        topics = {
-            name: monitoring.TrafficCounters(
-                traffic.bytes_in, traffic.bytes_out, traffic.records_in
-            )
-            for name, traffic in self._traffic.by_topic.items()
-        }
+        topics = {name: copy(traffic) for name, traffic in self._traffic.by_topic.items()}
         return monitoring.BrokerCounters(
             self._traffic.total(),
             topics,

@@ -6,7 +6,7 @@ from typing import Any
 
 from kcluster.basics.model import COORDINATOR, SUPERVISOR
 from kcluster.core import traces
-from kcluster.core.broker.periodic_tasks import RetentionDue, WatermarkCheckpointDue
+from kcluster.core.broker.periodic_tasks import RetentionDue, TaskDue
 from kcluster.core.metadata import records as r
 from kcluster.core.replication.follower_state import FollowerPhase
 from kcluster.core.turn import Received, Request, Sync, Synced
@@ -495,7 +495,7 @@ def test_after_a_power_cut_only_what_was_synced_counts_as_committed() -> None:
     stage.wait(1000)
     follower = stage[2]
     assert follower.log.high_watermark == 2
-    follower.run(WatermarkCheckpointDue())
+    follower.run(TaskDue(follower.core.upkeep._checkpoint_watermarks))
     stage.restart(2, "lossy")
     assert (stage[2].log.high_watermark, stage[2].log.log_end_offset) == (0, 2)
     stage.wait(1000)

@@ -14,7 +14,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
-from kcluster.core.broker import leadership
 from kcluster.core.broker.apis.list_offsets import LATEST
 from kcluster.core.broker.combined_response import CombinedResponse
 from kcluster.errors import ErrorCode
@@ -129,7 +128,7 @@ def _request_high_watermarks(
     """Ask the leaders for the high watermarks. `done` gets those that the leaders have returned."""
     by_leader: dict[int, dict[str, list[ListOffsetsPartition]]] = {}
     for name, index in partitions:
-        leader, _ = leadership.current_leader(broker.state, broker.peers, name, index)
+        leader, _ = broker.peers.current_leader(name, index)
         wanted = ListOffsetsPartition(partition_index=index, timestamp=LATEST)
         by_leader.setdefault(leader, {}).setdefault(name, []).append(wanted)
     by_leader.pop(NO_LEADER, None)

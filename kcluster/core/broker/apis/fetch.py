@@ -41,7 +41,7 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import NO_EPOCH, NO_LEADER, READ_COMMITTED, ZERO_TOPIC_ID, TopicPartition
 from kcluster.config import RACK_AWARE_SELECTOR
 from kcluster.core.broker import leadership
-from kcluster.core.broker.addresses import build_endpoints
+from kcluster.core.broker.addresses import leader_endpoints
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode
 from kcluster.wire.messages.fetch import (
@@ -251,10 +251,8 @@ class FetchAttempt:
         if fetch.session is not None:
             self._read_session(fetch.session, moved)
         if moved:
-            brokers = leadership.registered_brokers(self._broker.state, moved)
-            self.response.node_endpoints = build_endpoints(
-                fetch.call.connection.origin, brokers, NodeEndpoint
-            )
+            state, origin = self._broker.state, fetch.call.connection.origin
+            self.response.node_endpoints = leader_endpoints(state, origin, moved, NodeEndpoint)
 
     @property
     def can_respond(self) -> bool:
@@ -320,9 +318,7 @@ class FetchAttempt:
                 part.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
             part.aborted_transactions = [] if error.code in _NOT_HERE else None
             if error.code in leadership.MOVED and name is not None:
-                leader, epoch = leadership.current_leader(
-                    self._broker.state, self._broker.peers, name, wanted.partition
-                )
+                leader, epoch = self._broker.peers.current_leader(name, wanted.partition)
                 if leader >= 0:
                     part.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
                     moved.add(leader)

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from kcluster.basics.model import NO_LEADER, TopicPartition
+from kcluster.basics.model import NO_LEADER
 from kcluster.core.broker.addresses import address_for
 from kcluster.core.broker.coordinator_topic import CREATED_MS
 from kcluster.core.broker.delayed_responses import Then
@@ -109,10 +109,8 @@ def _coordinator_id(broker: BrokerContext, topic: CoordinatorTopic[Any], key: st
     partition = topic.partition_of(key)
     if partition is None:
         return NO_LEADER
-    state = broker.state.image.partition(TopicPartition(topic.name, partition))
-    if state is None or broker.peers.is_dead(state.leader):
-        return NO_LEADER
-    return state.leader
+    leader, _ = broker.peers.current_leader(topic.name, partition)
+    return leader
 
 
 def _have_coordinators(

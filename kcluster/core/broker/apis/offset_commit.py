@@ -12,7 +12,7 @@ unchanged, as in Kafka (OffsetMetadataManager.commitOffset).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kcluster.core.coordinators.groups import commits
 from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
@@ -27,6 +27,7 @@ from kcluster.wire.messages.offset_commit import (
 if TYPE_CHECKING:
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.context import BrokerContext
+    from kcluster.core.broker.state import BrokerState
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
@@ -34,69 +35,61 @@ NOT_FOUND_VERSION = 9
 TOPIC_ID_VERSION = 10
 
 
-def utf16_length(text: str) -> int:
+def _utf16_length(text: str) -> int:
     """The number of UTF-16 units, which Kafka compares with `offset.metadata.max.bytes`."""
     return len(text) + sum(character > "\uffff" for character in text)
 
 
+def check_offsets(
+    state: BrokerState, request: Any, response: Any, turn: Turn, *, by_id: bool, expire_ms: int = -1
+) -> dict[TopicAndPartition, OffsetAndMetadata]:
+    """Return the valid offsets of an OffsetCommit or TxnOffsetCommit request. The other partitions
+    get their errors in `response`, which has the topics and partitions of the request, in order."""
+    entries = {}
+    metadata_max_length = state.settings.int("offset.metadata.max.bytes")
+    for topic, results in zip(request.topics, response.topics, strict=True):
+        name = state.image.topic_names.get(topic.topic_id, "") if by_id else topic.name
+        topic_image = state.image.topics.get(name)
+        for wanted, result in zip(topic.partitions, results.partitions, strict=True):
+            index, metadata = wanted.partition_index, wanted.committed_metadata or ""
+            if topic_image is None and by_id:
+                result.error_code = ErrorCode.UNKNOWN_TOPIC_ID
+            elif topic_image is None or index not in topic_image.partitions:
+                result.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            elif _utf16_length(metadata) > metadata_max_length:
+                result.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
+            else:
+                offset, leader_epoch = wanted.committed_offset, wanted.committed_leader_epoch
+                entry = OffsetAndMetadata(offset, leader_epoch, metadata, turn.wall_ms, expire_ms)
+                entries[name, index] = entry
+    return entries
+
+
 def handle(broker: BrokerContext, call: Call, request: OffsetCommitRequest, turn: Turn) -> None:
     response = OffsetCommitResponse()
-    entries: dict[TopicAndPartition, OffsetAndMetadata] = {}
-    waiting: list[OffsetCommitResponsePartition] = []
-    by_id = call.header.api_version >= TOPIC_ID_VERSION
-    retention_ms = request.retention_time_ms
-    expire_ms = turn.wall_ms + retention_ms if retention_ms >= 0 else -1
-    metadata_max_length = broker.state.settings.int("offset.metadata.max.bytes")
     for topic in request.topics:
-        name = broker.state.image.topic_names.get(topic.topic_id, "") if by_id else topic.name
-        topic_image = broker.state.image.topics.get(name)
-        parts: list[OffsetCommitResponsePartition] = []
-        for wanted in topic.partitions:
-            part = OffsetCommitResponsePartition(partition_index=wanted.partition_index)
-            parts.append(part)
-            metadata = wanted.committed_metadata or ""
-            if topic_image is None:
-                part.error_code = (
-                    ErrorCode.UNKNOWN_TOPIC_ID if by_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-                )
-            elif wanted.partition_index not in topic_image.partitions:
-                part.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            elif utf16_length(metadata) > metadata_max_length:
-                part.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
-            else:
-                waiting.append(part)
-                entries[name, wanted.partition_index] = OffsetAndMetadata(
-                    wanted.committed_offset,
-                    wanted.committed_leader_epoch,
-                    metadata,
-                    turn.wall_ms,
-                    expire_ms,
-                )
-        response.topics.append(
-            OffsetCommitResponseTopic(name=topic.name, topic_id=topic.topic_id, partitions=parts)
-        )
+        parts = [OffsetCommitResponsePartition(part.partition_index) for part in topic.partitions]
+        response.topics.append(OffsetCommitResponseTopic(topic.name, topic.topic_id, parts))
+    version, retention_ms = call.header.api_version, request.retention_time_ms
+    by_id = version >= TOPIC_ID_VERSION
+    expire_ms = turn.wall_ms + retention_ms if retention_ms >= 0 else -1
+    entries = check_offsets(broker.state, request, response, turn, by_id=by_id, expire_ms=expire_ms)
 
     missing = ErrorCode.ILLEGAL_GENERATION
-    if call.header.api_version >= NOT_FOUND_VERSION:
+    if version >= NOT_FOUND_VERSION:
         missing = ErrorCode.GROUP_ID_NOT_FOUND
 
     def respond(later: Turn, error: ErrorCode) -> None:
-        for part in waiting:
-            part.error_code = error
+        for topic in response.topics:
+            for part in topic.partitions:
+                part.error_code = part.error_code or error
         call.respond(later, response)
 
     def commit(later: Turn, shard: GroupShard) -> None:
+        group_id = request.group_id
+        member = request.member_id, request.group_instance_id, request.generation_id_or_member_epoch
         commits.commit_offsets(
-            shard,
-            request.group_id,
-            request.member_id,
-            request.group_instance_id,
-            request.generation_id_or_member_epoch,
-            entries,
-            later,
-            respond,
-            missing=missing,
-            version=call.header.api_version,
+            shard, group_id, *member, entries, later, respond, missing=missing, version=version
         )
 
     broker.groups.serve(turn, request.group_id, commit, respond)

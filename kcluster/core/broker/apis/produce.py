@@ -33,7 +33,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from kcluster.core.broker import leadership
-from kcluster.core.broker.addresses import build_endpoints
+from kcluster.core.broker.addresses import leader_endpoints
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.purgatory import Waiter
 from kcluster.errors import ApiError, ErrorCode, InvalidRecords
@@ -269,11 +269,9 @@ def _add_current_leaders(broker: BrokerContext, call: Call, response: ProduceRes
         for part in topic.partition_responses:
             if part.error_code in leadership.MOVED:
                 name = topic.name or broker.state.image.topic_names.get(topic.topic_id, "")
-                leader, epoch = leadership.current_leader(
-                    broker.state, broker.peers, name, part.index
-                )
+                leader, epoch = broker.peers.current_leader(name, part.index)
                 if leader >= 0:
                     part.current_leader = LeaderIdAndEpoch(leader_id=leader, leader_epoch=epoch)
                     leaders.add(leader)
-    brokers = leadership.registered_brokers(broker.state, leaders)
-    response.node_endpoints = build_endpoints(call.connection.origin, brokers, NodeEndpoint)
+    origin = call.connection.origin
+    response.node_endpoints = leader_endpoints(broker.state, origin, leaders, NodeEndpoint)

@@ -21,10 +21,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
-from kcluster.core.broker.apis.offset_commit import utf16_length
+from kcluster.core.broker.apis.offset_commit import check_offsets
 from kcluster.core.broker.transaction_verification import UNCERTAIN
 from kcluster.core.coordinators.groups import commits
-from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.core.coordinators.transactions.transaction import ProducerIdAndEpoch
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.txn_offset_commit import (
@@ -55,70 +54,45 @@ error (KAFKA-7296)."""
 
 
 def handle(broker: BrokerContext, call: Call, request: TxnOffsetCommitRequest, turn: Turn) -> None:
-    version = call.header.api_version
+    version, group_id = call.header.api_version, request.group_id
     producer = ProducerIdAndEpoch(request.producer_id, request.producer_epoch)
-    response = TxnOffsetCommitResponse(topics=[])
-    entries: dict[TopicAndPartition, OffsetAndMetadata] = {}
-    waiting: list[TxnOffsetCommitResponsePartition] = []
-    metadata_max_length = broker.state.settings.int("offset.metadata.max.bytes")
-    by_id = version >= TOPIC_ID_VERSION
+    response = TxnOffsetCommitResponse()
     for topic in request.topics:
-        name = broker.state.image.topic_names.get(topic.topic_id, "") if by_id else topic.name
-        topic_image = broker.state.image.topics.get(name)
-        parts: list[TxnOffsetCommitResponsePartition] = []
+        indexes = [wanted.partition_index for wanted in topic.partitions]
+        parts = [TxnOffsetCommitResponsePartition(partition_index=index) for index in indexes]
         response.topics.append(TxnOffsetCommitResponseTopic(topic.name, topic.topic_id, parts))
-        for wanted in topic.partitions:
-            index, metadata = wanted.partition_index, wanted.committed_metadata or ""
-            part = TxnOffsetCommitResponsePartition(partition_index=index)
-            parts.append(part)
-            if topic_image is None and by_id:
-                part.error_code = ErrorCode.UNKNOWN_TOPIC_ID
-            elif topic_image is None or index not in topic_image.partitions:
-                part.error_code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            elif utf16_length(metadata) > metadata_max_length:
-                part.error_code = ErrorCode.OFFSET_METADATA_TOO_LARGE
-            else:
-                waiting.append(part)
-                entries[name, index] = OffsetAndMetadata(
-                    wanted.committed_offset, wanted.committed_leader_epoch, metadata, turn.wall_ms
-                )
+    by_id = version >= TOPIC_ID_VERSION
+    entries = check_offsets(broker.state, request, response, turn, by_id=by_id)
 
     def respond(later: Turn, error: ErrorCode) -> None:
         if error == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS and version < LOADING_VERSION:
             error = ErrorCode.COORDINATOR_NOT_AVAILABLE
-        for part in waiting:
-            part.error_code = error
+        for topic in response.topics:
+            for part in topic.partitions:
+                part.error_code = part.error_code or error
         call.respond(later, response)
 
     def on_verified(later: Turn, errors: dict[TopicPartition, ErrorCode]) -> None:
         if errors:
             respond(later, _verification_error(errors[place], version))
         elif broker.state.may_serve:
-            broker.groups.serve(later, request.group_id, commit, respond)
+            broker.groups.serve(later, group_id, commit, respond)
         else:
             # Another broker may coordinate the group by now (INV-19). The client tries again.
             call.close(later)
 
     def commit(later: Turn, shard: GroupShard) -> None:
+        member = request.member_id, request.group_instance_id, request.generation_id
         commits.commit_in_transaction(
-            shard,
-            request.group_id,
-            request.member_id,
-            request.group_instance_id,
-            request.generation_id,
-            producer,
-            entries,
-            later,
-            respond,
-            has_exact_errors=by_id,
+            shard, group_id, *member, producer, entries, later, respond, has_exact_errors=by_id
         )
 
     adds = version >= ADDING_VERSION
-    place = TopicPartition(OFFSETS_TOPIC, broker.groups.partition_of(request.group_id) or 0)
-    if not request.group_id:
+    place = TopicPartition(OFFSETS_TOPIC, broker.groups.partition_of(group_id) or 0)
+    if not group_id:
         respond(turn, ErrorCode.INVALID_GROUP_ID)
     elif not entries or not broker.verification.is_needed(place, producer, adds=adds):
-        broker.groups.serve(turn, request.group_id, commit, respond)
+        broker.groups.serve(turn, group_id, commit, respond)
     else:
         id = request.transactional_id
         try:

@@ -23,7 +23,6 @@ from kcluster.basics.limits import LIMITS
 from kcluster.basics.model import NO_LEADER, TopicId
 from kcluster.config.dead_letters import ENABLED, why_topic_is_refused
 from kcluster.core import traces
-from kcluster.core.broker import leadership
 from kcluster.core.broker.shares import dead_letter_batch
 from kcluster.core.broker.topic_creation import create_topics
 from kcluster.core.event_rate_limit import EventRateLimit
@@ -129,7 +128,7 @@ class DeadLetterWriter(msgspec.Struct, eq=False):
     def _produce(self, turn: Turn, letters: PendingDeadLetters) -> None:
         topic, replica = self._state.image.topics[letters.topic], letters.replica
         index = replica.tp.partition % max(len(topic.partitions), 1)
-        leader, _ = leadership.current_leader(self._state, self._peers, topic.name, index)
+        leader, _ = self._peers.current_leader(topic.name, index)
         if leader == NO_LEADER:
             self._on_attempt_failed(
                 turn, letters, letters.runs, ErrorCode.NOT_LEADER_OR_FOLLOWER, "no leader"

@@ -34,7 +34,7 @@ class PartitionResponses(Generic[T]):
         self.topics.setdefault(topic_id, []).append(response)
         if not leadership.MOVED.isdisjoint(errors):
             name = state.image.topic_names.get(topic_id, "")
-            leader, epoch = leadership.current_leader(state, self._peers, name, index)
+            leader, epoch = self._peers.current_leader(name, index)
             if leader not in (NO_LEADER, state.broker_id):
                 self._leaders.add(leader)
                 return LeaderIdAndEpoch(leader, epoch)
@@ -42,5 +42,5 @@ class PartitionResponses(Generic[T]):
 
     def leader_endpoints(self, connection: Connection) -> list[NodeEndpoint]:
         """The addresses of the leaders that `add` has returned."""
-        brokers = leadership.registered_brokers(self._state, self._leaders)
-        return addresses.build_endpoints(connection.origin, brokers, NodeEndpoint)
+        origin = connection.origin
+        return addresses.leader_endpoints(self._state, origin, self._leaders, NodeEndpoint)

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import NO_LEADER, SHARE_STATE_TOPIC, topic_id_text
 from kcluster.config import TOPIC_SETTINGS
-from kcluster.core.broker import leadership
 from kcluster.core.broker.combined_response import CombinedResponse
 from kcluster.core.broker.coordinator_topic import CoordinatorTopic
 from kcluster.core.coordinators.share_state import ShareStateShard
@@ -136,7 +135,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
 
         leader = NO_LEADER
         if place is not None:
-            leader, _ = leadership.current_leader(self._state, self._peers, self.name, place)
+            leader, _ = self._peers.current_leader(self.name, place)
         if leader == NO_LEADER:
             on_response(turn, None)
         else:
