@@ -35,9 +35,8 @@ class AccessFailureReporter:
     ) -> None:
         """Report that a client at this address has failed to authenticate. `user` is empty if it
         has named none."""
-        self._report_unless_repeated(
-            SignInFailed(user[:NAME_CHARACTERS], address, mechanism, cause), turn
-        )
+        failure = SignInFailed(user[:NAME_CHARACTERS], address, mechanism, cause)
+        self._report_unless_repeated(failure, turn)
 
     def report_denial(
         self, user: str, operation: str, resource: str, name: str, cause: str, turn: Turn
@@ -45,10 +44,9 @@ class AccessFailureReporter:
         """Report that a client lacks the permission for an operation on the resource of this type
         and name, such as ("READ", "TOPIC", "orders"). `cause` says which ACL denies it, or that
         none allows it."""
-        topic = name[:NAME_CHARACTERS] if resource == "TOPIC" else ""
-        self._report_unless_repeated(
-            Denied(topic, user, operation, resource, name[:NAME_CHARACTERS], cause), turn
-        )
+        name = name[:NAME_CHARACTERS]
+        topic = name if resource == "TOPIC" else ""
+        self._report_unless_repeated(Denied(topic, user, operation, resource, name, cause), turn)
 
     def _report_unless_repeated(self, refusal: SignInFailed | Denied, turn: Turn) -> None:
         reported_ms = self._recent.get(refusal)

@@ -14,6 +14,7 @@ sessions and the deadlines of requests do not notice.
 from __future__ import annotations
 
 from bisect import bisect_left
+from itertools import accumulate
 from typing import Final, NamedTuple
 
 JUMPS_MAX: Final = 1000
@@ -37,9 +38,7 @@ class ClusterClock:
         self.jumps = jumps
         """The jumps, oldest first."""
         self._times = [jump.at_ms for jump in jumps]
-        self._sums = [0]
-        for jump in jumps:
-            self._sums.append(self._sums[-1] + jump.by_ms)
+        self._sums = list(accumulate((jump.by_ms for jump in jumps), initial=0))
         self.ahead_ms = self._sums[-1]
         """How far the clock is ahead of the real time now."""
 

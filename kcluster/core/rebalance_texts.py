@@ -115,10 +115,8 @@ def describe_pauses(trace: t.GroupSettled) -> str:
         return "no member has a partition" if trace.members else "nobody reads from then on"
     if not trace.paused:
         return "no member had to stop reading"
-    shortest, longest = (
-        duration_text(trace.shortest_pause_ms),
-        duration_text(trace.longest_pause_ms),
-    )
+    shortest = duration_text(trace.shortest_pause_ms)
+    longest = duration_text(trace.longest_pause_ms)
     time = longest if shortest == longest else f"{shortest} to {longest}"
     which = f"{trace.paused:,} of {pluralize(trace.partitions, 'partition')}"
     if trace.paused == trace.partitions:

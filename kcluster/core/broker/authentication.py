@@ -274,10 +274,8 @@ class Authentication(msgspec.Struct, eq=False):
 
     def authenticate(self, call: Call, token: bytes, turn: Turn) -> None:
         def reply(later: Turn, token: bytes, lifetime_ms: int) -> None:
-            call.respond(
-                later,
-                SaslAuthenticateResponse(auth_bytes=token, session_lifetime_ms=lifetime_ms),
-            )
+            response = SaslAuthenticateResponse(auth_bytes=token, session_lifetime_ms=lifetime_ms)
+            call.respond(later, response)
 
         def refuse(later: Turn, text: str) -> None:
             again = "" if self._ends_ms is None else "re-"
@@ -328,11 +326,8 @@ class Authentication(msgspec.Struct, eq=False):
         """Act on the result of one SASL step: send a challenge, accept or reject the client, or
         start a password check."""
         connection = self.connection
-        if (
-            self._ends_ms is not None
-            and isinstance(result, Accepted)
-            and result.user != connection.user
-        ):
+        has_session = self._ends_ms is not None
+        if has_session and isinstance(result, Accepted) and result.user != connection.user:
             # A session keeps its user.
             result = Rejected(f"the session belongs to {connection.user}", result.user)
         match result:

@@ -15,7 +15,7 @@ before the writes that it depends on are done.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from random import Random
 from typing import Any
 
@@ -131,14 +131,10 @@ class BrokerCore:
         )
         session_ms = settings.int("broker.session.timeout.ms")
         heartbeat_ms = min(settings.int("broker.heartbeat.interval.ms"), max(session_ms // 3, 1))
-        self.channel = ControllerChannel(
-            state,
-            bus.Register(
-                broker_id, incarnation, host, port, endpoint, restart, [], rack, follows_silent_end
-            ),
-            heartbeat_ms,
-            self.replica_set.log_ends,
+        identity = bus.Register(
+            broker_id, incarnation, host, port, endpoint, restart, [], rack, follows_silent_end
         )
+        self.channel = ControllerChannel(state, identity, heartbeat_ms, self.replica_set.log_ends)
         # A new controller waits for the heartbeats of all brokers.
         self.peers = Peers(state, self.channel.send_heartbeat)
         self.roles = ReplicaRoles(
@@ -229,21 +225,17 @@ class BrokerCore:
             bus.RegisterRefused: self._on_register_refused,
             bus.MetadataDelta: self._on_metadata_delta,
             bus.HeartbeatReply: self._on_heartbeat_reply,
-            bus.PartitionAltered: lambda m, r, turn: self._mark_all_dirty(
-                self.channel.on_partition_altered(m, turn)
-            ),
-            bus.ProducerIdBlock: lambda m, r, turn: self.context.producer_ids.on_block_response(
-                m, turn
-            ),
-            bus.Forwarded: lambda m, r, turn: self.context.forwards.on_response(
+            bus.PartitionAltered: self._on_partition_altered,
+            bus.ProducerIdBlock: lambda m, r, turn: producer_ids.on_block_response(m, turn),
+            bus.Forwarded: lambda m, r, turn: forwards.on_response(
                 m, memoryview(r.payload[0]) if r.payload else None, turn
             ),
             bus.AreYouThere: lambda m, r, turn: turn.send(r.source, bus.HereIAm(m.number)),
             bus.HereIAm: self._on_probe_response,
             bus.KafkaRequest: self.admission.on_bus_request,
-            bus.KafkaResponse: self.context.bus_requests.on_response,
+            bus.KafkaResponse: bus_requests.on_response,
             bus.ShareRequest: self._on_share_request,
-            bus.ShareResponse: self.context.bus_requests.on_response,
+            bus.ShareResponse: bus_requests.on_response,
             monitoring.DescribeShares: self._describe_shares,
             monitoring.DescribeReplicas: self.status.describe_replicas,
             monitoring.DescribeConnections: self.status.describe_connections,
@@ -516,16 +508,13 @@ class BrokerCore:
         """Start serving clients once this broker is unfenced and has all metadata. After its
         process has stalled, resume serving when the controller has confirmed that the broker is
         still registered."""
-        member = self.state.image.brokers.get(self.state.broker_id)
-        if (
-            not self.state.is_ready
-            and member is not None
-            and member.broker_epoch == self.state.broker_epoch
-            and not member.is_fenced
-        ):
-            self.state.is_ready = True
-            turn.send(SUPERVISOR, bus.Ready(self.state.broker_id, self.state.incarnation))
-        if self.state.may_serve:
+        state = self.state
+        member = state.image.brokers.get(state.broker_id)
+        is_registered = member is not None and member.broker_epoch == state.broker_epoch
+        if not state.is_ready and is_registered and state.image.is_alive(state.broker_id):
+            state.is_ready = True
+            turn.send(SUPERVISOR, bus.Ready(state.broker_id, state.incarnation))
+        if state.may_serve:
             self.admission.serve_waiting(turn)
 
     def _freeze(self, message: bus.Freeze, received: Received, turn: Turn) -> None:
@@ -564,13 +553,12 @@ class BrokerCore:
             self.context.shares.on_role_change(replica, turn)
 
     def _on_follower_ack(self, message: bus.Ack, received: Received, turn: Turn) -> None:
-        for replica in self.outgoing.on_ack(
-            received.source, received.source_epoch, message.entries, turn
-        ):
+        moved = self.outgoing.on_ack(received.source, received.source_epoch, message.entries, turn)
+        for replica in moved:
             self.pending_work.mark_dirty(replica)
 
-    def _mark_all_dirty(self, replicas: Iterable[Replica]) -> None:
-        for replica in replicas:
+    def _on_partition_altered(self, message: bus.PartitionAltered, _: Received, turn: Turn) -> None:
+        for replica in self.channel.on_partition_altered(message, turn):
             self.pending_work.mark_dirty(replica)
 
     def _on_log_synced(self, event: Synced, turn: Turn) -> None:

@@ -42,14 +42,12 @@ def clean_up(
     rest = set(retain([replica.tp for replica in replicas], turn))
     healthy = [replica for replica in replicas if not replica.offline]
     rest |= compactions.compact_soon(healthy, turn)
-    return CleanedUp(
-        message.request,
-        [
-            _describe_cleaned_log(replica, before[replica.tp], turn, is_done=replica.tp not in rest)
-            for replica in healthy
-            if not replica.offline
-        ],
-    )
+    logs = [
+        _describe_cleaned_log(replica, before[replica.tp], turn, is_done=replica.tp not in rest)
+        for replica in healthy
+        if not replica.offline
+    ]
+    return CleanedUp(message.request, logs)
 
 
 def _describe_cleaned_log(
@@ -79,7 +77,6 @@ def _retention_reason(log: PartitionLog, turn: Turn) -> tuple[str, int, int]:
     """Return why the oldest records of a log were not deleted or compacted: one of `KeepReason`,
     with `value` and `limit` as in `CleanedLog`."""
     config, oldest = log.config, log.chain.items[0]
-    is_active = oldest is log.chain.active
     if not log.size_bytes:
         return KeepReason.NO_RECORDS, 0, 0
     if not config.applies_retention:
@@ -89,11 +86,8 @@ def _retention_reason(log: PartitionLog, turn: Turn) -> tuple[str, int, int]:
         age_ms = turn.wall_ms - ages.last_write_ms(log, turn, oldest)
         if age_ms > config.retention_ms:
             return KeepReason.NOT_REPLICATED, 0, 0
-        return (
-            (KeepReason.ACTIVE if is_active else KeepReason.YOUNG),
-            max(age_ms, 0),
-            config.retention_ms,
-        )
+        reason = KeepReason.ACTIVE if oldest is log.chain.active else KeepReason.YOUNG
+        return reason, max(age_ms, 0), config.retention_ms
     if config.retention_bytes < 0:
         return KeepReason.NO_LIMIT, 0, 0
     if log.size_bytes - config.retention_bytes >= oldest.size:

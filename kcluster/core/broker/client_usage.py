@@ -71,9 +71,8 @@ def describe_closed(
     breaks connections: such a client closes a connection in order to retry on another one."""
     is_retry = has_client_fault or bool(connection.calls or connection.held)
     is_soon = now_ms - connection.first_write_ms < SINGLE_USE_MS
-    return describe_connection(
-        connection, is_single_use=connection.has_one_record and is_soon and not is_retry
-    )
+    is_single_use = connection.has_one_record and is_soon and not is_retry
+    return describe_connection(connection, is_single_use=is_single_use)
 
 
 def describe_connection(connection: Connection, *, is_single_use: bool = False) -> ClientConnection:

@@ -42,9 +42,8 @@ class ClockJump(msgspec.Struct, eq=False, dict=True):
         self._logs = list(self._context.state.replicas)
         self._steps: list[Callable[[Turn], bool]] = [
             self._are_shards_loaded, self._abort_transactions, self._expire_ids,
-            self._expire_offsets,
-            self._is_expiry_committed, self._delete_segments, self._followers_know_log_start,
-            self._compact_logs,
+            self._expire_offsets, self._is_expiry_committed, self._delete_segments,
+            self._followers_know_log_start, self._compact_logs,
         ]  # fmt: skip
         """What is left to do. Each function returns whether it is complete."""
 
@@ -58,10 +57,8 @@ class ClockJump(msgspec.Struct, eq=False, dict=True):
         return True
 
     def _are_shards_loaded(self, turn: Turn) -> bool:
-        shards = [
-            *self._context.transactions.shards.values(),
-            *self._context.groups.shards.values(),
-        ]
+        context = self._context
+        shards = [*context.transactions.shards.values(), *context.groups.shards.values()]
         return all(shard.phase is not ShardPhase.LOADING for shard in shards)
 
     def _abort_transactions(self, turn: Turn) -> bool:

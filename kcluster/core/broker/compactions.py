@@ -162,20 +162,17 @@ class Compactions:
             tp: end_ms for tp, end_ms in self._passed_over.items() if end_ms > turn.now_ms
         }
         for replica in self._state.replicas.values():
-            if (
-                replica.offline
-                or not replica.log.config.is_compacted
-                or replica.tp in self._passed_over
-            ):
+            log = replica.log
+            if replica.offline or not log.config.is_compacted or replica.tp in self._passed_over:
                 continue
             try:
-                planned = plan.plan_compaction(replica.log, turn)
+                planned = plan.plan_compaction(log, turn)
             except CorruptLogError as error:
                 self._pending_work.fail_corrupt_log(replica, error)
                 continue
             if planned is not None and planned.is_due:
                 candidates.append((planned.is_overdue, planned.dirty_ratio, replica, planned))
-            waits_for_sync |= planned is None and plan.waits_for_sync(replica.log)
+            waits_for_sync |= planned is None and plan.waits_for_sync(log)
         if not candidates:
             if waits_for_sync:
                 self._schedule_check(turn, min(SYNC_MS, self._backoff_ms))
@@ -195,10 +192,7 @@ class Compactions:
 
     def _request_compactor(self, turn: Turn, number: int) -> None:
         state = self._state
-        turn.send(
-            SUPERVISOR,
-            bus.StartCompaction(state.broker_id, state.incarnation, number),
-        )
+        turn.send(SUPERVISOR, bus.StartCompaction(state.broker_id, state.incarnation, number))
         self._schedule_check(turn, REPEAT_MS)
 
     def on_compactor_exit(
@@ -268,13 +262,9 @@ class Compactions:
         replaced."""
         assert self.swap is not None, "no segments are being replaced"
         replica, swap = self.swap
-        if (
-            replica.offline
-            or replica.log.failure
-            or swap.stage is SwapStage.CANCELLED
-            # The replica was deleted in this turn, and another may have its name.
-            or self._state.replicas.get(replica.tp) is not replica
-        ):
+        # The replica may have been deleted in this turn, and another may have its name.
+        is_gone = self._state.replicas.get(replica.tp) is not replica
+        if is_gone or replica.offline or replica.log.failure or swap.stage is SwapStage.CANCELLED:
             self.swap = None
         elif swap.stage is SwapStage.FAILED:
             self.swap = None

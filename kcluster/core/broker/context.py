@@ -66,18 +66,15 @@ class BrokerContext(msgspec.Struct, eq=False, dict=True):
     def describe_filter(self, connection: Connection) -> Sees:
         """Return a function that tells whether ACLs let the client describe a topic, or None if it
         may describe all topics."""
-        return (
-            None if self.authorization is None else self.authorization.describe_filter(connection)
-        )
+        authorization = self.authorization
+        return None if authorization is None else authorization.describe_filter(connection)
 
     def read_filter(self, call: Call, turn: Turn) -> Callable[[str], bool]:
         """Return a function that tells whether ACLs let the client read a topic. It reports each
         denial."""
-        return (
-            (lambda _: True)
-            if self.authorization is None
-            else self.authorization.topic_filter(call, turn)
-        )
+        if self.authorization is None:
+            return lambda _: True
+        return self.authorization.topic_filter(call, turn)
 
     # The code of the following parts is imported for the first share group or transaction, because
     # many brokers never see one.

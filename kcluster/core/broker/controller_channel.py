@@ -113,15 +113,8 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
         if self._state.broker_epoch < 0:
             return
         self._nonce += 1
-        turn.send(
-            COORDINATOR,
-            Heartbeat(
-                self._state.broker_epoch,
-                self._state.applied_offset,
-                self._nonce,
-                self.wants_shutdown,
-            ),
-        )
+        broker_epoch, applied = self._state.broker_epoch, self._state.applied_offset
+        turn.send(COORDINATOR, Heartbeat(broker_epoch, applied, self._nonce, self.wants_shutdown))
 
     def on_process_stall(self, turn: Turn) -> None:
         """Stop serving clients until the controller has responded to a new heartbeat, because this
@@ -139,11 +132,7 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
             return
         if self.wants_shutdown and reply.may_shut_down:
             self.may_shut_down = True
-        if (
-            self._state.awaits_confirmation
-            and reply.nonce >= self._asked_nonce
-            and not reply.is_fenced
-        ):
+        if reply.nonce >= self._asked_nonce and not reply.is_fenced:
             self._state.awaits_confirmation = False
 
     # --- ISR changes ----------------------------------------------------------------------
@@ -167,10 +156,8 @@ class ControllerChannel(msgspec.Struct, eq=False, dict=True):
             last = first + CHANGES_PER_REQUEST
             self._request += 1
             self._proposals[self._request] = asked[first:last]
-            turn.send(
-                COORDINATOR,
-                AlterPartition(self._state.broker_epoch, self._request, changes[first:last]),
-            )
+            message = AlterPartition(self._state.broker_epoch, self._request, changes[first:last])
+            turn.send(COORDINATOR, message)
         while len(self._proposals) > REQUESTS_KEPT:
             # The proposals were sent again since. A decision also arrives with the metadata.
             del self._proposals[next(iter(self._proposals))]

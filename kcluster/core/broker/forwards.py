@@ -51,27 +51,18 @@ process. The response may take 1 s, until the brokers have applied a change (REP
 def forward(forwards: RequestForwarder, call: Call, request: Message, turn: Turn) -> None:
     """Forward a client's request to the controller, and pass the controller's response on to the
     client."""
+    key, version, client_id = call.header.api_key, call.header.api_version, call.header.client_id
 
     def on_controller_response(later: Turn, error: int, body: memoryview | None) -> None:
         if body is None:
-            call.respond(
-                later, error_response(header.api_key, request, error, _error_message(error))
-            )
+            call.respond(later, error_response(key, request, error, _error_message(error)))
         elif call.needs_decoded_response:
-            call.respond(later, decode(APIS[header.api_key].response, body, header.api_version))
+            call.respond(later, decode(APIS[key].response, body, version))
         else:
             call.respond_encoded(later, [bytes(body)])
 
-    header = call.header
-    forwards.send(
-        turn,
-        header.api_key,
-        header.api_version,
-        call.body,
-        header.client_id,
-        min(max(getattr(request, "timeout_ms", UNTIMED_MS), 0), LONGEST_MS),
-        on_controller_response,
-    )
+    timeout_ms = min(getattr(request, "timeout_ms", UNTIMED_MS), LONGEST_MS)
+    forwards.send(turn, key, version, call.body, client_id, timeout_ms, on_controller_response)
 
 
 def _error_message(error: int) -> str:

@@ -65,13 +65,9 @@ class GroupCoordinator(CoordinatorTopic["GroupShard"]):
     def _new_shard(self, log: ShardLog) -> GroupShard:
         from kcluster.core.coordinators.groups.shard import GroupShard  # noqa: PLC0415 - see above
 
+        settings = self._group_settings()
         return GroupShard(
-            log,
-            self.sessions,
-            self._random,
-            self._group_settings(),
-            lambda: self._state.image,
-            self._shares,
+            log, self.sessions, self._random, settings, lambda: self._state.image, self._shares
         )
 
     def topic_definition(self) -> CreatableTopic:

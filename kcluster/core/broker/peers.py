@@ -56,15 +56,10 @@ class Peers:
         `incarnation` identifies its process, which must be the registered one, running, unfenced
         and not shutting down."""
         broker = self._state.image.brokers.get(broker_id)
-        if (
-            broker is None
-            or broker.incarnation != incarnation
-            or broker.is_fenced
-            or broker.is_shutting_down
-            or self._dead.get(broker_id, -1) >= incarnation
-        ):
+        if broker is None or broker.is_fenced or broker.is_shutting_down:
             return -1
-        return broker.broker_epoch
+        has_exited = self._dead.get(broker_id, -1) >= incarnation
+        return -1 if has_exited or broker.incarnation != incarnation else broker.broker_epoch
 
     def registered_epoch(self, broker_id: int) -> int:
         broker = self._state.image.brokers.get(broker_id)

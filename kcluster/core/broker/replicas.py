@@ -221,9 +221,8 @@ class LocalReplicas(msgspec.Struct, eq=False):
                     self.delete(replica)
                     continue
                 self._remove(replica)
-                self._leaving[replica.log.directory] = (
-                    "according to the metadata, this broker has no such replica"
-                )
+                cause = "according to the metadata, this broker has no such replica"
+                self._leaving[replica.log.directory] = cause
         return strays
 
     def _set_aside(self, turn: Turn, directory: str, cause: str) -> None:
@@ -350,8 +349,7 @@ class LocalReplicas(msgspec.Struct, eq=False):
         role = "offline" if replica.offline else "leader" if replica.leader else "follower"
         state = replica.state
         return ReplicaState(
-            replica.tp.topic,
-            replica.tp.partition,
+            *replica.tp,
             role,
             replica.leader_epoch,
             log.log_start_offset,

@@ -283,9 +283,8 @@ class RequestFaults(msgspec.Struct, eq=False):
 
     def _matches_fault(self, fault: RequestFault, call: Call, request: Message) -> bool:
         header = call.header
-        if header.api_key != fault.api and (
-            fault.api is not None or header.api_key == API_VERSIONS
-        ):
+        is_for_any_api = fault.api is None and header.api_key != API_VERSIONS
+        if header.api_key != fault.api and not is_for_any_api:
             return False
         if fault.client_id is not None and fault.client_id != header.client_id:
             return False

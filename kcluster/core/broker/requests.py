@@ -42,20 +42,14 @@ def serve_on_fast_path(
     """
     if broker.quotas.is_active or broker.request_faults is not None:
         return False
-    return (
-        bool(connection.produce_templates)
-        and repeated_produce.serve(broker, connection, frame, turn)
-    ) or (
-        bool(connection.fetch_templates) and repeated_fetch.serve(broker, connection, frame, turn)
-    )
+    if connection.produce_templates and repeated_produce.serve(broker, connection, frame, turn):
+        return True
+    has_templates = bool(connection.fetch_templates)
+    return has_templates and repeated_fetch.serve(broker, connection, frame, turn)
 
 
 def serve(
-    broker: BrokerContext,
-    connection: Connection,
-    frame: memoryview,
-    turn: Turn,
-    objects: int,
+    broker: BrokerContext, connection: Connection, frame: memoryview, turn: Turn, objects: int
 ) -> bool:
     """Serve one request. Its frame must be writable, and must not change until the turn ends.
 
@@ -79,13 +73,7 @@ def serve(
         if api.key in (SHARE_FETCH, SHARE_ACKNOWLEDGE):
             objects = min(objects + LIMITS.acknowledgement_objects, LIMITS.request_objects)
         if api.supports_version(header.api_version):
-            message = decode(
-                api.request,
-                frame,
-                header.api_version,
-                position,
-                objects=objects,
-            )
+            message = decode(api.request, frame, header.api_version, position, objects=objects)
         else:
             # An ApiVersions request in an unknown version. Its body cannot be decoded, and the
             # response does not depend on it.
@@ -99,28 +87,25 @@ def serve(
         broker.connections.close(turn, connection)
         return True
     connection.calls.append(call)
-    if connection.number >= 0 and header.api_key in client_usage.NOTED_APIS:
+    is_tcp = connection.number >= 0
+    if is_tcp and header.api_key in client_usage.NOTED_APIS:
         client_usage.record_request(
             connection, header.api_key, message, broker.state.image, turn.now_ms
         )
     whole = message
-    if broker.authorization is not None and connection.number >= 0:
+    if broker.authorization is not None and is_tcp:
         allowed = broker.authorization.authorize(call, message, turn)
         if allowed is None:
             return True
         message = allowed
-    if (
-        type(message) is FetchRequest
-        and message is whole
-        and connection.number >= 0
-        and len(connection.fetch_templates) < repeated_fetch.TEMPLATES_MAX
-    ):
-        # The handler clears some of its fields.
-        repeated_fetch.remember_template(broker, call, frame, message, turn)
-    if type(message) is FetchRequest and not connection.has_fetched:
-        broker.fetch_events.report_first_fetch(
-            connection, message, broker.read_filter(call, turn), turn
-        )
+    if type(message) is FetchRequest:
+        has_room = len(connection.fetch_templates) < repeated_fetch.TEMPLATES_MAX
+        if message is whole and is_tcp and has_room:
+            # The handler clears some of its fields.
+            repeated_fetch.remember_template(broker, call, frame, message, turn)
+        if not connection.has_fetched:
+            may_read = broker.read_filter(call, turn)
+            broker.fetch_events.report_first_fetch(connection, message, may_read, turn)
     if broker.request_faults is not None and connection.number != OTHER_BROKER:
         passed = broker.request_faults.inject(call, message, frame, turn)
         if passed is None:
@@ -136,7 +121,7 @@ def serve(
         type(message) is ProduceRequest
         and message is whole
         and call.parts is None
-        and connection.number >= 0
+        and is_tcp
         and len(connection.produce_templates) < repeated_produce.TEMPLATES_MAX
     ):
         repeated_produce.remember_template(connection, frame, header.api_version, message)

@@ -231,18 +231,13 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         """Open one replication stream for a follower, and return the error code. When the follower
         knows a newer leader epoch than this broker, its request is kept until the metadata arrives
         here."""
-        name = self._state.image.topic_names.get(entry.topic_id)
-        replica = (
-            self._state.replicas.get(TopicPartition(name, entry.partition))
-            if name is not None
-            else None
-        )
+        name = self._state.image.topic_names.get(entry.topic_id, "")
+        replica = self._state.replicas.get(TopicPartition(name, entry.partition))
         if replica is None or entry.leader_epoch > replica.leader_epoch:
             key = entry.topic_id, entry.partition
             if key in self._early or len(self._early) < EARLY_OPENS:
-                self._early.setdefault(key, {})[source] = EarlyOpen(
-                    incarnation, entry, turn.now_ms + EARLY_OPEN_MS
-                )
+                early = EarlyOpen(incarnation, entry, turn.now_ms + EARLY_OPEN_MS)
+                self._early.setdefault(key, {})[source] = early
                 return ErrorCode.NONE
             return ErrorCode.UNKNOWN_LEADER_EPOCH
         if entry.leader_epoch < replica.leader_epoch:
@@ -285,11 +280,8 @@ class ReplicaRoles(msgspec.Struct, eq=False):
         if self._state.is_frozen or leader.proposal is not None:
             return
         for id, follower in leader.followers.items():
-            if (
-                id not in leader.isr
-                and leader.may_join(follower)
-                and leader.propose_expansion(follower, turn.now_ms, self._peers)
-            ):
+            may_join = id not in leader.isr and leader.may_join(follower)
+            if may_join and leader.propose_expansion(follower, turn.now_ms, self._peers):
                 # From now on, the high watermark also waits for this follower (INV-4).
                 self.proposing[replica] = None
                 return
@@ -349,8 +341,5 @@ def _trace_laggards(
         follower = leader.followers[id]
         is_known = follower.caught_up_ms != NEVER
         behind_ms = turn.now_ms - follower.caught_up_ms if is_known else -1
-        turn.trace(
-            traces.FellBehind(
-                *replica.tp, id, leader.leader_epoch, follower.log_end, leader.position, behind_ms
-            )
-        )
+        log_ends = follower.log_end, leader.position
+        turn.trace(traces.FellBehind(*replica.tp, id, leader.leader_epoch, *log_ends, behind_ms))

@@ -108,11 +108,7 @@ class Shutdown(msgspec.Struct, eq=False):
         self._track_syncs(turn)
 
     def _track_syncs(self, turn: Turn) -> None:
-        self._syncs |= {
-            (operation.path, operation.token)
-            for operation in turn.disk
-            if isinstance(operation, Sync)
-        }
+        self._syncs |= {(sync.path, sync.token) for sync in turn.disk if isinstance(sync, Sync)}
 
     def on_synced(self, event: Synced) -> None:
         self._syncs.discard((event.path, event.token))

@@ -23,15 +23,10 @@ FOLLOWER_REPLICAS: Final = "follower.replication.throttled.replicas"
 def configure_throttles(throttles: Throttles, image: ClusterImage, settings: Settings) -> None:
     """Recompute the replication rate limits of this broker and its followers. Call this when
     settings, leaders or ISRs have changed."""
-    limited = {
-        id: rate
-        for id in image.brokers
-        if (rate := _follower_rate_limit(image, settings, id)) is not None
-    }
-    shares = {}
-    if limited:
-        leaders = _leaders_of_throttled(image)
-        shares = {id: rate // max(len(leaders.get(id, ())), 1) for id, rate in limited.items()}
+    rates = {id: _follower_rate_limit(image, settings, id) for id in image.brokers}
+    limited = {id: rate for id, rate in rates.items() if rate is not None}
+    leaders = _leaders_of_throttled(image) if limited else {}
+    shares = {id: rate // max(len(leaders.get(id, ())), 1) for id, rate in limited.items()}
     throttles.configure(settings.int(LEADER_RATE), shares)
 
 
@@ -53,9 +48,8 @@ def _leaders_of_throttled(image: ClusterImage) -> dict[int, set[int]]:
     """For each broker that has throttled replicas out of sync: the leaders of their partitions."""
     leaders: dict[int, set[int]] = {}
     for name, topic in image.topics.items():
-        throttled = throttled_replicas(
-            image.config_overrides(TOPIC_RESOURCE, name).get(FOLLOWER_REPLICAS, "")
-        )
+        overrides = image.config_overrides(TOPIC_RESOURCE, name)
+        throttled = throttled_replicas(overrides.get(FOLLOWER_REPLICAS, ""))
         if not throttled:
             continue
         for index, state in topic.partitions.items():

@@ -84,12 +84,8 @@ class TransactionalRequest(Waiter):
     ) -> None:
         shard = self._all.transactions.shard_of(self._id)
         left_ms = self._until_ms - turn.now_ms
-        if (
-            error != ErrorCode.CONCURRENT_TRANSACTIONS
-            or shard is None
-            or left_ms <= 0
-            or self._all.deadlines.is_full
-        ):
+        is_busy = error == ErrorCode.CONCURRENT_TRANSACTIONS
+        if not is_busy or shard is None or left_ms <= 0 or self._all.deadlines.is_full:
             self._finish(turn, error, producer)
             return
         self._all.deadlines.add(turn, left_ms, self)

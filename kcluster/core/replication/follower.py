@@ -133,12 +133,9 @@ class IncomingStreams:
     def on_leader_died(self, broker_id: int, turn: Turn) -> None:
         """Open the streams from a leader again after its process has exited, in case the same
         broker leads after a restart."""
-        for replica in [
-            replica
-            for replica in self._replicas.values()
-            if replica.follower is not None and replica.follower.leader == broker_id
-        ]:
-            self._reopen(replica, turn, OPEN_RETRY_MS)
+        for replica in list(self._replicas.values()):
+            if replica.follower is not None and replica.follower.leader == broker_id:
+                self._reopen(replica, turn, OPEN_RETRY_MS)
 
     # --- messages from leaders ------------------------------------------------------------
 
@@ -256,11 +253,9 @@ class IncomingStreams:
                 continue
             state.needs_ack = False
             position = replica.update_watermarks(turn)
-            acks.setdefault(state.leader, []).append(
-                AckEntry(
-                    state.stream, position, state.leader_high_watermark, state.leader_log_start
-                )
-            )
+            high_watermark, log_start = state.leader_high_watermark, state.leader_log_start
+            entry = AckEntry(state.stream, position, high_watermark, log_start)
+            acks.setdefault(state.leader, []).append(entry)
         self.to_ack.clear()
         for leader, entries in acks.items():
             turn.send(leader, Ack(entries))
@@ -313,8 +308,7 @@ class IncomingStreams:
                 del self._unsettled[replica]
             elif turn.now_ms >= state.due_ms:
                 self.to_open[replica] = None
-        if self._unsettled:
-            self._start_retry_timer(turn)
+        self._start_retry_timer(turn)
 
     def acknowledge_idle_streams(self, turn: Turn) -> None:
         """Acknowledge the follower's log end offset again on replication streams that have received
@@ -334,8 +328,7 @@ class IncomingStreams:
         self._idle_due_ms = turn.now_ms + IDLE_MS // 2
         for replica, state in idle:
             state.last_push_ms = turn.now_ms
-            state.needs_ack = True
-            self.to_ack[replica] = None
+            self.queue_ack(replica)
 
     def _start_retry_timer(self, turn: Turn) -> None:
         if self._unsettled and not self._is_armed:

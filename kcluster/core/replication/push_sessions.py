@@ -115,9 +115,8 @@ class OutgoingStreams:
             self.close(progress.stream)
         peer = self._get_or_create_peer(source, incarnation)
         diverges = self._find_divergence(replica, entry)
-        if replica.follower_lacks_log_start(
-            entry.log_start_offset
-        ) and not replica.is_in_isr_or_elr(source):
+        lacks_start = replica.follower_lacks_log_start(entry.log_start_offset)
+        if lacks_start and not replica.is_in_isr_or_elr(source):
             # It lacks earlier records, and is in neither the ISR nor the ELR: let it start over.
             diverges = _restart_at_log_start(entry.stream, replica.log)
         if diverges is not None:

@@ -118,7 +118,10 @@ class Replica(msgspec.Struct, eq=False):
             # Only the ISR may have changed, or replicas may have been added. The high watermark is
             # computed again after any such change (KAFKA-13091).
             self.leader.update_replicas(state.replicas)
-            return self._apply_isr(turn, state)
+            before = self.leader.isr
+            if self.leader.commit_isr(tuple(state.isr), state.partition_epoch):
+                self.trace_isr(turn, before)
+                return True
         return False
 
     def _become_leader(self, turn: Turn, me: int, state: PartitionChanged) -> None:
@@ -138,15 +141,8 @@ class Replica(msgspec.Struct, eq=False):
         # The epoch starts at this offset, even if no record is ever written in it (INV-8).
         log.assign_epoch(turn, state.leader_epoch, log.log_end_offset)
         self.leader = LeaderState(me, state, log, turn.now_ms)
-        turn.trace(
-            traces.BecameLeader(
-                self.tp.topic,
-                self.tp.partition,
-                state.leader_epoch,
-                log.log_end_offset,
-                log.high_watermark,
-            )
-        )
+        offsets = log.log_end_offset, log.high_watermark
+        turn.trace(traces.BecameLeader(*self.tp, state.leader_epoch, *offsets))
 
     def _become_follower(
         self, turn: Turn, state: PartitionChanged, incoming: IncomingStreamControl
@@ -154,20 +150,7 @@ class Replica(msgspec.Struct, eq=False):
         self.follower = FollowerState(state.leader)
         if state.leader != NO_LEADER:
             incoming.follow(self)
-        turn.trace(
-            traces.BecameFollower(
-                self.tp.topic, self.tp.partition, state.leader_epoch, state.leader
-            )
-        )
-
-    def _apply_isr(self, turn: Turn, state: PartitionChanged) -> bool:
-        leader = self.leader
-        assert leader is not None
-        before = leader.isr
-        if not leader.commit_isr(tuple(state.isr), state.partition_epoch):
-            return False
-        self.trace_isr(turn, before)
-        return True
+        turn.trace(traces.BecameFollower(*self.tp, state.leader_epoch, state.leader))
 
     def trace_isr(self, turn: Turn, before: tuple[int, ...]) -> None:
         """Add a trace for the change from the ISR `before` to the committed one."""
@@ -218,7 +201,7 @@ class Replica(msgspec.Struct, eq=False):
         self.offline = cause
         incoming.abandon(self, turn)
         self.stand_down(turn, incoming, outgoing, ErrorCode.KAFKA_STORAGE_ERROR)
-        turn.trace(traces.LogOffline(self.tp.topic, self.tp.partition, cause))
+        turn.trace(traces.LogOffline(*self.tp, cause))
 
     # --- as a leader ----------------------------------------------------------------------
 
@@ -262,7 +245,7 @@ class Replica(msgspec.Struct, eq=False):
             # Only an unclean election can cause this. The leader's log is the valid one.
             text = f"{self.tp}: truncated below the high watermark {log.high_watermark}"
             turn.trace(traces.Warned(text, traces.WarningKind.COMMITTED_TRUNCATED))
-        turn.trace(traces.Truncated(self.tp.topic, self.tp.partition, before, log.log_end_offset))
+        turn.trace(traces.Truncated(*self.tp, before, log.log_end_offset))
         # INV-5 is about leaders: a follower's high watermark may fall, but not below the log start
         # (KAFKA-9491).
         bounded = min(max(log.high_watermark, log.log_start_offset), log.log_end_offset)

@@ -50,14 +50,11 @@ ErrorOf = Callable[[TopicPartition], ErrorCode]
 def handle(
     broker: BrokerContext, call: Call, request: AddPartitionsToTxnRequest, turn: Turn
 ) -> AddPartitionsToTxnResponse | None:
+    def respond_to_broker(later: Turn, results: list[AddPartitionsToTxnResult]) -> None:
+        call.respond(later, AddPartitionsToTxnResponse(results_by_transaction=results))
+
     if call.header.api_version >= BROKER_VERSION:
-        combined = CombinedResponse[AddPartitionsToTxnResult](
-            turn,
-            len(request.transactions),
-            lambda later, results: call.respond(
-                later, AddPartitionsToTxnResponse(results_by_transaction=results)
-            ),
-        )
+        combined = CombinedResponse(turn, len(request.transactions), respond_to_broker)
         for index, transaction in enumerate(request.transactions):
             _add_or_verify(broker, call, transaction, turn, combined.part_callback(index))
         return None
@@ -94,7 +91,7 @@ def _add_or_verify(
     }
 
     def respond(later: Turn, error_of: ErrorOf) -> None:
-        results = _topic_results(transaction.topics, error_of)
+        results = [_topic_result(topic, error_of) for topic in transaction.topics]
         reply(later, AddPartitionsToTxnResult(transactional_id=id, topic_results=results))
 
     if not id:
@@ -119,11 +116,8 @@ def _add_or_verify(
             shard.add_partitions(later, id, producer, partitions, waiting.on_result, version)
 
     def on_shard_result(later: Turn, error: ErrorCode, _: ProducerIdAndEpoch | None) -> None:
-        missing = (
-            ErrorCode.TRANSACTION_ABORTABLE
-            if call.header.api_version > BROKER_VERSION
-            else ErrorCode.INVALID_TXN_STATE
-        )
+        is_old = call.header.api_version <= BROKER_VERSION
+        missing = ErrorCode.INVALID_TXN_STATE if is_old else ErrorCode.TRANSACTION_ABORTABLE
         respond(later, lambda tp: error or (ErrorCode.NONE if tp in added else missing))
 
     broker.transactional_requests.serve(
@@ -139,19 +133,13 @@ def _partition_error(broker: BrokerContext, tp: TopicPartition, is_from_client: 
     return ErrorCode.NONE
 
 
-def _topic_results(
-    topics: list[AddPartitionsToTxnTopic], error_of: ErrorOf
-) -> list[AddPartitionsToTxnTopicResult]:
-    return [
-        AddPartitionsToTxnTopicResult(
-            name=topic.name,
-            results_by_partition=[
-                AddPartitionsToTxnPartitionResult(
-                    partition_index=index,
-                    partition_error_code=error_of(TopicPartition(topic.name, index)),
-                )
-                for index in topic.partitions
-            ],
+def _topic_result(
+    topic: AddPartitionsToTxnTopic, error_of: ErrorOf
+) -> AddPartitionsToTxnTopicResult:
+    results = [
+        AddPartitionsToTxnPartitionResult(
+            partition_index=index, partition_error_code=error_of(TopicPartition(topic.name, index))
         )
-        for topic in topics
+        for index in topic.partitions
     ]
+    return AddPartitionsToTxnTopicResult(name=topic.name, results_by_partition=results)

@@ -38,18 +38,12 @@ def handle(
     for directory in request.dirs:
         is_here = directory.path == log_dir
         for topic in directory.topics:
-            result = results.setdefault(
-                topic.name, AlterReplicaLogDirTopicResult(topic_name=topic.name, partitions=[])
-            )
-            result.partitions += [
-                AlterReplicaLogDirPartitionResult(
-                    partition_index=index,
-                    error_code=_replica_error(broker, TopicPartition(topic.name, index))
-                    if is_here
-                    else ErrorCode.LOG_DIR_NOT_FOUND,
-                )
-                for index in topic.partitions
-            ]
+            results.setdefault(topic.name, AlterReplicaLogDirTopicResult(topic_name=topic.name))
+            for index in topic.partitions:
+                tp = TopicPartition(topic.name, index)
+                error = _replica_error(broker, tp) if is_here else ErrorCode.LOG_DIR_NOT_FOUND
+                result = AlterReplicaLogDirPartitionResult(partition_index=index, error_code=error)
+                results[topic.name].partitions.append(result)
     return AlterReplicaLogDirsResponse(results=list(results.values()))
 
 

@@ -44,10 +44,8 @@ def handle(
     if not state.apis[API_VERSIONS].supports_version(version):
         ranges = _version_ranges([state.apis[API_VERSIONS]])
         return ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=ranges)
-    if version >= 3 and not (
-        _SOFTWARE.match(request.client_software_name)
-        and _SOFTWARE.match(request.client_software_version)
-    ):
+    software = request.client_software_name, request.client_software_version
+    if version >= 3 and not all(map(_SOFTWARE.match, software)):
         return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
     if (request.cluster_id is None) != (request.node_id == -1):
         return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
@@ -55,9 +53,7 @@ def handle(
         request.cluster_id != state.image.cluster_id or request.node_id != state.broker_id
     ):
         return ApiVersionsResponse(error_code=ErrorCode.REBOOTSTRAP_REQUIRED)
-    call.connection.set_client_software(
-        request.client_software_name, request.client_software_version
-    )
+    call.connection.set_client_software(*software)
     return ApiVersionsResponse(
         api_keys=_version_ranges(state.apis.values()),
         supported_features=[

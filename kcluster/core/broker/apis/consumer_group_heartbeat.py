@@ -35,16 +35,11 @@ def handle(
         call.respond(later, ConsumerGroupHeartbeatResponse(error_code=error, error_message=message))
 
     def run_heartbeat(later: Turn, shard: GroupShard) -> None:
+        version, may_describe = call.header.api_version, broker.describe_filter(call.connection)
+        client = call.header.client_id or "", call.client_host
         try:
             heartbeat.handle_heartbeat(
-                shard,
-                request,
-                call.header.api_version,
-                call.header.client_id or "",
-                call.client_host,
-                later,
-                call.respond,
-                broker.describe_filter(call.connection),
+                shard, request, version, *client, later, call.respond, may_describe
             )
         except ApiError as error:
             refuse(later, error.code, error.message)

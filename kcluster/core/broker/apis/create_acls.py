@@ -30,9 +30,5 @@ def handle(
     if broker.state.security.has_acls:
         forward(broker.forwards, call, request, turn)
         return None
-    return CreateAclsResponse(
-        results=[
-            AclCreationResult(error_code=ErrorCode.SECURITY_DISABLED, error_message=NO_ACLS)
-            for _ in request.creations
-        ]
-    )
+    refusal = AclCreationResult(error_code=ErrorCode.SECURITY_DISABLED, error_message=NO_ACLS)
+    return CreateAclsResponse(results=[refusal] * len(request.creations))

@@ -30,11 +30,5 @@ def handle(
     if broker.state.security.has_acls:
         forward(broker.forwards, call, request, turn)
         return None
-    return DeleteAclsResponse(
-        filter_results=[
-            DeleteAclsFilterResult(
-                error_code=ErrorCode.SECURITY_DISABLED, error_message=NO_ACLS, matching_acls=[]
-            )
-            for _ in request.filters
-        ]
-    )
+    refusal = DeleteAclsFilterResult(error_code=ErrorCode.SECURITY_DISABLED, error_message=NO_ACLS)
+    return DeleteAclsResponse(filter_results=[refusal] * len(request.filters))

@@ -93,12 +93,10 @@ def _delete_records(
     have advanced theirs."""
     if topic in INTERNAL_TOPICS:
         raise ApiError(ErrorCode.INVALID_TOPIC_EXCEPTION)
-    replica, leader = leadership.require_leader(
-        broker.state, topic, wanted.partition_index, NO_EPOCH
-    )
-    policy = broker.state.settings.topic_text(
-        "cleanup.policy", broker.state.image.config_overrides(TOPIC_RESOURCE, topic)
-    )
+    state = broker.state
+    replica, leader = leadership.require_leader(state, topic, wanted.partition_index, NO_EPOCH)
+    overrides = state.image.config_overrides(TOPIC_RESOURCE, topic)
+    policy = state.settings.topic_text("cleanup.policy", overrides)
     if "delete" not in policy and "compact" in policy:
         raise ApiError(ErrorCode.POLICY_VIOLATION)
     offset = replica.log.high_watermark if wanted.offset == HIGH_WATERMARK else wanted.offset

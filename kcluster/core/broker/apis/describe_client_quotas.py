@@ -41,17 +41,15 @@ def handle(
         return DescribeClientQuotasResponse(
             error_code=error.code, error_message=error.message, entries=None
         )
-    return DescribeClientQuotasResponse(
-        error_message=None,
-        entries=[
-            EntryData(
-                entity=[EntityData(entity_type=kind, entity_name=name) for kind, name in entity],
-                values=[ValueData(key=key, value=value) for key, value in sorted(quotas.items())],
-            )
-            for entity, quotas in broker.state.image.quotas.items()
-            if _matches_filter(entity, request)
-        ],
-    )
+    entries = [
+        EntryData(
+            entity=[EntityData(entity_type=kind, entity_name=name) for kind, name in entity],
+            values=[ValueData(key=key, value=value) for key, value in sorted(quotas.items())],
+        )
+        for entity, quotas in broker.state.image.quotas.items()
+        if _matches_filter(entity, request)
+    ]
+    return DescribeClientQuotasResponse(error_message=None, entries=entries)
 
 
 def _check_filter(components: Sequence[ComponentData]) -> None:
@@ -72,15 +70,10 @@ def _check_filter(components: Sequence[ComponentData]) -> None:
             raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown match type {component.match_type}")
         if (component.match is not None) != (component.match_type == EXACT):
             name = ("EXACT", "DEFAULT", "SPECIFIED")[component.match_type]
-            raise ApiError(
-                ErrorCode.INVALID_REQUEST,
-                f"Request specified MATCH_TYPE_{name}, but "
-                + (
-                    "set match string to null."
-                    if component.match is None
-                    else "also specified a match string."
-                ),
-            )
+            is_null = component.match is None
+            mistake = "set match string to null" if is_null else "also specified a match string"
+            problem = f"Request specified MATCH_TYPE_{name}, but {mistake}."
+            raise ApiError(ErrorCode.INVALID_REQUEST, problem)
     if IP in kinds and len(kinds) > 1:
         raise ApiError(
             ErrorCode.INVALID_REQUEST,

@@ -32,17 +32,11 @@ def handle(
 ) -> DescribeClusterResponse:
     image = broker.state.image
     if request.endpoint_type == CONTROLLERS:
-        return _error_response(
-            request,
-            ErrorCode.MISMATCHED_ENDPOINT_TYPE,
-            "this is a broker's listener; the controller does not accept Kafka clients",
-        )
+        problem = "this is a broker's listener; the controller does not accept Kafka clients"
+        return _error_response(request, ErrorCode.MISMATCHED_ENDPOINT_TYPE, problem)
     if request.endpoint_type != BROKERS:
-        return _error_response(
-            request,
-            ErrorCode.UNSUPPORTED_ENDPOINT_TYPE,
-            f"endpoint type {request.endpoint_type} is unknown",
-        )
+        problem = f"endpoint type {request.endpoint_type} is unknown"
+        return _error_response(request, ErrorCode.UNSUPPORTED_ENDPOINT_TYPE, problem)
     return DescribeClusterResponse(
         cluster_id=image.cluster_id,
         controller_id=advertised_controller(broker.state),

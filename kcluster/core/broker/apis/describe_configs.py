@@ -81,32 +81,21 @@ def handle(
 def _describe_resource(
     broker: BrokerContext, request: DescribeConfigsRequest, resource: DescribeConfigsResource
 ) -> DescribeConfigsResult:
-    try:
-        # An empty list of keys means all keys, like null. Some clients send it.
-        wanted = set(resource.configuration_keys or ())
-        configs = [
-            _describe_setting(request, entry)
-            for entry in sorted(
-                _resource_entries(broker, resource), key=lambda entry: entry.definition.name
-            )
-            if not wanted or entry.definition.name in wanted
-        ]
-        code, message = ErrorCode.NONE, None
-    except ApiError as error:
-        configs, code, message = [], error.code, error.message
-    return DescribeConfigsResult(
-        error_code=code,
-        error_message=message,
-        resource_type=resource.resource_type,
-        resource_name=resource.resource_name,
-        configs=configs,
-    )
-
-
-def _resource_entries(
-    broker: BrokerContext, resource: DescribeConfigsResource
-) -> Iterable[SettingEntry]:
     kind, name = resource.resource_type, resource.resource_name
+    result = DescribeConfigsResult(resource_type=kind, resource_name=name, error_message=None)
+    # An empty list of keys means all keys, like null. Some clients send it.
+    wanted = set(resource.configuration_keys or ())
+    try:
+        entries = _resource_entries(broker, kind, name)
+        for entry in sorted(entries, key=lambda entry: entry.definition.name):
+            if not wanted or entry.definition.name in wanted:
+                result.configs.append(_describe_setting(request, entry))
+    except ApiError as error:
+        result.error_code, result.error_message = error.code, error.message
+    return result
+
+
+def _resource_entries(broker: BrokerContext, kind: int, name: str) -> Iterable[SettingEntry]:
     if kind == TOPIC_RESOURCE:
         _check_topic(broker, name)
         return _topic_entries(broker, name)
@@ -127,10 +116,8 @@ def _resource_entries(
             raise ApiError(
                 ErrorCode.INVALID_REQUEST, "Client metrics subscription name must not be empty"
             )
-        return [
-            SettingEntry(definition, [], definition.default)
-            for definition in CLIENT_METRICS_SETTINGS.values()
-        ]
+        definitions = CLIENT_METRICS_SETTINGS.values()
+        return [SettingEntry(definition, [], definition.default) for definition in definitions]
     raise ApiError(ErrorCode.INVALID_REQUEST, f"Unsupported resource type: {kind}")
 
 
@@ -199,12 +186,9 @@ def _broker_entries(broker: BrokerContext) -> Iterator[SettingEntry]:
     for name in dict.fromkeys([*names, *(name for layer in layers for name in layer)]):
         definition = definition_to_describe(name)
         synonyms = broker_synonyms(broker, name)
-        value = next(
-            (_normalize_value(definition, text) for key, text, _ in synonyms if key == name), None
-        )
-        yield SettingEntry(
-            definition, synonyms, value, not definition.is_dynamic or bool(definition.refused)
-        )
+        values = (_normalize_value(definition, text) for key, text, _ in synonyms if key == name)
+        is_read_only = not definition.is_dynamic or bool(definition.refused)
+        yield SettingEntry(definition, synonyms, next(values, None), is_read_only)
 
 
 def _config_layers(broker: BrokerContext) -> tuple[tuple[Mapping[str, str], int], ...]:
@@ -221,10 +205,8 @@ def _config_layers(broker: BrokerContext) -> tuple[tuple[Mapping[str, str], int]
 
 def _cluster_wide_configs(broker: BrokerContext) -> Mapping[str, str]:
     """Return the cluster-wide settings, which apply to all brokers."""
-    settings, overrides = (
-        broker.state.settings,
-        broker.state.image.config_overrides(BROKER_RESOURCE, ""),
-    )
+    settings = broker.state.settings
+    overrides = broker.state.image.config_overrides(BROKER_RESOURCE, "")
     if not is_since(settings.like_kafka, STORES_MIN_ISR):
         return overrides
     return {MIN_ISR: settings.static.get(MIN_ISR) or settings.text(MIN_ISR), **overrides}

@@ -35,16 +35,13 @@ def handle(
     broker: BrokerContext, call: Call, request: DescribeLogDirsRequest, turn: Turn
 ) -> DescribeLogDirsResponse:
     volume = broker.state.files.volume()
-    return DescribeLogDirsResponse(
-        results=[
-            DescribeLogDirsResult(
-                log_dir=volume.path,
-                topics=_describe_replicas(_requested_replicas(broker, request)),
-                total_bytes=volume.total_bytes,
-                usable_bytes=volume.usable_bytes,
-            )
-        ]
+    result = DescribeLogDirsResult(
+        log_dir=volume.path,
+        topics=_describe_replicas(_requested_replicas(broker, request)),
+        total_bytes=volume.total_bytes,
+        usable_bytes=volume.usable_bytes,
     )
+    return DescribeLogDirsResponse(results=[result])
 
 
 def _requested_replicas(broker: BrokerContext, request: DescribeLogDirsRequest) -> list[Replica]:
@@ -60,13 +57,9 @@ def _describe_replicas(replicas: Iterable[Replica]) -> list[DescribeLogDirsTopic
     for replica in replicas:
         name, index = replica.tp
         topic = topics.setdefault(name, DescribeLogDirsTopic(name=name, partitions=[]))
-        topic.partitions.append(
-            DescribeLogDirsPartition(
-                partition_index=index,
-                partition_size=replica.log.size_bytes,
-                offset_lag=_offset_lag(replica),
-            )
-        )
+        size, lag = replica.log.size_bytes, _offset_lag(replica)
+        part = DescribeLogDirsPartition(partition_index=index, partition_size=size, offset_lag=lag)
+        topic.partitions.append(part)
     return list(topics.values())
 
 

@@ -30,18 +30,12 @@ if TYPE_CHECKING:
 def handle(
     broker: BrokerContext, call: Call, request: DescribeProducersRequest, turn: Turn
 ) -> DescribeProducersResponse:
-    return DescribeProducersResponse(
-        topics=[
-            TopicResponse(
-                name=topic.name,
-                partitions=[
-                    _describe_partition(broker, TopicPartition(topic.name, index))
-                    for index in topic.partition_indexes
-                ],
-            )
-            for topic in request.topics
-        ]
-    )
+    response = DescribeProducersResponse()
+    for topic in request.topics:
+        partitions = [TopicPartition(topic.name, index) for index in topic.partition_indexes]
+        results = [_describe_partition(broker, tp) for tp in partitions]
+        response.topics.append(TopicResponse(name=topic.name, partitions=results))
+    return response
 
 
 def _describe_partition(broker: BrokerContext, tp: TopicPartition) -> PartitionResponse:

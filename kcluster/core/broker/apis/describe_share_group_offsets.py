@@ -11,6 +11,7 @@ respond.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID, TopicId, TopicPartition
@@ -49,18 +50,11 @@ _FINAL_RESULTS: Final = (ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND)
 def handle(
     broker: BrokerContext, call: Call, request: DescribeShareGroupOffsetsRequest, turn: Turn
 ) -> None:
-    def describe(
-        later: Turn,
-        shard: GroupShard,
-        asked: DescribeShareGroupOffsetsRequestGroup,
-        reply: Respond[Described],
-    ) -> None:
-        broker.shares.check_enabled()
-        _describe_group(broker, shard, asked, later, reply)
 
     def respond(later: Turn, groups: list[Described]) -> None:
         call.respond(later, DescribeShareGroupOffsetsResponse(groups=groups))
 
+    describe = partial(_describe_group, broker)
     broker.groups.serve_each(
         turn, request.groups, describe, _group_error, respond,
         id_of=lambda asked: asked.group_id, needs_id=True,
@@ -73,11 +67,12 @@ def _group_error(id: str, error: ErrorCode) -> Described:
 
 def _describe_group(
     broker: BrokerContext,
+    turn: Turn,
     shard: GroupShard,
     asked: DescribeShareGroupOffsetsRequestGroup,
-    turn: Turn,
     respond: Respond[Described],
 ) -> None:
+    broker.shares.check_enabled()
     image, id = broker.state.image, asked.group_id
     group = shard.share_table().groups.get(id)
     keys = {

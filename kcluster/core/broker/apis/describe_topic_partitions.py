@@ -40,11 +40,8 @@ def handle(
         first_name, first_partition = cursor.topic_name, cursor.partition_index
         names = [name for name in names if name >= first_name]
 
-    room = min(
-        broker.state.settings.int("max.request.partition.size.limit"),
-        request.response_partition_limit,
-    )
-    room = max(room, 1)
+    broker_limit = broker.state.settings.int("max.request.partition.size.limit")
+    room = max(min(broker_limit, request.response_partition_limit), 1)
     response = wire.DescribeTopicPartitionsResponse(topics=[])
     for name in names:
         topic = image.topics.get(name)
@@ -55,9 +52,7 @@ def handle(
         if room == 0:
             response.next_cursor = wire.Cursor(topic_name=name, partition_index=start)
             break
-        states = [
-            state for _, state in sorted(topic.partitions.items()) if state.partition >= start
-        ]
+        states = [state for index, state in sorted(topic.partitions.items()) if index >= start]
         response.topics.append(_describe_topic(image, topic, states[:room]))
         if len(states) > room:
             response.next_cursor = wire.Cursor(

@@ -25,11 +25,8 @@ if TYPE_CHECKING:
 def handle(
     broker: BrokerContext, call: Call, request: DescribeTransactionsRequest, turn: Turn
 ) -> DescribeTransactionsResponse:
-    return DescribeTransactionsResponse(
-        transaction_states=[
-            _describe_transaction(broker, id, turn) for id in request.transactional_ids
-        ]
-    )
+    states = [_describe_transaction(broker, id, turn) for id in request.transactional_ids]
+    return DescribeTransactionsResponse(transaction_states=states)
 
 
 def _describe_transaction(broker: BrokerContext, id: str, turn: Turn) -> TransactionState:

@@ -39,12 +39,9 @@ def handle(
         later: Turn, shard: TransactionShard, waiting: TransactionalRequest
     ) -> None:
         producer = ProducerIdAndEpoch(request.producer_id, request.producer_epoch)
-        if call.header.api_version >= RAISING_VERSION:
-            shard.end_transaction_v2(
-                later, id, producer, waiting.on_result, commits=request.committed
-            )
-        else:
-            shard.end_transaction(later, id, producer, waiting.on_result, commits=request.committed)
+        raises_epoch = call.header.api_version >= RAISING_VERSION
+        end = shard.end_transaction_v2 if raises_epoch else shard.end_transaction
+        end(later, id, producer, waiting.on_result, commits=request.committed)
 
     def respond(later: Turn, error: ErrorCode, successor: ProducerIdAndEpoch | None) -> None:
         response = EndTxnResponse(error_code=error)

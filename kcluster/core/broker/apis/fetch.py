@@ -376,9 +376,8 @@ class FetchAttempt:
         if offset < log.log_start_offset:
             raise ApiError(ErrorCode.OFFSET_OUT_OF_RANGE)
         is_behind = offset > high_watermark or not replica.is_in_sync
-        if offset > log.log_end_offset or (
-            self._is_last and is_behind and offset >= high_watermark
-        ):
+        has_waited_in_vain = self._is_last and is_behind and offset >= high_watermark
+        if offset > log.log_end_offset or has_waited_in_vain:
             raise ApiError(ErrorCode.OFFSET_NOT_AVAILABLE)
         part.high_watermark = high_watermark
         part.last_stable_offset = log.last_stable_offset
@@ -427,11 +426,7 @@ class FetchAttempt:
             return
         try:
             result = replica.log.read(
-                offset,
-                max(limit, 0),
-                upto,
-                at_least_one=not self.size,
-                skips_empty=True,
+                offset, max(limit, 0), upto, at_least_one=not self.size, skips_empty=True
             )
         except CorruptLogError as error:
             raise self._broker.pending_work.fail_corrupt_log(replica, error) from None

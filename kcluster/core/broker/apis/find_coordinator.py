@@ -40,34 +40,22 @@ BATCHED_VERSION: Final = 4
 def handle(broker: BrokerContext, call: Call, request: FindCoordinatorRequest, turn: Turn) -> None:
     is_batched = call.header.api_version >= BATCHED_VERSION
     keys = request.coordinator_keys if is_batched else [request.key]
-    topics: dict[int, CoordinatorTopic[Any]] = {
-        GROUP: broker.groups,
-        TRANSACTION: broker.transactions,
-    }
-    topic = topics.get(request.key_type)
+    topic = _coordinator_topic(broker, request.key_type)
 
     def respond(later: Turn) -> None:
-        if topic is None:
-            refusal = f"coordinators of type {request.key_type} are not supported"
-            coordinators = [
-                _coordinator_error(key, ErrorCode.INVALID_REQUEST, refusal) for key in keys
-            ]
-        else:
-            coordinators = [_find_coordinator(broker, call, topic, key) for key in keys]
+        coordinators = [_find_coordinator(broker, call, request.key_type, key) for key in keys]
         if is_batched:
             call.respond(later, FindCoordinatorResponse(coordinators=coordinators))
             return
         [coordinator] = coordinators
-        call.respond(
-            later,
-            FindCoordinatorResponse(
-                error_code=coordinator.error_code,
-                error_message=coordinator.error_message,
-                node_id=coordinator.node_id,
-                host=coordinator.host,
-                port=coordinator.port,
-            ),
+        response = FindCoordinatorResponse(
+            error_code=coordinator.error_code,
+            error_message=coordinator.error_message,
+            node_id=coordinator.node_id,
+            host=coordinator.host,
+            port=coordinator.port,
         )
+        call.respond(later, response)
 
     if topic is None:
         respond(turn)
@@ -83,9 +71,17 @@ def handle(broker: BrokerContext, call: Call, request: FindCoordinatorRequest, t
         )
 
 
-def _find_coordinator(
-    broker: BrokerContext, call: Call, topic: CoordinatorTopic[Any], key: str
-) -> Coordinator:
+def _coordinator_topic(broker: BrokerContext, key_type: int) -> CoordinatorTopic[Any] | None:
+    if key_type == GROUP:
+        return broker.groups
+    return broker.transactions if key_type == TRANSACTION else None
+
+
+def _find_coordinator(broker: BrokerContext, call: Call, key_type: int, key: str) -> Coordinator:
+    topic = _coordinator_topic(broker, key_type)
+    if topic is None:
+        problem = f"coordinators of type {key_type} are not supported"
+        return _coordinator_error(key, ErrorCode.INVALID_REQUEST, problem)
     if not topic.partition_count():
         problem = f"there is no {topic.name}: {topic.creation or 'it is still being created'}"
         return _coordinator_error(key, ErrorCode.COORDINATOR_NOT_AVAILABLE, problem)
@@ -128,19 +124,14 @@ def _respond_after_probe(
     broker: BrokerContext, topic: CoordinatorTopic[Any], keys: list[str], turn: Turn, respond: Then
 ) -> None:
     others = broker.other_brokers
-    leaders = {_coordinator_id(broker, topic, key) for key in keys} - {
-        broker.state.broker_id,
-        NO_LEADER,
-    }
-    probe = others.probe(turn, leaders)
+    leaders = {_coordinator_id(broker, topic, key) for key in keys}
+    probe = others.probe(turn, leaders - {broker.state.broker_id, NO_LEADER})
+
+    def has_live_coordinators() -> bool:
+        return _have_coordinators(broker, topic, keys, others.unresponsive_brokers(probe))
 
     def finish_probe(later: Turn) -> None:
         others.end_probe(probe)
         respond(later)
 
-    broker.delayed_responses.add(
-        turn,
-        ELECTION_MS,
-        lambda: _have_coordinators(broker, topic, keys, others.unresponsive_brokers(probe)),
-        finish_probe,
-    )
+    broker.delayed_responses.add(turn, ELECTION_MS, has_live_coordinators, finish_probe)

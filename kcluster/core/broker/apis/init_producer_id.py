@@ -44,18 +44,14 @@ def handle(
             turn, lambda later, error, new_id: respond(later, error, ProducerIdAndEpoch(new_id, 0))
         )
         return None
-    expected = ProducerIdAndEpoch(request.producer_id, request.producer_epoch)
+    named = ProducerIdAndEpoch(request.producer_id, request.producer_epoch)
+    expected = named if named.id >= 0 else None
 
     def initialize_producer(
         later: Turn, shard: TransactionShard, waiting: TransactionalRequest
     ) -> None:
-        shard.init_producer_id(
-            later,
-            id,
-            expected if expected.id >= 0 else None,
-            request.transaction_timeout_ms,
-            waiting.on_result,
-        )
+        timeout_ms = request.transaction_timeout_ms
+        shard.init_producer_id(later, id, expected, timeout_ms, waiting.on_result)
 
     broker.transactional_requests.serve(
         call, turn, id, FENCED_VERSION, initialize_producer, respond

@@ -36,15 +36,8 @@ def handle(broker: BrokerContext, call: Call, request: JoinGroupRequest, turn: T
         respond(later, join_error(error, request.member_id))
 
     def join(later: Turn, shard: GroupShard) -> None:
-        joining.handle_join(
-            shard,
-            request,
-            version,
-            call.header.client_id or "",
-            call.client_host,
-            later,
-            respond,
-            broker.describe_filter(call.connection),
-        )
+        client = call.header.client_id or "", call.client_host
+        may_describe = broker.describe_filter(call.connection)
+        joining.handle_join(shard, request, version, *client, later, respond, may_describe)
 
     broker.groups.serve_nonempty_id(turn, request.group_id, join, refuse)

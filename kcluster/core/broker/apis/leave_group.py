@@ -45,10 +45,8 @@ def handle(broker: BrokerContext, call: Call, request: LeaveGroupRequest, turn: 
     def leave(later: Turn, shard: GroupShard) -> None:
         group = shard.find_consumer(request.group_id)
         if group is None:
-            respond(
-                later,
-                [_remove_member(shard, request.group_id, member, later) for member in members],
-            )
+            results = [_remove_member(shard, request.group_id, member, later) for member in members]
+            respond(later, results)
             return
 
         def on_members_removed(when: Turn, error: ErrorCode, gone: list[MemberResponse]) -> None:
@@ -65,18 +63,10 @@ def handle(broker: BrokerContext, call: Call, request: LeaveGroupRequest, turn: 
 def _remove_member(
     shard: GroupShard, group_id: str, member: MemberIdentity, turn: Turn
 ) -> MemberResponse:
-    code = ErrorCode.NONE
+    member_id, instance_id = member.member_id, member.group_instance_id
+    result = MemberResponse(member_id=member_id, group_instance_id=instance_id)
     try:
-        rebalance.handle_leave(
-            shard,
-            group_id,
-            member.member_id,
-            member.group_instance_id,
-            member.reason or "",
-            turn,
-        )
+        rebalance.handle_leave(shard, group_id, member_id, instance_id, member.reason or "", turn)
     except ApiError as error:
-        code = error.code
-    return MemberResponse(
-        member_id=member.member_id, group_instance_id=member.group_instance_id, error_code=code
-    )
+        result.error_code = error.code
+    return result

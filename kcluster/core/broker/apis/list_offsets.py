@@ -40,12 +40,7 @@ EARLIEST_LOCAL: Final = -4
 LATEST_TIERED: Final = -5
 EARLIEST_PENDING_UPLOAD: Final = -6
 
-_SINCE: Final = {
-    MAX_TIMESTAMP: 7,
-    EARLIEST_LOCAL: 8,
-    LATEST_TIERED: 9,
-    EARLIEST_PENDING_UPLOAD: 11,
-}
+_SINCE: Final = {MAX_TIMESTAMP: 7, EARLIEST_LOCAL: 8, LATEST_TIERED: 9, EARLIEST_PENDING_UPLOAD: 11}
 """The first version that allows each of these special timestamps."""
 
 KNOWS_NOT_AVAILABLE: Final = 5
@@ -65,24 +60,17 @@ def handle(
         for topic in request.topics
         for wanted in topic.partitions
     )
-    return ListOffsetsResponse(
-        topics=[
-            ListOffsetsTopicResponse(
-                name=topic.name,
-                partitions=[
-                    _partition_response(
-                        broker, version, topic.name, wanted, request.isolation_level
-                    )
-                    if counts[topic.name, wanted.partition_index] == 1
-                    else _refuse_duplicate(wanted)
-                    for wanted in {
-                        query.partition_index: query for query in topic.partitions
-                    }.values()
-                ],
-            )
-            for topic in request.topics
+    response = ListOffsetsResponse()
+    for topic in request.topics:
+        by_index = {wanted.partition_index: wanted for wanted in topic.partitions}
+        results = [
+            _partition_response(broker, version, topic.name, wanted, request.isolation_level)
+            if counts[topic.name, index] == 1
+            else _refuse_duplicate(wanted)
+            for index, wanted in by_index.items()
         ]
-    )
+        response.topics.append(ListOffsetsTopicResponse(name=topic.name, partitions=results))
+    return response
 
 
 def _refuse_duplicate(wanted: ListOffsetsPartition) -> ListOffsetsPartitionResponse:
@@ -128,23 +116,22 @@ def _search_log(
     log: PartitionLog, leader: LeaderState, timestamp: int, isolation: int
 ) -> tuple[int, int, int]:
     readable_end = log.last_stable_offset if isolation == READ_COMMITTED else log.high_watermark
-    match timestamp:
-        case value if value == LATEST:
-            if not leader.is_high_watermark_known:
-                raise ApiError(ErrorCode.OFFSET_NOT_AVAILABLE)
-            return readable_end, -1, leader.leader_epoch
-        case value if value in (EARLIEST, EARLIEST_LOCAL):
-            return log.log_start_offset, -1, log.epochs.epoch_of(log.log_start_offset)
-        case value if value in (LATEST_TIERED, EARLIEST_PENDING_UPLOAD):
-            # There is no tiered storage.
-            return _NOT_FOUND
-        case value if value == MAX_TIMESTAMP:
-            offset, timestamp = log.max_timestamp()
-            found = (offset, timestamp, log.epochs.epoch_of(offset)) if offset >= 0 else None
-        case value if value < 0:
-            raise ApiError(ErrorCode.UNSUPPORTED_VERSION, f"the timestamp {value} has no meaning")
-        case value:
-            found = log.offset_for_timestamp(value)
+    if timestamp == LATEST:
+        if not leader.is_high_watermark_known:
+            raise ApiError(ErrorCode.OFFSET_NOT_AVAILABLE)
+        return readable_end, -1, leader.leader_epoch
+    if timestamp in (EARLIEST, EARLIEST_LOCAL):
+        return log.log_start_offset, -1, log.epochs.epoch_of(log.log_start_offset)
+    if timestamp in (LATEST_TIERED, EARLIEST_PENDING_UPLOAD):
+        # There is no tiered storage.
+        return _NOT_FOUND
+    if timestamp == MAX_TIMESTAMP:
+        offset, timestamp = log.max_timestamp()
+        found = (offset, timestamp, log.epochs.epoch_of(offset)) if offset >= 0 else None
+    elif timestamp < 0:
+        raise ApiError(ErrorCode.UNSUPPORTED_VERSION, f"the timestamp {timestamp} has no meaning")
+    else:
+        found = log.offset_for_timestamp(timestamp)
     if found is not None and found[0] < readable_end:
         return found
     if not leader.is_high_watermark_known:

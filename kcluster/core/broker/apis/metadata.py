@@ -38,8 +38,6 @@ from kcluster.wire.messages.metadata import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from kcluster.core.broker.connections import Call
     from kcluster.core.broker.context import BrokerContext
     from kcluster.core.metadata.image import TopicImage
@@ -86,37 +84,28 @@ def build_response(
     errors = creation_errors or {}
     topics: list[MetadataResponseTopic] = []
     asked_ids = _requested_ids(version, request)
-    if _requests_all_topics(version, request):
-        topics = [
-            _describe_topic(broker, call, request, topic)
-            for _, topic in sorted(image.topics.items())
-        ]
-    elif asked_ids:
+    operations = permitted_operations.topic_operations(request.include_topic_authorized_operations)
+    if asked_ids:
         for topic_id in asked_ids:
             topic = image.topic_by_id(topic_id)
             if topic is not None:
-                topics.append(_describe_topic(broker, call, request, topic))
+                topics.append(_describe_topic(broker, version, topic, operations))
             else:
                 topics.append(_topic_with_error(ErrorCode.UNKNOWN_TOPIC_ID, None, topic_id))
     else:
-        for name in _requested_names(request):
+        is_for_all = _requests_all_topics(version, request)
+        for name in sorted(image.topics) if is_for_all else _requested_names(request):
             topic = image.topics.get(name)
             if topic is not None:
-                topics.append(_describe_topic(broker, call, request, topic))
+                topics.append(_describe_topic(broker, version, topic, operations))
             else:
                 missing = _topic_with_error(_missing_topic_error(name, errors), name, ZERO_TOPIC_ID)
-                missing.topic_authorized_operations = permitted_operations.topic_operations(
-                    request.include_topic_authorized_operations
-                )
+                missing.topic_authorized_operations = operations
                 topics.append(missing)
+    names_topics = bool(request.topics)
+    listed = broker.other_brokers.listed_brokers(image, turn.now_ms, names_topics=names_topics)
     return MetadataResponse(
-        brokers=build_endpoints(
-            call.connection.origin,
-            broker.other_brokers.listed_brokers(
-                image, turn.now_ms, names_topics=bool(request.topics)
-            ),
-            MetadataResponseBroker,
-        ),
+        brokers=build_endpoints(call.connection.origin, listed, MetadataResponseBroker),
         cluster_id=image.cluster_id or None,
         controller_id=advertised_controller(broker.state),
         topics=topics,
@@ -135,34 +124,25 @@ def _requests_all_topics(version: int, request: MetadataRequest) -> bool:
 
 def _requested_names(request: MetadataRequest) -> list[str]:
     """Return the requested topic names without duplicates, in the order of the request."""
-    return list(
-        dict.fromkeys(topic.name for topic in request.topics or () if topic.name is not None)
-    )
+    names = dict.fromkeys(topic.name for topic in request.topics or ())
+    return [name for name in names if name is not None]
 
 
 def _requested_ids(version: int, request: MetadataRequest) -> list[bytes]:
     if version < 12:
         return []
-    return list(
-        dict.fromkeys(
-            bytes(topic.topic_id)
-            for topic in request.topics or ()
-            if topic.topic_id != ZERO_TOPIC_ID
-        )
-    )
+    ids = dict.fromkeys(bytes(topic.topic_id) for topic in request.topics or ())
+    return [id for id in ids if id != ZERO_TOPIC_ID]
 
 
 def _is_invalid_request(version: int, request: MetadataRequest) -> bool:
     """Whether a topic is named in a way that the version does not allow. Before version 12, each
     topic needs a name and may have no id."""
+    topics = request.topics or ()
     if version >= 12:
         # A topic needs a name or an id.
-        return any(
-            topic.name is None and topic.topic_id == ZERO_TOPIC_ID for topic in request.topics or ()
-        )
-    return any(
-        topic.name is None or topic.topic_id != ZERO_TOPIC_ID for topic in request.topics or ()
-    )
+        return any(topic.name is None and topic.topic_id == ZERO_TOPIC_ID for topic in topics)
+    return any(topic.name is None or topic.topic_id != ZERO_TOPIC_ID for topic in topics)
 
 
 def _error_response(request: MetadataRequest, code: ErrorCode) -> MetadataResponse:
@@ -176,12 +156,12 @@ def _error_response(request: MetadataRequest, code: ErrorCode) -> MetadataRespon
 
 
 def _describe_topic(
-    broker: BrokerContext, call: Call, request: MetadataRequest, topic: TopicImage
+    broker: BrokerContext, version: int, topic: TopicImage, authorized_operations: int
 ) -> MetadataResponseTopic:
     partitions = [
         _describe_partition(broker, state) for _, state in sorted(topic.partitions.items())
     ]
-    if call.header.api_version == 0:
+    if version == 0:
         for partition in partitions:
             _remove_offline_replicas(broker, partition)
     return MetadataResponseTopic(
@@ -189,9 +169,7 @@ def _describe_topic(
         topic_id=TopicId(topic.id),
         is_internal=topic.name in INTERNAL_TOPICS,
         partitions=partitions,
-        topic_authorized_operations=permitted_operations.topic_operations(
-            request.include_topic_authorized_operations
-        ),
+        topic_authorized_operations=authorized_operations,
     )
 
 
@@ -227,11 +205,7 @@ def _remove_offline_replicas(broker: BrokerContext, partition: MetadataResponseP
 
 def _topic_with_error(code: int, name: str | None, topic_id: bytes) -> MetadataResponseTopic:
     return MetadataResponseTopic(
-        error_code=code,
-        name=name,
-        topic_id=TopicId(topic_id),
-        is_internal=name in INTERNAL_TOPICS,
-        partitions=[],
+        error_code=code, name=name, topic_id=TopicId(topic_id), is_internal=name in INTERNAL_TOPICS
     )
 
 
@@ -251,11 +225,7 @@ def _leaders_to_probe(broker: BrokerContext, version: int, request: MetadataRequ
     request only those brokers are returned whose processes are known to have exited."""
     if _requests_all_topics(version, request) and not broker.peers.has_dead_brokers():
         return set()
-    leaders = {
-        state.leader
-        for topic in _requested_topics(broker, version, request)
-        for state in topic.partitions.values()
-    } - {broker.state.broker_id, NO_LEADER}
+    leaders = _requested_leaders(broker, version, request) - {broker.state.broker_id, NO_LEADER}
     if _requests_all_topics(version, request):
         return {id for id in leaders if broker.peers.is_dead(id)}
     return leaders
@@ -270,11 +240,7 @@ def _respond_after_probe(
 
     def has_live_leaders() -> bool:
         silent = others.unresponsive_brokers(probe)
-        return not silent or not any(
-            state.leader in silent
-            for topic in _requested_topics(broker, version, request)
-            for state in topic.partitions.values()
-        )
+        return not silent or silent.isdisjoint(_requested_leaders(broker, version, request))
 
     def reply(later: Turn) -> None:
         others.end_probe(probe)
@@ -283,15 +249,13 @@ def _respond_after_probe(
     broker.delayed_responses.add(turn, ELECTION_MS, has_live_leaders, reply)
 
 
-def _requested_topics(
-    broker: BrokerContext, version: int, request: MetadataRequest
-) -> Iterable[TopicImage]:
+def _requested_leaders(broker: BrokerContext, version: int, request: MetadataRequest) -> set[int]:
+    """Return the leaders of all partitions of the requested topics, which may include NO_LEADER."""
     image = broker.state.image
-    if _requests_all_topics(version, request):
-        return list(image.topics.values())
-    by_id = (image.topic_by_id(topic_id) for topic_id in _requested_ids(version, request))
-    by_name = (image.topics.get(name) for name in _requested_names(request))
-    return [topic for topics in (by_id, by_name) for topic in topics if topic is not None]
+    names = image.topics if _requests_all_topics(version, request) else _requested_names(request)
+    topics = [image.topics.get(name) for name in names]
+    topics += [image.topic_by_id(id) for id in _requested_ids(version, request)]
+    return {state.leader for topic in topics if topic for state in topic.partitions.values()}
 
 
 def _topics_to_create(broker: BrokerContext, version: int, request: MetadataRequest) -> list[str]:
@@ -310,12 +274,7 @@ def _topics_to_create(broker: BrokerContext, version: int, request: MetadataRequ
 
 
 def _creatable_topics(names: list[str]) -> list[CreatableTopic]:
-    return [
-        CreatableTopic(
-            name=name, num_partitions=-1, replication_factor=-1, assignments=[], configs=[]
-        )
-        for name in names
-    ]
+    return [CreatableTopic(name=name, num_partitions=-1, replication_factor=-1) for name in names]
 
 
 def _auto_create_topics(
@@ -337,14 +296,8 @@ def _auto_create_topics(
             lambda held: call.respond(held, build_response(broker, call, request, held, errors)),
         )
 
-    create_topics(
-        broker.forwards,
-        turn,
-        _creatable_topics(names),
-        CREATION_MS,
-        on_topics_created,
-        call.header.client_id,
-    )
+    topics, client_id = _creatable_topics(names), call.header.client_id
+    create_topics(broker.forwards, turn, topics, CREATION_MS, on_topics_created, client_id)
 
 
 _SOON: Final = frozenset(

@@ -37,27 +37,17 @@ def handle(broker: BrokerContext, call: Call, request: OffsetDeleteRequest, turn
         if topic is None or index not in topic.partitions:
             outcomes[name, index] = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
-    def refuse(later: Turn, error: ErrorCode) -> None:
-        call.respond(later, OffsetDeleteResponse(error_code=error))
+    def partition_result(name: str, index: int) -> OffsetDeleteResponsePartition:
+        error = outcomes.get((name, index), ErrorCode.NONE)
+        return OffsetDeleteResponsePartition(partition_index=index, error_code=error)
 
     def respond(later: Turn, error: ErrorCode) -> None:
-        if error:
-            refuse(later, error)
-            return
-        topics = [
-            OffsetDeleteResponseTopic(
-                name=topic.name,
-                partitions=[
-                    OffsetDeleteResponsePartition(
-                        partition_index=part.partition_index,
-                        error_code=outcomes.get((topic.name, part.partition_index), ErrorCode.NONE),
-                    )
-                    for part in topic.partitions
-                ],
-            )
-            for topic in request.topics
-        ]
-        call.respond(later, OffsetDeleteResponse(topics=topics))
+        response = OffsetDeleteResponse(error_code=error)
+        if not error:
+            for topic in request.topics:
+                parts = [partition_result(topic.name, p.partition_index) for p in topic.partitions]
+                response.topics.append(OffsetDeleteResponseTopic(name=topic.name, partitions=parts))
+        call.respond(later, response)
 
     def delete_offsets(later: Turn, shard: GroupShard) -> None:
         wanted = [partition for partition in partitions if partition not in outcomes]
@@ -65,4 +55,4 @@ def handle(broker: BrokerContext, call: Call, request: OffsetDeleteRequest, turn
         wanted = [partition for partition in wanted if partition not in outcomes]
         commits.delete_offsets(shard, request.group_id, wanted, later, respond)
 
-    broker.groups.serve_nonempty_id(turn, request.group_id, delete_offsets, refuse)
+    broker.groups.serve_nonempty_id(turn, request.group_id, delete_offsets, respond)

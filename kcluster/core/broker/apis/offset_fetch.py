@@ -97,18 +97,12 @@ def _topic_offsets(
     topic: OffsetFetchRequestTopics,
     entries: dict[TopicAndPartition, OffsetAndMetadata],
 ) -> OffsetFetchResponseTopics:
-    return OffsetFetchResponseTopics(
-        name=topic.name,
-        topic_id=topic.topic_id,
-        partitions=[
-            _partition_offset(
-                index,
-                NOTHING if name is None else entries.get((name, index), NOTHING),
-                ErrorCode.UNKNOWN_TOPIC_ID if name is None else ErrorCode.NONE,
-            )
-            for index in topic.partition_indexes
-        ],
-    )
+    indexes = topic.partition_indexes
+    if name is None:
+        parts = [_partition_offset(index, NOTHING, ErrorCode.UNKNOWN_TOPIC_ID) for index in indexes]
+    else:
+        parts = [_partition_offset(index, entries.get((name, index), NOTHING)) for index in indexes]
+    return OffsetFetchResponseTopics(name=topic.name, topic_id=topic.topic_id, partitions=parts)
 
 
 def _all_topic_offsets(
@@ -124,13 +118,8 @@ def _all_topic_offsets(
         image = broker.state.image.topics.get(name)
         if by_id and image is None:
             continue
-        topics.append(
-            OffsetFetchResponseTopics(
-                name=name,
-                topic_id=TopicId(image.id) if image is not None else ZERO_TOPIC_ID,
-                partitions=partitions,
-            )
-        )
+        id = TopicId(image.id) if image is not None else ZERO_TOPIC_ID
+        topics.append(OffsetFetchResponseTopics(name=name, topic_id=id, partitions=partitions))
     return topics
 
 
@@ -171,13 +160,10 @@ def _single_group_response(
     results = [(topic.name, topic.partitions) for topic in group.topics]
     error = ErrorCode(group.error_code)
     if error and version < TOP_LEVEL_ERROR_VERSION:
-        results = [
-            (
-                topic.name,
-                [_partition_offset(index, NOTHING, error) for index in topic.partition_indexes],
-            )
-            for topic in request.topics or ()
-        ]
+        results = []
+        for topic in request.topics or ():
+            parts = [_partition_offset(index, NOTHING, error) for index in topic.partition_indexes]
+            results.append((topic.name, parts))
         error = ErrorCode.NONE
     topics = [
         OffsetFetchResponseTopic(name, [OffsetFetchResponsePartition(*astuple(p)) for p in parts])

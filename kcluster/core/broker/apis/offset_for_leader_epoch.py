@@ -26,17 +26,11 @@ if TYPE_CHECKING:
 def handle(
     broker: BrokerContext, call: Call, request: OffsetForLeaderEpochRequest, turn: Turn
 ) -> OffsetForLeaderEpochResponse:
-    return OffsetForLeaderEpochResponse(
-        topics=[
-            OffsetForLeaderTopicResult(
-                topic=topic.topic,
-                partitions=[
-                    _epoch_end_offset(broker, topic.topic, wanted) for wanted in topic.partitions
-                ],
-            )
-            for topic in request.topics
-        ]
-    )
+    response = OffsetForLeaderEpochResponse()
+    for topic in request.topics:
+        ends = [_epoch_end_offset(broker, topic.topic, wanted) for wanted in topic.partitions]
+        response.topics.append(OffsetForLeaderTopicResult(topic=topic.topic, partitions=ends))
+    return response
 
 
 def _epoch_end_offset(

@@ -141,11 +141,7 @@ def handle(
         if name in INTERNAL_TOPICS and call.header.client_id != ADMIN_CLIENT_ID:
             refused = ErrorCode.INVALID_TOPIC_EXCEPTION
         parts: list[PartitionProduceResponse] = []
-        topics.append(
-            TopicProduceResponse(
-                name=topic.name, topic_id=topic.topic_id, partition_responses=parts
-            )
-        )
+        topics.append(TopicProduceResponse(topic.name, topic.topic_id, partition_responses=parts))
         for data in topic.partition_data:
             part = PartitionProduceResponse(index=data.index)
             parts.append(part)

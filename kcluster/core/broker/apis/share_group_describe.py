@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from kcluster.core.broker import permitted_operations
 from kcluster.core.broker.apis.consumer_group_describe import named_assignment
 from kcluster.core.coordinators.groups.share.assignor import SIMPLE
-from kcluster.core.metadata.features import SHARE_VERSION, feature_levels
+from kcluster.core.metadata.features import SHARE_VERSION
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages.share_group_describe import (
     DescribedGroup,
@@ -34,12 +34,6 @@ if TYPE_CHECKING:
 def handle(
     broker: BrokerContext, call: Call, request: ShareGroupDescribeRequest, turn: Turn
 ) -> None:
-    release = broker.state.settings.like_kafka
-    if release and not feature_levels(broker.state.image.features, release).get(SHARE_VERSION):
-        refusals = [_group_error(id, ErrorCode.UNSUPPORTED_VERSION) for id in request.group_ids]
-        call.respond(turn, ShareGroupDescribeResponse(groups=refusals))
-        return
-
     def describe(later: Turn, shard: GroupShard, id: str, reply: Respond[DescribedGroup]) -> None:
         # Tools ask this about any group, which must not make the broker begin with share groups.
         group = shard.shares.groups.get(id) if shard.shares is not None else None
@@ -61,9 +55,11 @@ def handle(
     def respond(later: Turn, described: list[DescribedGroup]) -> None:
         call.respond(later, ShareGroupDescribeResponse(groups=described))
 
-    broker.groups.serve_each(
-        turn, request.group_ids, describe, _group_error, respond, needs_id=True
-    )
+    ids = request.group_ids
+    if broker.state.settings.like_kafka and not broker.state.features.get(SHARE_VERSION):
+        respond(turn, [_group_error(id, ErrorCode.UNSUPPORTED_VERSION) for id in ids])
+    else:
+        broker.groups.serve_each(turn, ids, describe, _group_error, respond, needs_id=True)
 
 
 def _group_error(id: str, error: ErrorCode, message: str | None = None) -> DescribedGroup:

@@ -147,9 +147,8 @@ def _create_topics(broker: BrokerContext, call: Call, group: StreamsGroup, turn:
         group.creation_failure = text and f"Creation failed: {text[:TEXT_MAX]}"
 
     missing = group.configured_topology(broker.state.image).missing
-    if denied := _denied_topics(
-        broker, call, CREATES_TOPICS, [topic.name for topic in missing], turn
-    ):
+    names = [topic.name for topic in missing]
+    if denied := _denied_topics(broker, call, CREATES_TOPICS, names, turn):
         return f"Unauthorized to CREATE on topics {', '.join(denied)[:TEXT_MAX]}"
     if missing and turn.now_ms >= group.creates_again_ms:
         group.creates_again_ms = turn.now_ms + CREATION_MS

@@ -24,7 +24,7 @@ NAMES_PROTOCOL_VERSION = 5
 
 
 def handle(broker: BrokerContext, call: Call, request: SyncGroupRequest, turn: Turn) -> None:
-    version = call.header.api_version
+    needs_protocol = call.header.api_version >= NAMES_PROTOCOL_VERSION
 
     def refuse(later: Turn, error: ErrorCode) -> None:
         call.respond(later, SyncGroupResponse(error_code=error))
@@ -38,9 +38,7 @@ def handle(broker: BrokerContext, call: Call, request: SyncGroupRequest, turn: T
 
     if not request.group_id:
         refuse(turn, ErrorCode.INVALID_GROUP_ID)
-    elif version >= NAMES_PROTOCOL_VERSION and not (
-        request.protocol_type and request.protocol_name
-    ):
+    elif needs_protocol and not (request.protocol_type and request.protocol_name):
         refuse(turn, ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     else:
         broker.groups.serve(turn, request.group_id, sync, refuse)

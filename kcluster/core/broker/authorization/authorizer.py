@@ -96,10 +96,10 @@ class Authorization:
     def authorize(self, call: Call, request: Message, turn: Turn) -> Message | None:
         """Check a request against the ACLs. Return the request without its denied parts, for the
         handler, or None if it has already been answered here."""
-        connection, header = call.connection, call.header
+        connection, api, version = call.connection, call.header.api, call.header.api_version
         if self._authorizer.is_super_user(connection.user):
             return request
-        needs = NEEDS.get(header.api.name, _UNDECLARED)
+        needs = NEEDS.get(api.name, _UNDECLARED)
         client = self._client_authorization(connection)
         if isinstance(request, DescribeTopicPartitionsRequest) and not request.topics:
             # The handler divides the list into pages, so it must not have hidden topics.
@@ -107,29 +107,24 @@ class Authorization:
             if not request.topics:
                 call.respond(turn, DescribeTopicPartitionsResponse(topics=[]))
                 return None
-        asked = [
-            need for need in needs.asked if _needs_permission(need, request, header.api_version)
-        ]
+        asked = [need for need in needs.asked if _needs_permission(need, request, version)]
         for need in asked:
             if not _is_list_field(type(request), need.field):
                 name = getattr(request, need.field, "")
                 if not client.has_permission(need, name):
                     client.report_denial(self._refusals, need, name, turn)
-                    result = error_response(
-                        header.api_key, request, need.error, need.message, header.api_version
-                    )
+                    result = error_response(api.key, request, need.error, need.message, version)
                     _respond(call, request, result, turn)
                     return None
         rest, refused = request, DeniedParts()
         for need in asked:
             lacks = functools.partial(client.lacks_permission, need, request)
-            if _is_list_field(type(request), need.field) and any(
-                map(lacks, entries_at(rest, need.field))
-            ):
+            is_list = _is_list_field(type(request), need.field)
+            if is_list and any(map(lacks, entries_at(rest, need.field))):
                 denied, rest = split_entries(rest, need.field, lacks)
                 for thing in entries_at(denied, need.field):
                     client.fill_topic_name(thing)
-                refused.add(request, need, denied, rest, header.api_version)
+                refused.add(request, need, denied, rest, version)
                 for thing in entries_at(denied, need.field)[:REPORTED_MAX]:
                     client.report_denial(
                         self._refusals, need, client.resource_name(thing) or "", turn
@@ -138,14 +133,9 @@ class Authorization:
             if refused.is_everything and not needs.is_always_handled:
                 _respond(call, request, refused.merge_responses(), turn)
                 return None
-            call.body = memoryview(encode(rest, header.api_version))
-        response = header.api.response
-        if (
-            refused.responses
-            or needs.shown
-            or _operation_fields(response)
-            or response is CreateTopicsResponse
-        ):
+            call.body = memoryview(encode(rest, version))
+        depends_on_acls = _operation_fields(api.response) or api.response is CreateTopicsResponse
+        if refused.responses or needs.shown or depends_on_acls:
             call.restriction = ResponseFilter(client, needs, refused)
         return rest
 
@@ -154,9 +144,8 @@ class Authorization:
         or None if it may describe all topics."""
         if connection.number < 0 or self._authorizer.is_super_user(connection.user):
             return None
-        return functools.partial(
-            self._client_authorization(connection).may, Operation.DESCRIBE, Resource.TOPIC
-        )
+        client = self._client_authorization(connection)
+        return functools.partial(client.may, Operation.DESCRIBE, Resource.TOPIC)
 
     def topic_filter(
         self, call: Call, turn: Turn, need: Need = READS_SHARED
@@ -181,12 +170,8 @@ class Authorization:
         return ClientAuthorization(self._state, self._authorizer, address)
 
     def _visible_topics(self, client: ClientAuthorization) -> list[TopicRequest]:
-        topics = self._state.image.topics
-        return [
-            TopicRequest(name=name)
-            for name in topics
-            if client.may(Operation.DESCRIBE, Resource.TOPIC, name)
-        ]
+        may_describe = functools.partial(client.may, Operation.DESCRIBE, Resource.TOPIC)
+        return [TopicRequest(name=name) for name in self._state.image.topics if may_describe(name)]
 
 
 class DeniedParts:
@@ -356,8 +341,8 @@ def _is_list_field(request: type[Message], path: str) -> bool:
 @functools.cache
 def _field_of(request: type[Message], path: str) -> MessageField | None:
     """The field of the request with this name, or with the first name of a path."""
-    [*matches] = (field for field in fields_of(request) if field.name == path.partition(".")[0])
-    return matches[0] if matches else None
+    name = path.partition(".")[0]
+    return next((field for field in fields_of(request) if field.name == name), None)
 
 
 @functools.cache

@@ -58,10 +58,8 @@ class ProduceTemplate:
         id."""
         self.timeout_ms = request.timeout_ms
         example = PartitionProduceResponse(data.index, 0, *_EXAMPLE)
-        parts = response_frame(
-            ProduceRequest.KEY, version, 0, encode_parts(self.build_response(example), version)
-        )
-        response = b"".join(parts)
+        body = encode_parts(self.build_response(example), version)
+        response = b"".join(response_frame(ProduceRequest.KEY, version, 0, body))
         numbers_at = response.index(_NUMBERS.pack(*_EXAMPLE))
         self._size = response[: SIZE.size]
         self._before = response[SIZE.size + 4 : numbers_at]

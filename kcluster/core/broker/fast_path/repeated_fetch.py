@@ -64,20 +64,15 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
     else:
         return False
     replica = leadership.replica_of(broker.state, template.partition, template.topic_id)
-    if (
-        replica is None
-        or replica.leader is None
-        or replica.offline
-        or template.leader_epoch not in (NO_EPOCH, replica.leader_epoch)
-    ):
+    if replica is None or replica.leader is None or replica.offline:
         return False
-    cached = (
-        _only_changed_partition(broker, connection, template, frame)
-        if template.session_at
-        else None
-    )
-    if template.session_at and (cached is None or cached.name != replica.tp.topic):
+    if template.leader_epoch not in (NO_EPOCH, replica.leader_epoch):
         return False
+    cached = None
+    if template.session_at:
+        cached = _only_changed_partition(broker, connection, template, frame)
+        if cached is None or cached.name != replica.tp.topic:
+            return False
     log = replica.log
     [offset] = OFFSET.unpack_from(frame, template.offset_at)
     numbers = log.high_watermark, log.last_stable_offset, log.log_start_offset
@@ -101,10 +96,8 @@ def serve(broker: BrokerContext, connection: Connection, frame: memoryview, turn
         cached.wanted = msgspec.structs.replace(template.wanted, fetch_offset=offset)
         cached.wake()
         cached.on_sent((log.high_watermark, log.log_start_offset), rotates=True)
-    turn.reply(
-        connection.number,
-        template.encode_response(correlation_id, session_id, numbers, result.spans, result.size),
-    )
+    parts = template.encode_response(correlation_id, session_id, numbers, result.spans, result.size)
+    turn.reply(connection.number, parts)
     broker.traffic.count_read(replica.tp.topic, result.size)
     return True
 
@@ -143,11 +136,8 @@ def remember_template(
     [topic] = request.topics
     [wanted] = topic.partitions
     name = topic.topic or broker.state.image.topic_names.get(topic.topic_id)
-    if (
-        wanted.last_fetched_epoch != NO_EPOCH
-        or not name
-        or not broker.read_filter(call, turn)(name)
-    ):
+    may_read = broker.read_filter(call, turn)
+    if wanted.last_fetched_epoch != NO_EPOCH or not name or not may_read(name):
         return
     offset = wanted.fetch_offset
     wanted.fetch_offset = EXAMPLE_OFFSET

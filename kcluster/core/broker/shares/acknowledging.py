@@ -60,6 +60,9 @@ def acknowledge(
     )
 
     def acknowledge_partition(part: Part, respond: Callable[[Turn, ApiError | None], None]) -> None:
+        def on_stored(later: Turn, code: ErrorCode) -> None:
+            respond(later, ApiError(code) if code else None)
+
         runs = _parse_ack_ranges(batches[part], renews=renews)
         shares.require_leader(part, may_read)
         partition = shares.find_partition(session.group_id, part)
@@ -71,12 +74,7 @@ def acknowledge(
             text = "Renewing acquisition locks is not enabled for the group."
             raise ApiError(ErrorCode.INVALID_RECORD_STATE, text)
         else:
-            partition.acknowledge(
-                session,
-                runs,
-                turn,
-                lambda later, code: respond(later, ApiError(code) if code else None),
-            )
+            partition.acknowledge(session, runs, turn, on_stored)
 
     for index, part in enumerate(batches):
         respond = combined.part_callback(index)

@@ -84,10 +84,8 @@ def build_batch(
             original = originals.get(offset) if copies else _NO_COPY
             if _dead_letter_size(0, original, headers) > max_bytes - HEADER_BYTES:
                 original = _NO_COPY
-            if (
-                covered
-                and builder.size + _dead_letter_size(builder.count, original, headers) > max_bytes
-            ):
+            room = max_bytes - builder.size
+            if covered and _dead_letter_size(builder.count, original, headers) > room:
                 return builder.build(), covered
             builder.append(timestamp, original.key, original.value, headers)
             if offset > run.first:

@@ -32,6 +32,10 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 
+ReadyPartitions = dict[Part, tuple["SharePartition", list["AvailableRange"]]]
+"""The share-partitions that can deliver now, each with its available records."""
+
+
 class ShareFetchResult(NamedTuple):
     deliveries: dict[Part, ShareDelivery]
     errors: dict[Part, ApiError]
@@ -88,24 +92,21 @@ class DelayedShareFetch(Waiter):
             self._call.when_next = self.wake
             return
         is_urgent = self._is_late or bool(errors) or any(self._acknowledged.values())
-        deliveries = (
-            self._acquire_records(ready, turn, errors)
-            if is_urgent or self._has_enough_records(ready)
-            else {}
-        )
+        may_deliver = is_urgent or self._has_enough_records(ready)
+        deliveries = self._acquire_records(ready, turn, errors) if may_deliver else {}
         if deliveries or errors or is_urgent:
             self._finish()
             self._respond(turn, ShareFetchResult(deliveries, errors, self._acknowledged))
 
     def _find_ready_partitions(
         self, turn: Turn, errors: dict[Part, ApiError]
-    ) -> tuple[dict[Part, tuple[SharePartition, list[AvailableRange]]], bool]:
+    ) -> tuple[ReadyPartitions, bool]:
         """Return the partitions that can deliver now, with their available records, and whether the
         fetch has to wait until the share coordinator has confirmed that a partition's state is
         current. Confirmations are requested only for as many partitions as the fetch needs for its
         records. Errors are added to `errors`."""
         shares, session = self._shares, self._session
-        ready: dict[Part, tuple[SharePartition, list[AvailableRange]]] = {}
+        ready: ReadyPartitions = {}
         is_confirming = False
         # The connection of a fetch may end before the one that has opened its session.
         is_connected = self._call in self._call.connection.calls
@@ -143,9 +144,7 @@ class DelayedShareFetch(Waiter):
             self._watched.add(partition)
             partition.fetches[self] = partition.leader.fetches[self] = None
 
-    def _has_enough_records(
-        self, ready: dict[Part, tuple[SharePartition, list[AvailableRange]]]
-    ) -> bool:
+    def _has_enough_records(self, ready: ReadyPartitions) -> bool:
         """Whether there are `min_bytes`, or as many records as the fetch wants or may get."""
         if self._min_bytes <= 1:
             return True
@@ -163,10 +162,7 @@ class DelayedShareFetch(Waiter):
         return size >= self._min_bytes or records >= self._wanted.records
 
     def _acquire_records(
-        self,
-        ready: dict[Part, tuple[SharePartition, list[AvailableRange]]],
-        turn: Turn,
-        errors: dict[Part, ApiError],
+        self, ready: ReadyPartitions, turn: Turn, errors: dict[Part, ApiError]
     ) -> dict[Part, ShareDelivery]:
         session, wanted = self._session, self._wanted
         deliveries = {}

@@ -326,9 +326,8 @@ class SharePartition:
                     self._unlock(held, ARCHIVED)
                 else:
                     is_rejected = kind == AcknowledgeType.REJECT
-                    self._release_or_archive(
-                        held, Returned.REJECTED if is_rejected else Returned.RELEASED, turn
-                    )
+                    cause = Returned.REJECTED if is_rejected else Returned.RELEASED
+                    self._release_or_archive(held, cause, turn)
         if all(run.kind == AcknowledgeType.RENEW for run in runs):
             flight.merge_ranges()
             done(turn, ErrorCode.NONE)

@@ -178,6 +178,9 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
             response = bus.ShareResponse(message.correlation)
             later.send(source, response, [share_commands.encode(results)])
 
+        def execute(later: Turn, loaded: ShareStateShard) -> None:
+            loaded.execute_commands(later, commands, respond)
+
         def refuse(later: Turn, error: ErrorCode) -> None:
             respond(later, [ShareCommandResult(error)] * len(commands))
 
@@ -186,11 +189,7 @@ class ShareStateTopic(CoordinatorTopic[ShareStateShard]):
         if shard is None or not self._state.may_serve:
             refuse(turn, ErrorCode.NOT_COORDINATOR)
         else:
-            shard.serve(
-                turn,
-                lambda later, loaded: loaded.execute_commands(later, commands, respond),
-                refuse,
-            )
+            shard.serve(turn, execute, refuse)
 
     def forget_deleted_topics(self, turn: Turn) -> None:
         for shard in self.shards.values():
