@@ -62,7 +62,7 @@ class ClusterClock:
         for number in range(len(self._times), 0, -1):
             at_ms = self._times[number - 1]
             if shown_ms - self._sums[number - 1] > at_ms:
-                # After this jump, or left out by it.
+                # The time is after this jump, or the jump has skipped it.
                 return max(shown_ms - self._sums[number], at_ms + 1)
         return shown_ms
 

@@ -181,7 +181,7 @@ class BrokerRegistered(Trace, frozen=True):
     broker_id: int
     broker_epoch: int
     restart: str = ""
-    """What the broker's previous end means for its logs: clean, crash or lossy."""
+    """How the broker's previous process exited: clean, crash or lossy."""
 
 
 class Truncated(PartitionTrace, frozen=True):

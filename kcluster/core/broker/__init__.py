@@ -5,7 +5,8 @@ only files of lower layers (see the contract "inside a broker" in `pyproject.tom
 
     admission, requests                  requests of clients: served now or later, and decoded
     metadata_updates                     metadata from the controller, for all parts
-    periodic_tasks, compactions, shutdown        periodic tasks, log compaction, a clean exit
+    periodic_tasks, compactions, shutdown
+                                         periodic tasks, log compaction, a clean exit
     clock_jump                           what is due when the clock was moved
     cleanup                              deletes and compacts when a client requests it
     status, traffic                      the state and counters that `kcluster status` shows

@@ -7,7 +7,7 @@
 
 The broker continues to work when the controller is not running: its heartbeats then get no
 response, and epochs and the ISR keep the data safe. There is one exception. When the process of the
-broker stood still for longer than its session, it first asks the controller whether it is still
+broker was stalled for longer than its session, it first asks the controller whether it is still
 registered (INV-19). `BrokerState.awaits_confirmation` is true until a heartbeat that was sent after
 that gets a response.
 """

@@ -50,7 +50,7 @@ class BrokerState:
         """Whether the broker has been unfenced and had all metadata. From then on it serves
         clients."""
         self.awaits_confirmation = False
-        """Whether the process stood still, and the controller has not confirmed since that the
+        """Whether the process was stalled, and the controller has not confirmed since that the
         broker is still registered (INV-19)."""
         self.is_frozen = False
         """Whether the whole cluster is stopping, so that ISRs no longer change (REP-8)."""

@@ -3,7 +3,7 @@
                  Register               Heartbeat: has applied the metadata that fenced it
     (unknown) -------------> fenced -------------------------------------------------> unfenced
                                ^                                                          |
-                               |  session expired, process ended, or new incarnation      |
+                               |  session expired, process exited, or new incarnation     |
                                +----------------------------------------------------------+
 
 The metadata has the lasting state of a broker (`BrokerImage`). A `BrokerSession` has the state that
@@ -12,7 +12,7 @@ metadata, and what was sent to it. When the controller starts, it gives each unf
 session (REP-6).
 
 The broker epoch is the offset of the registration record (KIP-631), so it rises with every
-incarnation. A notice that a process has ended names its incarnation, and does not affect later
+incarnation. A notice that a process has exited names its incarnation, and does not affect later
 ones. When a process exits without such a notice (a *silent end*), the session expires, and only
 then may the next incarnation register.
 
@@ -35,7 +35,7 @@ from kcluster.core.traces import BrokerFenced, BrokerRegistered, BrokerUnfenced,
 from kcluster.wire.bus.servers import Heartbeat, ProcessState, Register
 
 RUNNING_STATES = ("starting", "running", "paused")
-"""States of a process that has not ended."""
+"""States of a process that has not exited."""
 
 
 class BrokerSession(msgspec.Struct):
@@ -90,7 +90,7 @@ class BrokerSessions:
         self.expected = tuple(sorted(expected))
         """The brokers that a start of the cluster waits for."""
         self._dead: dict[int, int] = {}
-        """The highest incarnation of each broker that is known to have ended."""
+        """The highest incarnation of each broker that is known to have exited."""
         self._announced: dict[int, ProcessState] = {}
         """The state of each process, as the supervisor last reported it."""
         self._loaded_ms = 0
@@ -125,7 +125,7 @@ class BrokerSessions:
             session.deadline_ms = now_ms + self.session_timeout_ms
 
     def are_brokers_back(self) -> bool:
-        """Whether each expected broker is unfenced, or its process is known to have ended."""
+        """Whether each expected broker is unfenced, or its process is known to have exited."""
         return all(
             (self.image.is_alive(id) and (s := self.sessions.get(id)) and s.is_confirmed)
             or self._has_exited(id)

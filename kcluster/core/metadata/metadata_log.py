@@ -20,7 +20,7 @@ the records. The log must reach at least to that offset, otherwise it has lost i
 SIGKILL the file is complete; after a power failure it may contain an older offset, which is safe.
 
 The records that `load` reads count as committed only after another sync: the previous process may
-have ended between its write and its sync.
+have exited between its write and its sync.
 
 Source: KIP-630 (snapshots).
 """

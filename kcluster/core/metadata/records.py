@@ -133,7 +133,7 @@ class PartitionChanged(msgspec.Struct, frozen=True, tag=True):
 
 class ConfigChanged(msgspec.Struct, frozen=True, tag=True):
     """A config was set, or removed if `value` is None. `resource` is Kafka's type: 2 for a topic, 4
-    for a broker, where the name "" stands for the default of all brokers."""
+    for a broker, 32 for a group. The broker name "" stands for the default of all brokers."""
 
     resource: int
     name: str

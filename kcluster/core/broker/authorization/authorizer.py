@@ -95,7 +95,7 @@ class Authorization:
 
     def authorize(self, call: Call, request: Message, turn: Turn) -> Message | None:
         """Check a request against the ACLs. Return the request without its denied parts, for the
-        handler, or None if it has already been answered here."""
+        handler, or None if it has already got its response here."""
         connection, api, version = call.connection, call.header.api, call.header.api_version
         if self._authorizer.is_super_user(connection.user):
             return request

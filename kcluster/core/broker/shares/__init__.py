@@ -27,8 +27,7 @@ A record takes this path:
 5. The member acknowledges them, usually with its next fetch.
 6. `ShareStateShard.execute_commands` in `core/coordinators/share_state.py` appends the partition's
    whole state to `__share_group_state`. When that is committed, the member gets its response. This
-   is also step 3
-   of that fetch, which therefore waits only once.
+   is also step 3 of that fetch, which therefore waits only once.
 
 The members of a group are in `core/coordinators/groups/share/`. A broker imports all this with the
 first share group.
