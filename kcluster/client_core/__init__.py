@@ -29,7 +29,7 @@ The consumers
     fetch_buffer        the records that were not returned yet, each batch as a `fetched_batch`
     consumer_types      the records and positions that users see
     topic_pattern       finds the topics that match a pattern
-    fetch_requests      builds Fetch requests, and `list_offsets` ListOffsets requests
+    fetch_requests      builds Fetch requests, and `list_offsets` other requests for partitions
     group_consumer      a consumer whose partitions are assigned by its group; `offsets` commits
     member              the base class of both kinds of membership
     membership          the classic protocol, in which `group_leader` and `assignors` assign

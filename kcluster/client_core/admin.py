@@ -145,9 +145,8 @@ class AdminCore:
         self, operation: Operation[T], now_ms: int, timeout_ms: int | None = OPERATION_MS
     ) -> Running[T]:
         """Run an operation up to its first step. With `timeout_ms=None`, it has no deadline."""
-        running = self._register_operation(
-            operation, None if timeout_ms is None else now_ms + timeout_ms
-        )
+        deadline_ms = None if timeout_ms is None else now_ms + timeout_ms
+        running = self._register_operation(operation, deadline_ms)
         self._run_next_step(running, None, now_ms)
         return running
 
@@ -174,9 +173,8 @@ class AdminCore:
             running, result, error = self._ready.popleft()
             if not running.is_done:
                 self._run_next_step(running, result, now_ms, error)
-        for running in [
-            pending for pending in self._deadlines if (pending.deadline_ms or 0) <= now_ms
-        ]:
+        expired = [running for running in self._deadlines if (running.deadline_ms or 0) <= now_ms]
+        for running in expired:
             why = self.exchange.why_unreachable()
             message = f"no broker responded in time{': ' if why else ''}{why}"
             self._time_out(running, ApiError(ErrorCode.REQUEST_TIMED_OUT, message))
@@ -184,10 +182,8 @@ class AdminCore:
     def next_deadline(self) -> int | None:
         if self._ready:
             return 0
-        deadlines = [
-            self.exchange.next_deadline(),
-            *(running.deadline_ms for running in self._deadlines),
-        ]
+        deadlines = [running.deadline_ms for running in self._deadlines]
+        deadlines.append(self.exchange.next_deadline())
         return min((at for at in deadlines if at is not None), default=None)
 
     # --- steps
@@ -280,17 +276,13 @@ class AdminCore:
             running.responses[index] = response
             running.missing -= 1
             if not running.missing:
-                self._run_next_step(
-                    running, running.responses[0] if is_one else running.responses, now_ms
-                )
+                result = running.responses[0] if is_one else running.responses
+                self._run_next_step(running, result, now_ms)
 
+        request = ask.request
+        version = api_of(request).versions.high if ask.version is None else ask.version
         self.exchange.send_to_any(
-            ask.request,
-            api_of(ask.request).versions.high if ask.version is None else ask.version,
-            on_response,
-            now_ms=now_ms,
-            timeout_ms=ask.timeout_ms,
-            brokers=brokers,
+            request, version, on_response, now_ms=now_ms, timeout_ms=ask.timeout_ms, brokers=brokers
         )
 
     def _time_out(self, running: Running[Any], error: ApiError) -> None:

@@ -123,13 +123,10 @@ class AssignedPartition:
             case Place.OFFSET if first <= self.start.value <= end:
                 self.position = self.start.value
             case Place.OFFSET:
-                return (
-                    f"{self.tp} has no offset {self.start.value}: its records have the offsets"
-                    f" {first} to {end - 1}"
-                    if end > first
-                    else f"{self.tp} has no offset {self.start.value}: it is empty, and the next"
-                    f" record gets offset {end}"
-                )
+                what = f"{self.tp} has no offset {self.start.value}"
+                if end > first:
+                    return f"{what}: its records have the offsets {first} to {end - 1}"
+                return f"{what}: it is empty, and the next record gets offset {end}"
         return ""
 
     def rewind_to(self, offset: int) -> None:

@@ -75,9 +75,8 @@ class SaslExchange:
     def handshake_frame(self) -> bytes:
         """Return the SaslHandshake request. It is the first frame when a connection authenticates
         again."""
-        return self._encode_request(
-            SaslHandshakeRequest(mechanism=self._credentials.mechanism), HANDSHAKE_VERSION
-        )
+        request = SaslHandshakeRequest(mechanism=self._credentials.mechanism)
+        return self._encode_request(request, HANDSHAKE_VERSION)
 
     def on_response(self, frame: bytes | memoryview) -> bytes | None:
         """Handle a response frame (without its length), and return the next request, or None when

@@ -78,24 +78,16 @@ def fetch(
     requests: dict[tuple[int, bool], list[FetchPosition]] = {}
     for broker, position, is_committed in wanted:
         requests.setdefault((broker, is_committed), []).append(position)
-    responses = yield [
-        Ask(
-            broker,
-            fetch_request(positions, int(is_committed)),
-            _fetch_version(positions),
-            timeout_ms,
-        )
-        for (broker, is_committed), positions in requests.items()
-    ]
+    asks = []
+    for (broker, is_committed), positions in requests.items():
+        has_ids = all(position.topic_id != ZERO_TOPIC_ID for position in positions)
+        version = FETCH_VERSION + 1 if has_ids else FETCH_VERSION
+        asks.append(Ask(broker, fetch_request(positions, int(is_committed)), version, timeout_ms))
+    responses = yield asks
     results: dict[TopicPartition, Fetched] = {}
     for positions, response in zip(requests.values(), responses, strict=True):
         results |= _results_by_partition(positions, response)
     return [results[item.position.tp] for item in wanted]
-
-
-def _fetch_version(positions: list[FetchPosition]) -> int:
-    has_ids = all(position.topic_id != ZERO_TOPIC_ID for position in positions)
-    return FETCH_VERSION + 1 if has_ids else FETCH_VERSION
 
 
 def _results_by_partition(
@@ -109,10 +101,10 @@ def _results_by_partition(
     code = ErrorCode(response.error_code if response else 0) or ErrorCode.NETWORK_EXCEPTION
     results = {}
     for at in positions:
-        data = parts.get(at.tp) or parts.get((at.topic_id, at.tp.partition))
-        results[at.tp] = (
-            Fetched.from_partition_data(data, at.offset) if data else Fetched(error=code)
-        )
+        if data := parts.get(at.tp) or parts.get((at.topic_id, at.tp.partition)):
+            results[at.tp] = Fetched.from_partition_data(data, at.offset)
+        else:
+            results[at.tp] = Fetched(error=code)
     return results
 
 

@@ -41,7 +41,11 @@ from kcluster.client_core.fetch_requests import (
     fetch_request,
 )
 from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT, FetchedBatch
-from kcluster.client_core.list_offsets import LIST_OFFSETS_VERSION, list_offsets_request
+from kcluster.client_core.list_offsets import (
+    LIST_OFFSETS_VERSION,
+    list_offsets_request,
+    partition_results,
+)
 from kcluster.client_core.topic_pattern import TopicPattern
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.fetch import FetchResponse, PartitionData
@@ -258,14 +262,10 @@ class ConsumerCore:
     def is_at_end(self) -> bool:
         """Whether all records that existed when reading began were fetched, except in partitions
         that cannot be read. Some may not have been taken yet. False while there are `problems`."""
-        return (
-            not (self._wanted or self.problems)
-            and (bool(self._partitions) or self._matching is not None)
-            and all(
-                state.is_unreadable or state.position >= state.end_offset >= 0
-                for state in self._partitions.values()
-            )
-        )
+        if self._wanted or self.problems or (not self._partitions and self._matching is None):
+            return False
+        readable = (state for state in self._partitions.values() if not state.is_unreadable)
+        return all(state.position >= state.end_offset >= 0 for state in readable)
 
     def next_deadline(self) -> int | None:
         deadlines = (self._pump_at_ms, self.exchange.next_deadline())
@@ -345,10 +345,9 @@ class ConsumerCore:
                     continue
                 message = f"topic {topic} has partitions 0 to {len(view.leaders) - 1}"
                 self.problems.append((tp, ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)))
-        elif (view.error and view.error not in ASK_AGAIN) or self.exchange.is_missing(view, now_ms):
+        elif self.exchange.is_unusable(view, now_ms):
             del self._wanted[topic]
-            error = ApiError(view.error, f"there is no topic {topic} ({view.error.name})")
-            self.problems.append((None, error))
+            self.problems.append((None, view.missing_topic_error(topic)))
         elif self.exchange.descriptions:
             self.exchange.waits.record_failure(f"topic {topic}", now_ms, view.error)
 
@@ -386,17 +385,12 @@ class ConsumerCore:
         def on_offsets_listed(response: ListOffsetsResponse | None, now_ms: int) -> None:
             if response is None:
                 self.exchange.avoid_broker(leader)
-            parts = {
-                (topic.name, part.partition_index): part
-                for topic in (response.topics if response is not None else ())
-                for part in topic.partitions
-            }
+            parts = dict(partition_results(() if response is None else response.topics))
             for state, generation in asked:
                 if generation == state.generation:
                     state.is_asking = False
-                    self._handle_listed_offset(
-                        state, timestamps[state.tp], parts.get(state.tp), now_ms
-                    )
+                    part = parts.get(state.tp)
+                    self._handle_listed_offset(state, timestamps[state.tp], part, now_ms)
             self._recheck_partitions(now_ms)
 
         self.exchange.send_to_leader(
@@ -498,9 +492,8 @@ class ConsumerCore:
                     continue
                 state, generation, position = asked[tp]
                 # Ignore the response if the position has changed since the request.
-                if (state.generation, state.position) != (generation, position):
-                    continue
-                self._handle_partition_data(state, data, now_ms)
+                if (state.generation, state.position) == (generation, position):
+                    self._handle_partition_data(state, data, now_ms)
 
     def _handle_partition_data(
         self, state: AssignedPartition, data: PartitionData, now_ms: int

@@ -30,7 +30,6 @@ Sources: KIP-848, KIP-1082 (the member chooses its id).
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Final
 
 from kcluster.basics.model import TopicId, TopicPartition, partitions_by_topic
@@ -57,11 +56,7 @@ HEARTBEAT_MS: Final = 1_000
 """Time between heartbeats until the coordinator has responded with its own."""
 
 FENCED: Final = frozenset(
-    {
-        ErrorCode.UNKNOWN_MEMBER_ID,
-        ErrorCode.FENCED_MEMBER_EPOCH,
-        ErrorCode.GROUP_ID_NOT_FOUND,
-    }
+    {ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH, ErrorCode.GROUP_ID_NOT_FOUND}
 )
 """Errors for a member that is no longer in the group. GROUP_ID_NOT_FOUND means that the group was
 deleted, or has gone back to the classic protocol; Java's consumer does not join again then."""
@@ -220,12 +215,11 @@ class ConsumerMembership(Member):
 
     def _send_heartbeat(self, now_ms: int) -> None:
         self._at_ms = now_ms + self._heartbeat_ms
-        says_all, says_owned = self._sends_all_fields, self._sends_all_fields or self._sends_owned
-        self._sends_all_fields = self._sends_owned = False
         is_leaving = self.state is MemberState.LEAVING
-        request = self._build_heartbeat(
-            says_all=says_all and not is_leaving, says_owned=says_owned and not is_leaving
-        )
+        says_all = self._sends_all_fields and not is_leaving
+        says_owned = says_all or (self._sends_owned and not is_leaving)
+        self._sends_all_fields = self._sends_owned = False
+        request = self._build_heartbeat(says_all=says_all, says_owned=says_owned)
         timeout_ms = self.settings.leave_ms if is_leaving else None
         self._send_request(request, HEARTBEAT_VERSION, self._on_response, now_ms, timeout_ms)
 
@@ -242,22 +236,16 @@ class ConsumerMembership(Member):
             request.subscribed_topic_names = self.topics
             request.server_assignor = settings.server_assignor
         if says_owned:
-            request.topic_partitions = self._partitions_by_topic_id(self.owned)
+            views = self.exchange.topics
+            request.topic_partitions = [
+                TopicPartitions(topic_id=TopicId(views[name].topic_id), partitions=indexes)
+                for name, indexes in partitions_by_topic(self.owned).items()
+            ]
         return request
 
     def _heartbeat_delay_ms(self) -> int:
         """The time from a response until the next heartbeat."""
         return self._heartbeat_ms
-
-    def _partitions_by_topic_id(
-        self, partitions: Iterable[TopicPartition]
-    ) -> list[TopicPartitions]:
-        return [
-            TopicPartitions(
-                topic_id=TopicId(self.exchange.topics[name].topic_id), partitions=indexes
-            )
-            for name, indexes in partitions_by_topic(partitions).items()
-        ]
 
     def _on_response(self, response: ConsumerGroupHeartbeatResponse | None, now_ms: int) -> None:
         if response is None:
@@ -265,10 +253,8 @@ class ConsumerMembership(Member):
             self._sends_all_fields = True
             self._at_ms = now_ms
             return
-        if response.error_code:
-            self._handle_heartbeat_error(
-                ErrorCode(response.error_code), response.error_message, now_ms
-            )
+        if code := ErrorCode(response.error_code):
+            self._handle_heartbeat_error(code, response.error_message, now_ms)
             return
         if self.state is MemberState.LEAVING:
             self._finish_leaving(now_ms)

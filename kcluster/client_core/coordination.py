@@ -17,7 +17,6 @@ from typing import Any, Final
 
 from kcluster.client_core.exchange import TRANSIENT, Exchange, second_connection
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.apis import api_of
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages.find_coordinator import (
     Coordinator,
@@ -37,6 +36,12 @@ ELSEWHERE: Final = frozenset({ErrorCode.NOT_COORDINATOR, ErrorCode.COORDINATOR_N
 
 NOT_YET: Final = TRANSIENT
 """Errors of a coordinator that may be temporary."""
+
+
+def find_coordinator_request(key_type: int, keys: list[str]) -> FindCoordinatorRequest:
+    """Build a request for the coordinators of these keys. Versions below 4 carry only the first
+    key (KIP-699)."""
+    return FindCoordinatorRequest(key=keys[0], key_type=key_type, coordinator_keys=keys)
 
 
 class CoordinatorConnection:
@@ -88,12 +93,9 @@ class CoordinatorConnection:
                 self.on_coordinator_lost(broker, now_ms)
             done(response, now_ms)
 
-        to, response = (
-            broker if overtakes else self._connection_id(broker),
-            api_of(request).response,
-        )
+        connection = broker if overtakes else self._connection_id(broker)
         self.exchange.send_request(
-            to, request, version, response, on_response, now_ms=now_ms, timeout_ms=timeout_ms
+            connection, request, version, on_response, now_ms=now_ms, timeout_ms=timeout_ms
         )
 
     def _connection_id(self, broker: int) -> int:
@@ -129,8 +131,7 @@ class CoordinatorConnection:
             return
         self._is_finding = True
         self.exchange.send_to_any(
-            # Versions below 4 use `key`, later ones `coordinator_keys` (KIP-699).
-            FindCoordinatorRequest(key=self.key, key_type=self._kind, coordinator_keys=[self.key]),
+            find_coordinator_request(self._kind, [self.key]),
             FIND_COORDINATOR_VERSION,
             self._handle_find_response,
             now_ms=now_ms,

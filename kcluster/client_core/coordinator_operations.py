@@ -12,24 +12,26 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from kcluster.basics.model import NO_LEADER, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicPartition
 from kcluster.client_core.admin import ANY, Ask, Operation
-from kcluster.client_core.coordination import NOT_YET
-from kcluster.client_core.exchange import METADATA_VERSION
+from kcluster.client_core.coordination import (
+    FIND_COORDINATOR_VERSION,
+    NOT_YET,
+    find_coordinator_request,
+)
+from kcluster.client_core.exchange import METADATA_VERSION, metadata_request
+from kcluster.client_core.list_offsets import partition_results
 from kcluster.client_core.operations import (
     RetryReason,
     fetch_metadata,
-    metadata_request,
     raise_for_error,
+    raise_for_result,
     send_once,
 )
 from kcluster.client_core.results import GroupListing
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.codec.message import Message
-from kcluster.wire.messages import find_coordinator as fc
 from kcluster.wire.messages.metadata import (
     MetadataResponse,
 )
-
-FIND_COORDINATOR_VERSION: Final = 4
 
 REPEATED: Final = NOT_YET | {ErrorCode.CONCURRENT_TRANSACTIONS}
 """Errors after which a request is repeated. CONCURRENT_TRANSACTIONS means that the last transaction
@@ -84,13 +86,11 @@ def find_coordinator(kind: CoordinatorType, key: str) -> Operation[int]:
     exist."""
     with RetryReason() as reason:
         while True:
-            request = fc.FindCoordinatorRequest(
-                key=key, key_type=kind.key_type, coordinator_keys=[key]
-            )
+            request = find_coordinator_request(kind.key_type, [key])
             response = yield from send_once(ANY, request, FIND_COORDINATOR_VERSION)
             result = response.coordinators[0] if response.coordinators else response
             if result.error_code not in NOT_YET:
-                raise_for_error(result.error_code, result.error_message, f"{kind.name} {key}")
+                raise_for_result(result, f"{kind.name} {key}")
                 return int(result.node_id)
             yield from reason.wait(result.error_code, result.error_message)
 
@@ -99,7 +99,7 @@ def send_to_coordinator(
     kind: CoordinatorType,
     key: str,
     request: Message,
-    code_of: Callable[[Any], int],
+    code_of: Callable[[Any], int] = lambda response: response.error_code,
     version: int | None = None,
     *,
     is_read_only: bool = False,
@@ -151,9 +151,7 @@ def keys_by_coordinator(
     one request (KIP-699)."""
     by_broker: dict[int, list[str]] = {}
     for broker, some in split_keys({ANY: keys}):
-        request = fc.FindCoordinatorRequest(
-            key=some[0], key_type=kind.key_type, coordinator_keys=some
-        )
+        request = find_coordinator_request(kind.key_type, some)
         response = yield from if_supported(send_once(broker, request, FIND_COORDINATOR_VERSION))
         if response is None:
             break
@@ -180,23 +178,18 @@ def send_to_all_coordinators(
     with RetryReason() as reason:
         while True:
             before, brokers = yield from _possible_coordinators(kind)
-            if lost := [tp for tp, (leader, _) in before.items() if leader == NO_LEADER]:
-                yield from reason.wait(
-                    ErrorCode.COORDINATOR_NOT_AVAILABLE, f"{min(lost)} has no leader"
-                )
-                continue
             code = int(ErrorCode.COORDINATOR_NOT_AVAILABLE)
+            if lost := [tp for tp, (leader, _) in before.items() if leader == NO_LEADER]:
+                yield from reason.wait(code, f"{min(lost)} has no leader")
+                continue
             if brokers and (yield from _leaders_are_up_to_date(kind, brokers, before, timeout_ms)):
-                responses = yield [
-                    Ask(broker, request, timeout_ms=timeout_ms) for broker in brokers
-                ]
+                responses = yield [Ask(id, request, timeout_ms=timeout_ms) for id in brokers]
                 codes = [code if reply is None else reply.error_code for reply in responses]
                 refused = next((error for error in codes if error in NOT_YET), None)
-                if refused is None and (yield from _possible_coordinators(kind)) == (
-                    before,
-                    brokers,
-                ):
-                    break
+                if refused is None:
+                    after = yield from _possible_coordinators(kind)
+                    if after == (before, brokers):
+                        break
                 code = refused or code
             timeout_ms = min(2 * timeout_ms, LAST_TIMEOUT_MS)
             yield from reason.wait(code)
@@ -212,17 +205,14 @@ def _possible_coordinators(kind: CoordinatorType) -> Operation[tuple[Leaders, li
     Without the topic, these are all brokers. Few users may describe it, and some cloud services
     hide it by saying that it does not exist."""
     response = yield from fetch_metadata([kind.topic])
-    leaders = _partition_leaders(kind, response)
+    leaders = _partition_leaders(response)
     ids = {leader for leader, _ in leaders.values()} or {node.node_id for node in response.brokers}
     return leaders, sorted(ids)
 
 
-def _partition_leaders(kind: CoordinatorType, response: MetadataResponse) -> Leaders:
-    return {
-        TopicPartition(kind.topic, part.partition_index): (part.leader_id, part.leader_epoch)
-        for topic in response.topics
-        for part in topic.partitions
-    }
+def _partition_leaders(response: MetadataResponse) -> Leaders:
+    parts = partition_results(response.topics)
+    return {tp: (part.leader_id, part.leader_epoch) for tp, part in parts}
 
 
 def _leaders_are_up_to_date(
@@ -235,10 +225,7 @@ def _leaders_are_up_to_date(
     request = metadata_request([kind.topic])
     responses = yield [Ask(broker, request, METADATA_VERSION, timeout_ms) for broker in brokers]
     known = {
-        broker: {} if response is None else _partition_leaders(kind, response)
+        broker: {} if response is None else _partition_leaders(response)
         for broker, response in zip(brokers, responses, strict=True)
     }
-    return all(
-        known[broker].get(tp) == (broker, leader_epoch)
-        for tp, (broker, leader_epoch) in leaders.items()
-    )
+    return all(known[id].get(tp) == (id, epoch) for tp, (id, epoch) in leaders.items())

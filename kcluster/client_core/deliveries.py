@@ -80,19 +80,12 @@ class ProducerBatch:
     def split(self, now_ms: int) -> tuple[ProducerBatch, ProducerBatch]:
         """Replace this batch, which was encoded, by two that have about half its size each."""
         assert self.payload is not None and self.count > 1
-        first, second = parts = (
-            ProducerBatch(self.tp, now_ms, self.deadline_ms),
-            ProducerBatch(self.tp, now_ms, self.deadline_ms),
-        )
-        for part in parts:
-            part.is_part = True
+        first = ProducerBatch(self.tp, now_ms, self.deadline_ms)
+        second = ProducerBatch(self.tp, now_ms, self.deadline_ms)
+        first.is_part = second.is_part = True
         part = first
         for index, record in enumerate(read_records(self.payload)):
-            if (
-                part is first
-                and index
-                and (2 * part.buffered >= self.buffered or index == self.count - 1)
-            ):
+            if index and (2 * first.buffered >= self.buffered or index == self.count - 1):
                 part = second
             assert part.builder is not None
             before = part.builder.size
@@ -103,10 +96,10 @@ class ProducerBatch:
         for callback, delivery in self.callbacks:
             part = first if delivery._outcome_and_index()[1] < first.count else second
             part.callbacks.append((callback, delivery))
-        self.parts = parts
+        self.parts = first, second
         self.builder = self.payload = None
         self.callbacks = []
-        return parts
+        return first, second
 
     def complete(self, outcome: Delivered | Failed) -> None:
         self.outcome = outcome

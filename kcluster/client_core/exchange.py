@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
+from kcluster import __version__
 from kcluster.basics.model import NO_LEADER, TopicPartition
 from kcluster.client_core.pending_requests import (
     OutgoingRequest,
@@ -30,8 +31,8 @@ from kcluster.client_core.pending_requests import (
 )
 from kcluster.client_core.topic_view import PartitionLeader, TopicView
 from kcluster.errors import RETRIABLE, ApiError, ErrorCode
-from kcluster.wire.apis import api_of
 from kcluster.wire.codec.message import Message
+from kcluster.wire.messages.api_versions import ApiVersionsRequest
 from kcluster.wire.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
 
 __all__ = [
@@ -44,6 +45,7 @@ __all__ = [
     "second_connection",
 ]
 
+API_VERSIONS_VERSION: Final = 3
 METADATA_VERSION: Final = 12
 
 NOT_THE_LEADER: Final = frozenset(
@@ -75,13 +77,19 @@ CLUSTER: Final = "the cluster"
 """The key under which `RetryWaits` records that a client waits for its first Metadata response."""
 
 
+def api_versions_request() -> ApiVersionsRequest:
+    return ApiVersionsRequest(client_software_name="kcluster", client_software_version=__version__)
+
+
+def metadata_request(names: Iterable[str] | None, *, may_create: bool = False) -> MetadataRequest:
+    """Build a Metadata request for these topics, or for all (None)."""
+    topics = None if names is None else [MetadataRequestTopic(name=name) for name in names]
+    return MetadataRequest(topics=topics, allow_auto_topic_creation=may_create)
+
+
 class Exchange(PendingRequests):
     def __init__(
-        self,
-        brokers: list[int],
-        patience: Timeouts | None = None,
-        *,
-        creates_topics: bool = False,
+        self, brokers: list[int], patience: Timeouts | None = None, *, creates_topics: bool = False
     ) -> None:
         """Create the request tracker and metadata cache of a client. `brokers` has the ids of the
         brokers that are asked for Metadata first, in this order.
@@ -153,7 +161,6 @@ class Exchange(PendingRequests):
         `all_brokers`."""
         left = list(self.all_brokers() if brokers is None else brokers)
         asked: list[int] = []
-        response = api_of(request).response
         until_ms = now_ms + (self.timeouts.request_ms if timeout_ms is None else timeout_ms)
         in_flight: dict[int, int] = {}
         """Correlation ids of the requests that may still get a response, by broker."""
@@ -182,7 +189,7 @@ class Exchange(PendingRequests):
                 done(result, now_ms)
 
             in_flight[broker] = self.send_request(
-                broker, request, version, response, on_response, now_ms=now_ms,
+                broker, request, version, on_response, now_ms=now_ms,
                 timeout_ms=until_ms - now_ms, on_late=on_response_late if left else None,
             )  # fmt: skip
 
@@ -203,9 +210,8 @@ class Exchange(PendingRequests):
         """Send a request to the leader of these partitions. `wait_ms`: how long the leader may wait
         on purpose before it responds."""
         self.send_request(
-            broker_id, request, version, api_of(request).response, done, now_ms=now_ms,
-            timeout_ms=timeout_ms, on_late=self.refresh_metadata, late_ms=wait_ms,
-            partitions=partitions,
+            broker_id, request, version, done, now_ms=now_ms, timeout_ms=timeout_ms,
+            on_late=self.refresh_metadata, late_ms=wait_ms, partitions=partitions,
         )  # fmt: skip
 
     def any_broker(self) -> int:
@@ -259,6 +265,10 @@ class Exchange(PendingRequests):
         since_ms = view.missing_since_ms
         return since_ms is not None and now_ms - since_ms >= self.timeouts.topic_ms
 
+    def is_unusable(self, view: TopicView, now_ms: int) -> bool:
+        """Whether this topic has an error that is not retriable, or has been missing for long."""
+        return bool(view.error and view.error not in ASK_AGAIN) or self.is_missing(view, now_ms)
+
     def missing_topic_errors(
         self, topics: list[str], reported: set[str], now_ms: int
     ) -> list[ApiError]:
@@ -271,13 +281,9 @@ class Exchange(PendingRequests):
                 continue
             if not view.error:
                 reported.discard(topic)
-            elif topic not in reported and (
-                view.error not in ASK_AGAIN or self.is_missing(view, now_ms)
-            ):
+            elif topic not in reported and self.is_unusable(view, now_ms):
                 reported.add(topic)
-                errors.append(
-                    ApiError(view.error, f"there is no topic {topic} ({view.error.name})")
-                )
+                errors.append(view.missing_topic_error(topic))
         return errors
 
     def leader(self, tp: TopicPartition) -> int:
@@ -300,21 +306,14 @@ class Exchange(PendingRequests):
             return
         self._refreshing = True
         self._refresh_at_ms = None
-        self.send_to_any(
-            MetadataRequest(
-                topics=[MetadataRequestTopic(name=name) for name in sorted(self.topics)],
-                # A regular refresh must not create a topic again that was deleted on purpose.
-                allow_auto_topic_creation=self._creates_topics
-                and any(
-                    view.missing_since_ms is not None if self.on_created else view.error
-                    for view in self.topics.values()
-                ),
-            ),
-            METADATA_VERSION,
-            self._handle_metadata_response,
-            now_ms=now_ms,
-            brokers=self._metadata_brokers(),
+        # A regular refresh must not create a topic again that was deleted on purpose.
+        may_create = self._creates_topics and any(
+            view.missing_since_ms is not None if self.on_created else view.error
+            for view in self.topics.values()
         )
+        request = metadata_request(sorted(self.topics), may_create=may_create)
+        done, brokers = self._handle_metadata_response, self._metadata_brokers()
+        self.send_to_any(request, METADATA_VERSION, done, now_ms=now_ms, brokers=brokers)
 
     def _metadata_brokers(self) -> list[int]:
         """Return the brokers for the next Metadata request, in order. After a failure, the first

@@ -146,14 +146,10 @@ class WaitExplainer:
             resource = DescribeConfigsResource(
                 resource_type=TOPIC, resource_name=topic, configuration_keys=[MIN_ISR]
             )
+            request = DescribeConfigsRequest(resources=[resource])
+            broker, version = self._exchange.any_broker(), DESCRIBE_CONFIGS_VERSION
             self._exchange.send_request(
-                self._exchange.any_broker(),
-                DescribeConfigsRequest(resources=[resource]),
-                DESCRIBE_CONFIGS_VERSION,
-                DescribeConfigsResponse,
-                on_response,
-                now_ms=now_ms,
-                timeout_ms=TOLD_AFTER_MS,
+                broker, request, version, on_response, now_ms=now_ms, timeout_ms=TOLD_AFTER_MS
             )
         return self._min_isr[topic]
 

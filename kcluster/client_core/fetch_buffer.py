@@ -95,9 +95,8 @@ class FetchBuffer:
         """Drop the records of a partition, and set its position back to the first of them."""
         if state.batches:
             state.rewind_to(state.batches[0].next_offset)
-            self.size_bytes -= sum(
-                batch.encoded_bytes + batch.decoded_bytes for batch in state.batches
-            )
+            for batch in state.batches:
+                self.size_bytes -= batch.encoded_bytes + batch.decoded_bytes
             state.batches.clear()
             state.buffered = 0
             self.update_readiness(state)

@@ -105,9 +105,7 @@ def extract_batches(data: PartitionData) -> tuple[list[ResponseBatch], ErrorCode
     producer are aborted from there up to its next marker (Kafka's CompletedFetch.java)."""
     records = memoryview(data.records or b"")
     listed = data.aborted_transactions or ()
-    later = sorted(
-        ((aborted.first_offset, aborted.producer_id) for aborted in listed), reverse=True
-    )
+    later = sorted(((entry.first_offset, entry.producer_id) for entry in listed), reverse=True)
     aborting: set[int] = set()
     complete, code, end = [], ErrorCode.NONE, 0
     try:

@@ -34,6 +34,7 @@ from kcluster.client_core.group_types import (
     group_from_listing,
     parse_listings,
 )
+from kcluster.client_core.list_offsets import build_request_topics, partition_results
 from kcluster.client_core.offsets import (
     OFFSET_COMMIT_VERSION,
     OFFSET_FETCH_VERSION,
@@ -44,11 +45,10 @@ from kcluster.client_core.offsets import (
 from kcluster.client_core.operations import (
     EARLIEST,
     LATEST,
-    build_request_topics,
     led,
     offsets,
-    partition_results,
     raise_for_error,
+    raise_for_result,
 )
 from kcluster.client_core.results import SHARE
 from kcluster.errors import ApiError, ErrorCode
@@ -111,13 +111,10 @@ def _find_listing(group: str, types: list[str]) -> Operation[tuple[r.GroupListin
     """Return the group as its coordinator lists it, and the id of the coordinator. `types` lets the
     broker leave out groups of other types."""
     request = ls.ListGroupsRequest(types_filter=types)
-    response, broker = yield from send_to_coordinator(
-        GROUPS, group, request, lambda reply: reply.error_code, is_read_only=True
-    )
+    response, broker = yield from send_to_coordinator(GROUPS, group, request, is_read_only=True)
     raise_for_error(response.error_code)
-    return next(
-        (entry for entry in parse_listings(broker, response) if entry.group == group), None
-    ), broker
+    by_name = {listing.group: listing for listing in parse_listings(broker, response)}
+    return by_name.get(group), broker
 
 
 def _is_share_group(group: str) -> Operation[bool]:
@@ -166,7 +163,7 @@ def _describe_listed_group(listed: r.GroupListing) -> Operation[r.Group | None]:
             return None
         [group] = responses
         if group.error_code != ErrorCode.GROUP_ID_NOT_FOUND and group.group_state != DEAD:
-            raise_for_error(group.error_code, group.error_message)
+            raise_for_result(group)
             return (yield from _add_streams_topics([group_from_description(listed, group)]))[0]
         again, _ = yield from _find_listing(listed.group, [])
         if again is None or (again.type, again.coordinator) != (listed.type, listed.coordinator):
@@ -361,17 +358,15 @@ def _add_offsets_and_lag(
                     raise
                 by_group[name] = {}
     wanted = {tp for positions in by_group.values() for tp in positions}
-    wanted.update(
-        tp for group in bare_groups for member in group.members for tp in member.partitions
-    )
+    for group in bare_groups:
+        wanted.update(tp for member in group.members for tp in member.partitions)
     known = yield from led(wanted)
     starts = yield from offsets(known, EARLIEST)
     ends = yield from offsets(known, LATEST)
     described = []
     for group in bare_groups:
-        rows = _group_offset_rows(
-            group, by_group[group.group], starts, ends, shared.get(group.group, {})
-        )
+        name = group.group
+        rows = _group_offset_rows(group, by_group[name], starts, ends, shared.get(name, {}))
         described.append(msgspec.structs.replace(group, partitions=rows))
     return described
 
@@ -413,7 +408,7 @@ def delete_group(group: str) -> Operation[None]:
         GROUPS, group, request, lambda reply: reply.results[0].error_code
     )
     result = response.results[0]
-    raise_for_error(result.error_code, result.error_message, f"group {group}")
+    raise_for_result(result, f"group {group}")
 
 
 def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
@@ -424,12 +419,8 @@ def try_delete_groups(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
         Ask(broker, dg.DeleteGroupsRequest(groups_names=some))
         for broker, some in split_keys(coordinators)
     ]
-    results = {
-        result.group_id: result
-        for response in responses
-        if response is not None
-        for result in response.results
-    }
+    received = [response for response in responses if response is not None]
+    results = {result.group_id: result for response in received for result in response.results}
     codes = {name: result.error_code for name, result in results.items()}
     errors = {}
     for name in names:
@@ -469,11 +460,8 @@ def commit(
     response, _ = yield from send_to_coordinator(
         GROUPS, group, request, _first_error_code, OFFSET_COMMIT_VERSION
     )
-    if (
-        share is None
-        and _first_error_code(response) in OTHER_TYPE
-        and (yield from _is_share_group(group))
-    ):
+    may_be_share_group = share is None and _first_error_code(response) in OTHER_TYPE
+    if may_be_share_group and (yield from _is_share_group(group)):
         return (yield from commit(group, offsets, share=True))
     for tp, part in partition_results(response.topics):
         raise_for_error(part.error_code, None, str(tp))
@@ -491,9 +479,7 @@ def delete_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operatio
         lambda tp: od.OffsetDeleteRequestPartition(tp.partition),
     )
     request = od.OffsetDeleteRequest(group_id=group, topics=topics)
-    response, _ = yield from send_to_coordinator(
-        GROUPS, group, request, lambda reply: reply.error_code
-    )
+    response, _ = yield from send_to_coordinator(GROUPS, group, request)
     if response.error_code == ErrorCode.GROUP_ID_NOT_FOUND and (yield from _is_share_group(group)):
         from kcluster.client_core import share_operations  # noqa: PLC0415 - rare
 

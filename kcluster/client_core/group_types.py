@@ -61,18 +61,15 @@ def group_from_description(listed: r.GroupListing, group: Any) -> r.Group:
 
         protocol_type, protocol = STREAMS, group.assignor_name or ""
         topology = streams_groups.parse_topology(group)
-        members = [
-            streams_groups.parse_streams_member(
-                _member_identity(member, member.instance_id), member, topology
-            )
-            for member in group.members
-        ]
+        members = []
+        for member in group.members:
+            identity = _member_identity(member, member.instance_id)
+            members.append(streams_groups.parse_streams_member(identity, member, topology))
     else:
         protocol_type, protocol = SHARE if type == SHARE else PROTOCOL_TYPE, group.assignor_name
         members = list(map(_share_member if type == SHARE else _consumer_member, group.members))
-    epoch, assigned_epoch = (
-        (None, None) if type == CLASSIC else (group.group_epoch, group.assignment_epoch)
-    )
+    epoch = None if type == CLASSIC else group.group_epoch
+    assigned_epoch = None if type == CLASSIC else group.assignment_epoch
     members.sort(key=lambda member: (member.client_id, member.member))
     state, coordinator = group.group_state, listed.coordinator
     return r.Group(
@@ -101,10 +98,8 @@ def _classic_member(member: de.DescribedGroupMember, protocol_type: str) -> r.Gr
 
 
 def _consumer_member(member: cd.Member) -> r.GroupMember:
-    owned, target = (
-        _assigned_partitions(member.assignment),
-        _assigned_partitions(member.target_assignment),
-    )
+    owned = _assigned_partitions(member.assignment)
+    target = _assigned_partitions(member.target_assignment)
     identity = _member_identity(member, member.instance_id)
     protocol = MEMBER_TYPES.get(member.member_type, "")
     return r.GroupMember(*identity, owned, member.member_epoch, target, protocol)

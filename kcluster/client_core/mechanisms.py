@@ -95,17 +95,15 @@ def _scram_tokens(credentials: Credentials, nonce: str) -> Tokens:
             f"the broker wants {iterations[:20] or 'no'} SCRAM iterations; this client makes"
             f" {ITERATIONS_MIN} to {ITERATIONS_MAX}"
         )
-    salted = hashlib.pbkdf2_hmac(
-        digest, credentials.password.encode(), _decode_base64(salt), int(iterations)
-    )
+    password = credentials.password.encode()
+    salted = hashlib.pbkdf2_hmac(digest, password, _decode_base64(salt), int(iterations))
     final = f"c=biws,r={full_nonce}"  # "biws" is "n,,", the beginning of the first token
     signed = b",".join((first.encode(), challenge, final.encode()))
     client_key = hmac.digest(salted, b"Client Key", digest)
     signature = hmac.digest(hashlib.new(digest, client_key).digest(), signed, digest)
     proof = bytes(one ^ other for one, other in zip(client_key, signature, strict=True))
-    server_final = _parse_scram_message(
-        (yield f"{final},p={base64.b64encode(proof).decode()}".encode())
-    )
+    response = yield f"{final},p={base64.b64encode(proof).decode()}".encode()
+    server_final = _parse_scram_message(response)
     if "e" in server_final:
         raise SaslRefused(f"the broker refuses the password: {server_final['e']}")
     expected = hmac.digest(hmac.digest(salted, b"Server Key", digest), signed, digest)

@@ -188,9 +188,8 @@ class Member(ABC):
         self._leave_by_ms = now_ms + self.settings.leave_ms
         if self.state is MemberState.AWAY:
             self._finish_leaving(now_ms)
-        elif (
-            self.state is not MemberState.GIVING_UP
-        ):  # Otherwise `on_revoked` continues with leaving.
+        elif self.state is not MemberState.GIVING_UP:
+            # During a revocation, its callback `on_revoked` continues with leaving.
             self._begin_revocation(sorted(self.owned), now_ms)
 
     def check_for_stall(self, now_ms: int) -> None:

@@ -38,30 +38,23 @@ def remove_members(
     chosen = {member.member: member for member in _find_members(described, members)}
     why = (f"{BY_AN_ADMIN}: {reason}" if reason else BY_AN_ADMIN)[:REASON_CHARACTERS]
     codes: dict[str, int] = {}
-    if described.type in HEARTBEATS:
+    if heartbeat_type := HEARTBEATS.get(described.type):
         for id in chosen:
             # Kafka ignores the rack of a member that leaves, and kcluster takes it as the reason.
-            beat = HEARTBEATS[described.type](
-                group_id=group, member_id=id, member_epoch=-1, rack_id=why
-            )
-            response, _ = yield from send_to_coordinator(
-                GROUPS, group, beat, lambda it: it.error_code
-            )
+            beat = heartbeat_type(group_id=group, member_id=id, member_epoch=-1, rack_id=why)
+            response, _ = yield from send_to_coordinator(GROUPS, group, beat)
             codes[id] = response.error_code
     elif chosen:
         leaving = [MemberIdentity(id, member.instance_id, why) for id, member in chosen.items()]
         request = LeaveGroupRequest(group_id=group, members=leaving)
-        response, _ = yield from send_to_coordinator(
-            GROUPS, group, request, lambda it: it.error_code
-        )
+        response, _ = yield from send_to_coordinator(GROUPS, group, request)
         codes = dict.fromkeys(chosen, response.error_code)
         codes |= {member.member_id: member.error_code for member in response.members}
     if any(codes.values()):
         # A member may have left meanwhile, or the request may have been repeated.
         for member in (yield from describe_group(group)).members:
-            raise_for_error(
-                codes.get(member.member, 0), None, f"member {member.member} of group {group}"
-            )
+            about = f"member {member.member} of group {group}"
+            raise_for_error(codes.get(member.member, 0), None, about)
     return list(chosen)
 
 
@@ -73,9 +66,8 @@ def _find_members(group: r.Group, names: Iterable[str] | None) -> list[r.GroupMe
         if member.process_id:
             for name in {member.process_id, streams_instance_name(member.process_id)}:
                 known.setdefault(name, []).append(member)
-    known |= {
-        name: [member] for member in group.members for name in (member.instance_id, member.member)
-    }
+    for member in group.members:
+        known[member.instance_id] = known[member.member] = [member]
     try:
         return [member for name in names for member in known[name]]
     except KeyError as error:

@@ -82,6 +82,12 @@ SLACK_MS: Final = 5_000
 """How much longer than the rebalance timeout a response to JoinGroup or SyncGroup may take."""
 
 
+SENDING: Final = frozenset(
+    {MemberState.JOINING, MemberState.STABLE, MemberState.GIVING_UP, MemberState.LEAVING}
+)
+"""The states in which a member sends a request when its next step is due."""
+
+
 class ClassicMembership(Member):
     """A group member that uses the classic protocol."""
 
@@ -161,20 +167,14 @@ class ClassicMembership(Member):
             self._send_sync(self._leader.assign(now_ms), now_ms)
         if self._is_waiting_for_members:
             if self.coordination.broker not in (None, self._asked):
-                self._enter_state(
-                    MemberState.JOINING, now_ms
-                )  # Another broker has become the coordinator.
+                # Another broker has become the coordinator.
+                self._enter_state(MemberState.JOINING, now_ms)
             elif now_ms >= self._check_at_ms:
                 self._check_at_ms = now_ms + self.exchange.timeouts.request_ms
                 self.coordination.send_find_coordinator(now_ms)
         if self._is_asking or self._at_ms is None or now_ms < self._at_ms:
             return
-        if self.state not in (
-            MemberState.JOINING,
-            MemberState.STABLE,
-            MemberState.GIVING_UP,
-            MemberState.LEAVING,
-        ):
+        if self.state not in SENDING:
             return
         if not self.coordination.is_known:
             # `pump` is called again when the coordinator is found.
@@ -242,9 +242,8 @@ class ClassicMembership(Member):
             self.generation = NO_GENERATION
             self._lose_partitions(now_ms)
             if self._leaves:
-                self._on_partitions_revoked(
-                    now_ms
-                )  # With another generation, it is still a member.
+                # With another generation, it is still a member.
+                self._on_partitions_revoked(now_ms)
             else:
                 self._enter_state(MemberState.JOINING, now_ms)
         elif code in NOT_YET:
@@ -350,10 +349,8 @@ class ClassicMembership(Member):
             self._leader.on_assignment_kept(assigned)
         added, removed = assigned - self.owned, self.owned - assigned
         self.owned |= added
-        is_sure = self.presence.is_sure
-        self._enter_state(
-            MemberState.STABLE, now_ms + self.settings.heartbeat_ms if is_sure else now_ms
-        )
+        delay_ms = self.settings.heartbeat_ms if self.presence.is_sure else 0
+        self._enter_state(MemberState.STABLE, now_ms + delay_ms)
         if added or not self.owned:
             self._owner.assigned(sorted(added), now_ms)
         if removed and self.state is MemberState.STABLE:

@@ -102,16 +102,14 @@ def _fields_lost_in_version(
     """Return the fields of this struct that would be lost in `version` and are not in DISPENSABLE,
     and the fields that contain such fields. Produce and Fetch usually have none, so their
     partitions are not visited."""
-    return tuple(
-        field
-        for field in fields_of(cls)
-        if wanted in field.versions
-        and field.name not in DISPENSABLE.get(api, ())
-        and (
-            version not in field.versions
-            or (
-                not isinstance(field.type, WireType)
-                and _fields_lost_in_version(api, field.type, version, wanted)
-            )
-        )
-    )
+
+    def is_affected(field: MessageField) -> bool:
+        if wanted not in field.versions or field.name in DISPENSABLE.get(api, ()):
+            return False
+        if version not in field.versions:
+            return True
+        if isinstance(field.type, WireType):
+            return False
+        return bool(_fields_lost_in_version(api, field.type, version, wanted))
+
+    return tuple(filter(is_affected, fields_of(cls)))

@@ -18,16 +18,18 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from kcluster import __version__
-from kcluster.client_core.exchange import OutgoingRequest, broker_of_connection
+from kcluster.client_core.exchange import (
+    API_VERSIONS_VERSION,
+    OutgoingRequest,
+    api_versions_request,
+    broker_of_connection,
+)
 from kcluster.client_core.needed_versions import unmet_requirement
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.apis import METADATA, api_of
 from kcluster.wire.codec.message import decode
 from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kcluster.wire.offered_apis import first_release
-
-API_VERSIONS_VERSION: Final = 3
 
 CORRELATION: Final = 0
 """The correlation id of ApiVersions requests. Those of other requests begin at 1."""
@@ -69,7 +71,7 @@ class VersionNegotiator:
             pending.waiting.append(request)
             return []
         self._pending[broker] = _PendingApiVersions(API_VERSIONS_VERSION, [request])
-        return [_api_versions_request(broker, API_VERSIONS_VERSION)]
+        return [_outgoing_api_versions(broker, API_VERSIONS_VERSION)]
 
     def on_response(self, broker: int, body: memoryview) -> list[OutgoingRequest]:
         """Process the body of an ApiVersions response.
@@ -85,7 +87,7 @@ class VersionNegotiator:
         if is_unknown and pending.version:
             _, highest = served.get(ApiVersionsRequest.KEY, (0, 0))
             pending.version = max(0, min(highest, pending.version - 1))
-            return [_api_versions_request(broker, pending.version)]
+            return [_outgoing_api_versions(broker, pending.version)]
         del self._pending[broker]
         if response.error_code:
             code = ErrorCode(response.error_code)
@@ -107,10 +109,9 @@ class VersionNegotiator:
         if high < 0:
             why = f"does not support {api.name}"
         elif version >= max(low, lowest):
-            is_lowered = version < request.version
-            need = (
-                unmet_requirement(request.request, version, request.version) if is_lowered else None
-            )
+            need = None
+            if version < request.version:
+                need = unmet_requirement(request.request, version, request.version)
             if need is None:
                 request.version = version
                 return True
@@ -127,8 +128,6 @@ class VersionNegotiator:
         return False
 
 
-def _api_versions_request(broker: int, version: int) -> OutgoingRequest:
-    request = ApiVersionsRequest(
-        client_software_name="kcluster", client_software_version=__version__
-    )
+def _outgoing_api_versions(broker: int, version: int) -> OutgoingRequest:
+    request = api_versions_request()
     return OutgoingRequest(broker, CORRELATION, request, version, ApiVersionsResponse)

@@ -19,6 +19,7 @@ from kcluster.basics.model import TopicPartition, partitions_by_topic
 from kcluster.client_core.assigned_partition import ReadEpochs
 from kcluster.client_core.consumer_membership import ConsumerMembership
 from kcluster.client_core.coordination import NOT_YET, CoordinatorConnection
+from kcluster.client_core.list_offsets import partition_results
 from kcluster.client_core.membership import ClassicMembership
 from kcluster.errors import ErrorCode
 from kcluster.wire.messages import offset_commit as oc
@@ -170,13 +171,13 @@ class GroupOffsets:
         self._read_at_ms = now_ms + self._exchange.timeouts.backoff_ms
         if response is None:
             return
-        code, partitions = parse_offset_fetch(response)
-        if code:
+        group = only_group(response)
+        if code := ErrorCode(group.error_code):
             self._coordination.on_error(code, now_ms)
             if code not in NOT_YET:
                 self._membership.on_commit_error(code, now_ms)
             return
-        for tp, partition in partitions:
+        for tp, partition in partition_results(group.topics):
             if self._unread.get(tp) != wanted.get(tp) or partition.error_code:
                 continue
             self._unread.pop(tp, None)
@@ -198,21 +199,19 @@ class GroupOffsets:
         if response is None:
             return
         refusals: list[ErrorCode] = []
-        for topic in response.topics:
-            for partition in topic.partitions:
-                tp = TopicPartition(topic.name, partition.partition_index)
-                code = ErrorCode(partition.error_code)
-                if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                    view = self._exchange.topics.get(tp.topic)
-                    if view is None or view.error or tp.partition not in view.leaders:
-                        self.reset_progress(tp)  # The topic was deleted.
-                    else:
-                        # The topic is new, and the coordinator does not know it yet (seed 1601909).
-                        self._commit_at_ms = now_ms + self._exchange.timeouts.backoff_ms
-                elif code:
-                    refusals.append(code)
-                elif tp in self._done:
-                    self.record_committed(tp, wanted[tp])
+        for tp, partition in partition_results(response.topics):
+            code = ErrorCode(partition.error_code)
+            if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                view = self._exchange.topics.get(tp.topic)
+                if view is None or view.error or tp.partition not in view.leaders:
+                    self.reset_progress(tp)  # The topic was deleted.
+                else:
+                    # The topic is new, and the coordinator does not know it yet (seed 1601909).
+                    self._commit_at_ms = now_ms + self._exchange.timeouts.backoff_ms
+            elif code:
+                refusals.append(code)
+            elif tp in self._done:
+                self.record_committed(tp, wanted[tp])
         for code in sorted(set(refusals)):
             self._commit_at_ms = now_ms + self._exchange.timeouts.backoff_ms
             if code in NOT_YET:
@@ -270,18 +269,3 @@ def only_group(
     """Return the part of an OffsetFetch response for its only group. Before version 8, that is the
     response itself."""
     return response.groups[0] if response.groups else response
-
-
-def parse_offset_fetch(
-    response: of.OffsetFetchResponse,
-) -> tuple[
-    ErrorCode,
-    list[tuple[TopicPartition, of.OffsetFetchResponsePartition | of.OffsetFetchResponsePartitions]],
-]:
-    """Return the error code and the partitions in an OffsetFetch response of any version."""
-    result = only_group(response)
-    return ErrorCode(result.error_code), [
-        (TopicPartition(topic.name, partition.partition_index), partition)
-        for topic in result.topics
-        for partition in topic.partitions
-    ]

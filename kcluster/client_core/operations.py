@@ -7,15 +7,16 @@ partition go to its leader. They are repeated after retriable errors (see `retry
 from __future__ import annotations
 
 import operator
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, TypeVar
 
-from kcluster.basics.model import NO_LEADER, TopicPartition, partitions_by_topic, topic_id_text
+from kcluster.basics.model import NO_LEADER, TopicPartition, topic_id_text
 from kcluster.client_core import list_offsets
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Ask, Operation, Pause
 from kcluster.client_core.consumer_settings import isolation_level_code
-from kcluster.client_core.exchange import ASK_AGAIN, METADATA_VERSION, TRANSIENT
+from kcluster.client_core.exchange import ASK_AGAIN, METADATA_VERSION, TRANSIENT, metadata_request
+from kcluster.client_core.list_offsets import build_request_topics, partition_results
 from kcluster.client_core.retry_policy import RetryState
 from kcluster.errors import ApiError, ArgumentError, ErrorCode
 from kcluster.wire.codec.message import Message
@@ -115,6 +116,12 @@ def raise_for_error(code: int, message: str | None = None, about: str = "") -> N
         raise ApiError(error, f"{about}: {text}" if about else text)
 
 
+def raise_for_result(result: Any, about: str = "") -> None:
+    """Raise ApiError if this response, or part of one, has an `error_code` other than NONE. The
+    text is its `error_message`, after `about`."""
+    raise_for_error(result.error_code, result.error_message, about)
+
+
 def collect_errors(results: Iterable[tuple[K, Any]]) -> dict[K, ApiError]:
     """Return an ApiError for each of these (key, result) pairs whose result has an error code, by
     key."""
@@ -188,20 +195,13 @@ def fetch_metadata(names: Iterable[str] | None) -> Operation[m.MetadataResponse]
     return send_once(ANY, metadata_request(names), METADATA_VERSION)
 
 
-def metadata_request(names: Iterable[str] | None) -> m.MetadataRequest:
-    wanted = None if names is None else [m.MetadataRequestTopic(name=name) for name in names]
-    return m.MetadataRequest(topics=wanted, allow_auto_topic_creation=False)
-
-
 def _fetch_complete_metadata(names: Sequence[str] | None) -> Operation[m.MetadataResponse]:
     """Request Metadata until no topic has a transient error, as new topics do."""
     with RetryReason() as reason:
         while True:
             response = yield from fetch_metadata(names)
-            topic = next(
-                (entry for entry in response.topics if entry.error_code in TRANSIENT), None
-            )
-            if topic is None:
+            failing = (entry for entry in response.topics if entry.error_code in TRANSIENT)
+            if (topic := next(failing, None)) is None:
                 return response
             code = ErrorCode(topic.error_code)
             yield from reason.wait(code, f"topic {topic.name}: {code.name}")
@@ -299,11 +299,9 @@ def try_delete_topics(names: Sequence[str]) -> Operation[dict[str, ApiError]]:
 def add_partitions(name: str, count: int) -> Operation[None]:
     """Raise the number of partitions of a topic to `count`. It can never be lowered."""
     wanted = cp.CreatePartitionsTopic(name=name, count=count, assignments=None)
-    response = yield from send_to_controller(
-        cp.CreatePartitionsRequest(topics=[wanted], timeout_ms=ORDER_MS)
-    )
-    [result] = response.results
-    raise_for_error(result.error_code, result.error_message)
+    request = cp.CreatePartitionsRequest(topics=[wanted], timeout_ms=ORDER_MS)
+    [result] = (yield from send_to_controller(request)).results
+    raise_for_result(result)
 
 
 def elect_leaders(
@@ -347,7 +345,7 @@ def configs(name: str, kind: str = "topic") -> Operation[list[r.Config]]:
     request = dc.DescribeConfigsRequest(resources=[resource], include_documentation=True)
     response = yield from send_with_retries(broker, request)
     [result] = response.results
-    raise_for_error(result.error_code, result.error_message)
+    raise_for_result(result)
     return [
         r.Config(
             config.name,
@@ -382,11 +380,9 @@ def alter_configs(
         resource_type=KINDS[kind], resource_name=name, configs=altered
     )
     request = ac.IncrementalAlterConfigsRequest(resources=[resource], validate_only=validate_only)
-    response = yield from (
-        send_to_controller(request) if broker == ANY else send_with_retries(broker, request)
-    )
-    [result] = response.responses
-    raise_for_error(result.error_code, result.error_message)
+    sending = send_to_controller(request) if broker == ANY else send_with_retries(broker, request)
+    [result] = (yield from sending).responses
+    raise_for_result(result)
 
 
 def _broker_for_configs(kind: str, name: str) -> int:
@@ -446,9 +442,8 @@ def delete_records(
         topics = build_request_topics(some, dr.DeleteRecordsTopic, partition_entry)
         return dr.DeleteRecordsRequest(topics=topics, timeout_ms=timeout_ms)
 
-    results = yield from send_to_leaders(
-        before, build_request, timeout_ms + 5_000, keeps_refusals=True
-    )
+    response_ms = timeout_ms + 5_000
+    results = yield from send_to_leaders(before, build_request, response_ms, keeps_refusals=True)
     return {
         tp: r.Offset(part.low_watermark, -1, leader)
         if not part.error_code
@@ -480,15 +475,12 @@ def send_to_leaders(
                 else:
                     by_leader.setdefault(leaders[tp], []).append(tp)
             asked = sorted(by_leader.items())
-            responses = yield [
-                Ask(leader, request(some), timeout_ms=timeout_ms) for leader, some in asked
-            ]
+            responses = yield [Ask(id, request(some), timeout_ms=timeout_ms) for id, some in asked]
             for (leader, _), response in zip(asked, responses, strict=True):
                 for tp, part in partition_results(() if response is None else topics_of(response)):
                     code = ErrorCode(part.error_code)
-                    if code in ASK_AGAIN and not (
-                        keeps_refusals and code is ErrorCode.REQUEST_TIMED_OUT
-                    ):
+                    is_final = keeps_refusals and code is ErrorCode.REQUEST_TIMED_OUT
+                    if code in ASK_AGAIN and not is_final:
                         reason.error = ApiError(code, f"{tp}: {code.name}")
                         continue
                     if not keeps_refusals:
@@ -498,26 +490,6 @@ def send_to_leaders(
             if left:
                 yield Pause(why=str(reason.error or ""))
     return dict(sorted(results.items()))
-
-
-def build_request_topics(
-    partitions: Iterable[TopicPartition],
-    topic_type: Callable[[str, list[Any]], K],
-    part_for: Callable[[TopicPartition], object],
-) -> list[K]:
-    """Build the list of topics for a request about these partitions. `topic_type` builds a topic
-    from its name and its partition entries, and `part_for` builds the entry of one partition."""
-    return [
-        topic_type(topic, [part_for(TopicPartition(topic, index)) for index in indexes])
-        for topic, indexes in partitions_by_topic(partitions).items()
-    ]
-
-
-def partition_results(topics: Iterable[Any]) -> Iterator[tuple[TopicPartition, Any]]:
-    """Yield each partition in these topics of a response, with its result."""
-    for topic in topics:
-        for part in topic.partitions:
-            yield TopicPartition(topic.name or "", part.partition_index), part
 
 
 def _find_leaders(partitions: Sequence[TopicPartition]) -> Operation[dict[TopicPartition, int]]:

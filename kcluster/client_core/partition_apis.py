@@ -13,8 +13,11 @@ from typing import Any, Final
 from kcluster.basics.model import READ_COMMITTED, TopicId, TopicPartition
 from kcluster.client_core import fetch_requests as fr
 from kcluster.client_core import offsets
-from kcluster.client_core.list_offsets import LIST_OFFSETS_VERSION, list_offsets_request
-from kcluster.client_core.operations import build_request_topics
+from kcluster.client_core.list_offsets import (
+    LIST_OFFSETS_VERSION,
+    build_request_topics,
+    list_offsets_request,
+)
 from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import fetch, produce
 
@@ -87,9 +90,8 @@ def _list_offsets_api(isolation_level: int) -> PartitionApi:
 
 def _build_offset_commit(group: str, commits: Arguments, _ids: TopicIds) -> Message:
     metadata = {tp: text for tp, (_, text) in commits.items()}
-    return offsets.offset_commit_request(
-        group, {tp: at for tp, (at, _) in commits.items()}, metadata
-    )
+    next_offsets = {tp: at for tp, (at, _) in commits.items()}
+    return offsets.offset_commit_request(group, next_offsets, metadata)
 
 
 def _response_parts(response: Any) -> Parts:
@@ -101,9 +103,8 @@ def _response_parts(response: Any) -> Parts:
 def offset_commit_api(group: str, action: str) -> PartitionApi:
     """Return the `PartitionApi` that commits offsets of this group, which must have no members. The
     argument of each partition is (offset, metadata)."""
-    return PartitionApi(
-        action, 8, partial(_build_offset_commit, group), _response_parts, 200, group=group
-    )
+    build = partial(_build_offset_commit, group)
+    return PartitionApi(action, 8, build, _response_parts, partitions_max=200, group=group)
 
 
 def offset_fetch_api(group: str, action: str) -> PartitionApi:

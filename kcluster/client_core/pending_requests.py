@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core.waits import RetryWaits
+from kcluster.wire.apis import api_of
 from kcluster.wire.codec.message import Message
 
 PAUSE_MS_MAX: Final = 500
@@ -132,7 +133,6 @@ class PendingRequests:
         broker_id: int,
         request: Message,
         version: int,
-        response: type[Message],
         done: Callable[[Any, int], None],
         *,
         now_ms: int,
@@ -151,7 +151,7 @@ class PendingRequests:
             self.call_at(
                 throttled_ms,
                 lambda now_ms: self.send_request(
-                    broker_id, request, version, response, done, now_ms=now_ms,
+                    broker_id, request, version, done, now_ms=now_ms,
                     timeout_ms=timeout_ms, on_late=on_late, late_ms=late_ms, partitions=partitions,
                 ),
             )  # fmt: skip
@@ -164,14 +164,14 @@ class PendingRequests:
         self._pending[correlation] = PendingRequest(
             broker_id, request, now_ms, due_ms, deadline_ms, done, on_late, partitions
         )
+        response = api_of(request).response
         self.outgoing.append(OutgoingRequest(broker_id, correlation, request, version, response))
         return correlation
 
     def send_without_response(self, broker_id: int, request: Message, version: int) -> None:
         """Send a request that gets no response: a Produce with acks=0."""
-        self.outgoing.append(
-            OutgoingRequest(broker_id, self._new_correlation_id(), request, version, None)
-        )
+        correlation = self._new_correlation_id()
+        self.outgoing.append(OutgoingRequest(broker_id, correlation, request, version, None))
 
     def on_response(self, correlation: int, response: Message | None, now_ms: int) -> None:
         """Pass a response to the callback of its request. None means that there will be no

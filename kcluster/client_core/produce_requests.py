@@ -29,18 +29,13 @@ def split_into_requests(
 
 def produce_request(settings: ProducerSettings, states: list[PartitionState]) -> ProduceRequest:
     """Build a request with the oldest batch of each of these partitions."""
-    topics: dict[str, TopicProduceData] = {}
+    topics: dict[str, list[PartitionProduceData]] = {}
     for state in states:
-        name = state.tp.topic
-        data = topics.get(name)
-        if data is None:
-            data = topics[name] = TopicProduceData(name=name, partition_data=[])
-        data.partition_data.append(
-            PartitionProduceData(index=state.tp.partition, records=state.batches[0].payload)
-        )
+        data = PartitionProduceData(index=state.tp.partition, records=state.batches[0].payload)
+        topics.setdefault(state.tp.topic, []).append(data)
     return ProduceRequest(
         transactional_id=settings.transactional_id,
         acks=settings.acks,
         timeout_ms=settings.request_ms,
-        topic_data=list(topics.values()),
+        topic_data=[TopicProduceData(name, partition_data=data) for name, data in topics.items()],
     )

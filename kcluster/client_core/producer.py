@@ -92,9 +92,8 @@ class ProducerCore:
             exchange, self._resume_sending, self._fail_unsent_records
         )
         if self.settings.transactional_id is not None:
-            self._id = self.transactions = ProducerTransactions(
-                exchange, self.settings, self._resume_sending
-            )
+            self.transactions = ProducerTransactions(exchange, settings, self._resume_sending)
+            self._id = self.transactions
         self._unacknowledged = AcksZeroTracker(exchange)
         exchange.on_metadata = self._on_metadata
 
@@ -204,9 +203,8 @@ class ProducerCore:
         """Send the batches that are ready, and give up those whose deadline is over."""
         transactions = self.transactions
         if transactions is not None and transactions.must_drop_records and self.buffered_bytes:
-            self._fail_unsent_records(
-                ErrorCode.TRANSACTION_ABORTABLE, "the transaction was aborted"
-            )
+            message = "the transaction was aborted"
+            self._fail_unsent_records(ErrorCode.TRANSACTION_ABORTABLE, message)
         if self._unplaced:
             self._batch_waiting_records(now_ms)
         ready: dict[int, list[PartitionState]] = {}
@@ -236,11 +234,9 @@ class ProducerCore:
             known.recheck_sticky_partition()
             for state in known.partitions.values():
                 leader = view.leaders.get(state.tp.partition)
-                if (
-                    leader is not None
-                    and leader.broker_id != NO_LEADER
-                    and leader.leader_epoch != state.waits_since_epoch
-                ):
+                if leader is None or leader.broker_id == NO_LEADER:
+                    continue
+                if leader.leader_epoch != state.waits_since_epoch:
                     state.waits_until_ms = min(state.waits_until_ms, now_ms)
         self.pump(now_ms)
 
@@ -272,12 +268,9 @@ class ProducerCore:
                 if known.is_flushed:
                     known.is_flushed = False
                     _close_batches(known.partitions.values(), now_ms)
-                continue
-            is_hopeless = view.error and view.error not in ASK_AGAIN
-            if is_hopeless or self.exchange.is_missing(view, now_ms):
-                self._fail_waiting_records(
-                    topic, view.error, topic_error_message(topic, view.error)
-                )
+            elif self.exchange.is_unusable(view, now_ms):
+                message = topic_error_message(topic, view.error)
+                self._fail_waiting_records(topic, view.error, message)
             elif waiting[0].deadline_ms <= now_ms:
                 code, message = view.error, topic_error_message(topic, view.error)
                 if code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
@@ -376,9 +369,8 @@ class ProducerCore:
         Return None if it has to wait."""
         batch = state.batches[0]
         while batch.deadline_ms <= now_ms:
-            self._fail_oldest_batch(
-                state, ErrorCode.REQUEST_TIMED_OUT, "the record was not acknowledged in time"
-            )
+            message = "the record was not acknowledged in time"
+            self._fail_oldest_batch(state, ErrorCode.REQUEST_TIMED_OUT, message)
             if not state.batches:
                 return None
             batch = state.batches[0]
@@ -583,10 +575,8 @@ class ProducerCore:
         self.events.append(outcome)
         if len(self.events) > EVENTS_MAX:
             older, newer = self.events[: EVENTS_MAX // 2], self.events[EVENTS_MAX // 2 :]
-            failed: list[Delivered | Failed] = [
-                event for event in older if isinstance(event, Failed)
-            ]
-            self.events = failed[-EVENTS_MAX // 4 :] + newer
+            failed = [event for event in older if isinstance(event, Failed)]
+            self.events = [*failed[-EVENTS_MAX // 4 :], *newer]
 
 
 def _close_batches(partitions: Iterable[PartitionState], now_ms: int) -> None:

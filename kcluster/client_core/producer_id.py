@@ -56,12 +56,9 @@ class IdempotentProducerId:
             return
         self._is_asking = True
         # Without a transactional id, a second broker only gives another unused producer id.
-        self._exchange.send_to_any(
-            InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=0x7FFFFFFF),
-            INIT_PRODUCER_ID_VERSION,
-            self._on_response,
-            now_ms=now_ms,
-        )
+        request = InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=0x7FFFFFFF)
+        done = self._on_response
+        self._exchange.send_to_any(request, INIT_PRODUCER_ID_VERSION, done, now_ms=now_ms)
 
     def _on_response(self, response: InitProducerIdResponse | None, now_ms: int) -> None:
         self._is_asking = False

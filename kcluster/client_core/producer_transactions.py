@@ -25,10 +25,9 @@ import enum
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
-from kcluster import __version__
 from kcluster.basics.model import TopicPartition, partitions_by_topic
 from kcluster.client_core.coordination import TRANSACTION, CoordinatorConnection
-from kcluster.client_core.exchange import Exchange
+from kcluster.client_core.exchange import API_VERSIONS_VERSION, Exchange, api_versions_request
 from kcluster.client_core.producer_id import INIT_PRODUCER_ID_VERSION, NO_PRODUCER, ProducerId
 from kcluster.client_core.producer_settings import ProducerSettings
 from kcluster.client_core.transaction_errors import (
@@ -56,11 +55,10 @@ from kcluster.wire.messages.add_partitions_to_txn import (
     AddPartitionsToTxnResponse,
     AddPartitionsToTxnTopic,
 )
-from kcluster.wire.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kcluster.wire.messages.api_versions import ApiVersionsResponse
 from kcluster.wire.messages.end_txn import EndTxnRequest, EndTxnResponse
 from kcluster.wire.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 
-API_VERSIONS_VERSION: Final = 3
 ADD_PARTITIONS_VERSION: Final = 3
 ADD_OFFSETS_VERSION: Final = 4
 TRANSACTION_VERSION: Final = "transaction.version"
@@ -140,11 +138,8 @@ class ProducerTransactions:
     @property
     def must_drop_records(self) -> bool:
         """Whether to give up the records that are not sent yet, because none will be committed."""
-        return (
-            self.state is TransactionPhase.ABORTING
-            or self.failure is not None
-            or self.problem is not None
-        )
+        has_failed = self.failure is not None or self.problem is not None
+        return has_failed or self.state is TransactionPhase.ABORTING
 
     def begin(self, now_ms: int) -> None:
         assert self.is_ready, self.state
@@ -212,21 +207,16 @@ class ProducerTransactions:
     def fail(self, code: ErrorCode, message: str) -> None:
         """Mark the open transaction as failed, so that it can only be aborted. This follows a
         refused record, or a request that the coordinator has refused."""
-        if self.failure is None and self.state in (
-            TransactionPhase.OPEN,
-            TransactionPhase.COMMITTING,
-        ):
+        may_commit = self.state in (TransactionPhase.OPEN, TransactionPhase.COMMITTING)
+        if may_commit and self.failure is None:
             kind = TransactionAborted if code in REPEATABLE else ApiError
             self.failure = kind(code, f"the transaction was aborted: {message}")
             if self.state is TransactionPhase.COMMITTING:
                 self.abort()
 
     def next_deadline(self) -> int | None:
-        return (
-            self._commit_by_ms
-            if self.state is TransactionPhase.COMMITTING and not self.problem
-            else None
-        )
+        is_committing = self.state is TransactionPhase.COMMITTING and not self.problem
+        return self._commit_by_ms if is_committing else None
 
     def pump(self, now_ms: int, *, is_drained: bool) -> None:
         """Send the next request of the transaction protocol, if one is due. `is_drained` says that
@@ -241,9 +231,8 @@ class ProducerTransactions:
         if self.state is TransactionPhase.ABORTING and not self._may_be_added:
             self._missing.clear()
             self._offsets.drop()
-        is_group_missing = (
-            self._offsets.member is not None and self._offsets.member.group not in self._groups
-        )
+        member = self._offsets.member
+        is_group_missing = member is not None and member.group not in self._groups
         if not is_group_missing:
             self._offsets.pump(now_ms, self.current)
         if self._is_asking or now_ms < self._ask_at_ms:
@@ -272,14 +261,11 @@ class ProducerTransactions:
 
     def _send_api_versions(self, now_ms: int) -> None:
         def on_versions(response: ApiVersionsResponse) -> None:
-            levels = {each.name: each.max_version_level for each in response.finalized_features}
+            levels = {entry.name: entry.max_version_level for entry in response.finalized_features}
             self._protocol = 2 if levels.get(TRANSACTION_VERSION, 0) >= 2 else 1
             self._offsets.version = 5 if self._protocol == 2 else 4
 
-        request = ApiVersionsRequest(
-            client_software_name="kcluster", client_software_version=__version__
-        )
-        self._send_request(request, API_VERSIONS_VERSION, on_versions, now_ms)
+        self._send_request(api_versions_request(), API_VERSIONS_VERSION, on_versions, now_ms)
 
     def _send_init_producer_id(self, now_ms: int) -> None:
         def on_producer_id(response: InitProducerIdResponse) -> None:
@@ -313,9 +299,7 @@ class ProducerTransactions:
                 for topic, indexes in partitions_by_topic(asked).items()
             ],
         )
-        self._send_request(
-            request, ADD_PARTITIONS_VERSION, on_partitions_added, now_ms, _add_partitions_error
-        )
+        self._send_request(request, ADD_PARTITIONS_VERSION, on_partitions_added, now_ms)
 
     def _send_add_offsets(self, now_ms: int) -> None:
         assert self._offsets.member is not None
@@ -355,12 +339,7 @@ class ProducerTransactions:
         self._send_request(request, 5 if self._protocol == 2 else 4, on_transaction_ended, now_ms)
 
     def _send_request(
-        self,
-        request: Message,
-        version: int,
-        done: Callable[[Any], None],
-        now_ms: int,
-        error_of: Callable[[Any], int] = lambda response: response.error_code,
+        self, request: Message, version: int, done: Callable[[Any], None], now_ms: int
     ) -> None:
         """Send a request to the coordinator, and call `done(response)` if it succeeds."""
         self._is_asking = True
@@ -368,8 +347,7 @@ class ProducerTransactions:
         def on_response(response: Any, now_ms: int) -> None:
             self._is_asking = False
             if response is not None:
-                code = ErrorCode(error_of(response))
-                if code:
+                if code := ErrorCode(_error_code(response)):
                     self._handle_coordinator_error(type(request), code, now_ms)
                 else:
                     self._pause_ms = 0
@@ -466,8 +444,11 @@ class ProducerTransactions:
         )
 
 
-def _add_partitions_error(response: AddPartitionsToTxnResponse) -> int:
-    """Return the error because of which no partition was added, or 0 if all were."""
+def _error_code(response: Any) -> int:
+    """Return the error code of a response of the coordinator. For AddPartitionsToTxn, that is the
+    error because of which no partition was added, or 0 if all were."""
+    if not isinstance(response, AddPartitionsToTxnResponse):
+        return int(response.error_code)
     codes = {
         partition.partition_error_code
         for topic in response.results_by_topic_v3_and_below

@@ -10,13 +10,13 @@ from collections.abc import Iterable, Mapping
 from kcluster.basics.model import TopicPartition
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Ask, Operation, Pause
+from kcluster.client_core.list_offsets import build_request_topics, partition_results
 from kcluster.client_core.operations import (
     ORDER_MS,
-    build_request_topics,
     cluster,
     collect_errors,
-    partition_results,
     raise_for_error,
+    raise_for_result,
     send_with_retries,
 )
 from kcluster.errors import ApiError, ErrorCode
@@ -28,10 +28,9 @@ from kcluster.wire.messages.unregister_broker import UnregisterBrokerRequest
 
 def list_partition_reassignments() -> Operation[dict[TopicPartition, r.PartitionReassignment]]:
     """The reassignments that are in progress, by partition."""
-    response = yield from send_with_retries(
-        ANY, ListPartitionReassignmentsRequest(timeout_ms=ORDER_MS)
-    )
-    raise_for_error(response.error_code, response.error_message)
+    request = ListPartitionReassignmentsRequest(timeout_ms=ORDER_MS)
+    response = yield from send_with_retries(ANY, request)
+    raise_for_result(response)
     return {
         tp: r.PartitionReassignment(part.replicas, part.adding_replicas, part.removing_replicas)
         for tp, part in partition_results(response.topics)
@@ -56,14 +55,14 @@ def try_alter_partition_reassignments(
 ) -> Operation[dict[TopicPartition, ApiError]]:
     """Start or cancel reassignments with one request, and return the errors of the partitions that
     are refused. Raises ApiError when the whole request is refused."""
-    topics = build_request_topics(
-        targets,
-        ar.ReassignableTopic,
-        lambda tp: ar.ReassignablePartition(tp.partition, targets[tp]),
-    )
+
+    def partition_entry(tp: TopicPartition) -> ar.ReassignablePartition:
+        return ar.ReassignablePartition(tp.partition, targets[tp])
+
+    topics = build_request_topics(targets, ar.ReassignableTopic, partition_entry)
     request = ar.AlterPartitionReassignmentsRequest(topics=topics, timeout_ms=ORDER_MS)
     response = yield from send_with_retries(ANY, request)
-    raise_for_error(response.error_code, response.error_message)
+    raise_for_result(response)
     return collect_errors(partition_results(response.responses))
 
 
@@ -73,7 +72,7 @@ def unregister_broker(broker: int) -> Operation[None]:
     Raises ApiError with BROKER_ID_NOT_REGISTERED if the cluster has no such broker. A kcluster
     cluster responds with INVALID_REQUEST while the broker runs or has replicas."""
     response = yield from send_with_retries(ANY, UnregisterBrokerRequest(broker_id=broker))
-    raise_for_error(response.error_code, response.error_message)
+    raise_for_result(response)
 
 
 def describe_log_dirs(brokers: Iterable[int] | None = None) -> Operation[list[r.LogDir]]:

@@ -81,10 +81,8 @@ class RetryState:
         else:
             results = getattr(response, self._field)
             self.response = replace(response, **{self._field: self._settled + results})
-            self._settled += [
-                result for result in results if result.error_code not in self._repeated
-            ]
-            left = [result for result in results if result.error_code in self._repeated]
+            self._settled += [entry for entry in results if entry.error_code not in self._repeated]
+            left = [entry for entry in results if entry.error_code in self._repeated]
             self.errors = {result.error_code for result in left}
             self.request = _restrict_to_topics(self.request, left)
         return self._next_pause() if self.errors else None

@@ -12,7 +12,11 @@ from typing import Final
 from kcluster.client_core import results as r
 from kcluster.client_core.admin import ANY, Operation
 from kcluster.client_core.mechanisms import ITERATIONS_MIN, SCRAM
-from kcluster.client_core.operations import collect_errors, raise_for_error, send_with_retries
+from kcluster.client_core.operations import (
+    collect_errors,
+    raise_for_result,
+    send_with_retries,
+)
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire import acl as codes
 from kcluster.wire.acl import Acl, AclFilter, acl_in_response
@@ -49,10 +53,9 @@ def describe_acls(matching: AclFilter | None = None) -> Operation[list[Acl]]:
 
 def describe_acls_at(broker: int, matching: AclFilter) -> Operation[list[Acl]]:
     """Return the ACLs that match a filter, as this broker knows them."""
-    response = yield from send_with_retries(
-        broker, DescribeAclsRequest(**matching.request_fields())
-    )
-    raise_for_error(response.error_code, response.error_message)
+    request = DescribeAclsRequest(**matching.request_fields())
+    response = yield from send_with_retries(broker, request)
+    raise_for_result(response)
     return sorted(
         acl_in_response(resource, entry)
         for resource in response.resources
@@ -90,14 +93,13 @@ def delete_acls(filters: Sequence[AclFilter]) -> Operation[list[Acl]]:
     """Delete the ACLs that match one of these filters, and return them. `AclFilter()` matches all.
 
     Raises ApiError for the first filter or ACL that is refused; others may have been deleted."""
-    request = DeleteAclsRequest(
-        filters=[DeleteAclsFilter(**matching.request_fields()) for matching in filters]
-    )
+    entries = [DeleteAclsFilter(**matching.request_fields()) for matching in filters]
+    request = DeleteAclsRequest(filters=entries)
     deleted = []
     for result in (yield from send_with_retries(ANY, request)).filter_results:
-        raise_for_error(result.error_code, result.error_message)
+        raise_for_result(result)
         for entry in result.matching_acls:
-            raise_for_error(entry.error_code, entry.error_message)
+            raise_for_result(entry)
             deleted.append(acl_in_response(entry, entry))
     return list(dict.fromkeys(deleted))
 
@@ -110,7 +112,7 @@ def describe_user_scram_credentials() -> Operation[dict[str, list[r.ScramCredent
     passwords."""
     # Null also means all users, but Kafka 4.3 sends no response when it has to refuse that.
     response = yield from send_with_retries(ANY, du.DescribeUserScramCredentialsRequest(users=[]))
-    raise_for_error(response.error_code, response.error_message)
+    raise_for_result(response)
     return {
         result.user: [
             r.ScramCredentialInfo(MECHANISMS.get(info.mechanism, "UNKNOWN"), info.iterations)
@@ -133,7 +135,7 @@ def upsert_user_scram_credentials(
         change = au.ScramCredentialUpsertion(user, number, ITERATIONS_MIN, salt, salted)
         request = au.AlterUserScramCredentialsRequest(upsertions=[change])
         [result] = (yield from send_with_retries(ANY, request)).results
-        raise_for_error(result.error_code, result.error_message)
+        raise_for_result(result)
 
 
 def delete_user_scram_credentials(user: str) -> Operation[None]:
@@ -148,7 +150,7 @@ def delete_user_scram_credentials(user: str) -> Operation[None]:
         [result] = (yield from send_with_retries(ANY, request)).results
         # The user may lack this mechanism, or an attempt that timed out has deleted it.
         if result.error_code != ErrorCode.RESOURCE_NOT_FOUND:
-            raise_for_error(result.error_code, result.error_message)
+            raise_for_result(result)
 
 
 # --- quotas -------------------------------------------------------------------------------
@@ -163,10 +165,9 @@ def describe_client_quotas(
         dq.ComponentData(kind, MATCH_DEFAULT if name is None else MATCH_NAME, name)
         for kind, name in (entity or {}).items()
     ]
-    response = yield from send_with_retries(
-        ANY, dq.DescribeClientQuotasRequest(components=components)
-    )
-    raise_for_error(response.error_code, response.error_message)
+    request = dq.DescribeClientQuotasRequest(components=components)
+    response = yield from send_with_retries(ANY, request)
+    raise_for_result(response)
     return [
         r.ClientQuota(
             {part.entity_type: part.entity_name for part in entry.entity},
@@ -190,4 +191,4 @@ def alter_client_quotas(
     ops += [aq.OpData(key=key, remove=True) for key in removed]
     request = aq.AlterClientQuotasRequest(entries=[aq.EntryData(entity=parts, ops=ops)])
     [result] = (yield from send_with_retries(ANY, request)).entries
-    raise_for_error(result.error_code, result.error_message)
+    raise_for_result(result)

@@ -80,9 +80,8 @@ class ShareSettings:
         for name in ("max_records", "max_wait_ms", "buffer_bytes", "max_poll_ms", "close_ms"):
             value = getattr(self, name)
             if type(value) is not int or not 0 < value <= INT32_MAX:
-                raise InvalidInput(
-                    f"{name} cannot be {value!r}", f"it must be an int from 1 to {INT32_MAX}"
-                )
+                why = f"it must be an int from 1 to {INT32_MAX}"
+                raise InvalidInput(f"{name} cannot be {value!r}", why)
 
 
 @dataclass(slots=True, eq=False)
@@ -300,9 +299,8 @@ class ShareConsumerCore:
     def unsupported(self, outgoing: OutgoingRequest, _: ApiError) -> None:
         """Handle a request whose API the broker lacks. That counts as the error
         UNSUPPORTED_VERSION, which a broker returns when its share groups are turned off."""
-        response = error_response(
-            outgoing.request.KEY, outgoing.request, ErrorCode.UNSUPPORTED_VERSION
-        )
+        request = outgoing.request
+        response = error_response(request.KEY, request, ErrorCode.UNSUPPORTED_VERSION)
         self.exchange.call_at(0, partial(self.exchange.on_response, outgoing.correlation, response))
 
     def next_deadline(self) -> int | None:
@@ -332,10 +330,7 @@ class ShareConsumerCore:
             self._send_at_ms = None
             self._due.update(other for other in self._sessions.values() if other.waiting)
             self._due.update(locked.session for locked in self._holding if locked.to_renew)
-        for session in [
-            *self._sessions.values(),
-            *(locked_records.session for locked_records in self._holding),
-        ]:
+        for session in [*self._sessions.values(), *(locked.session for locked in self._holding)]:
             if session in self._due and not (session.is_asking or self.is_closing):
                 self._send_acknowledgements(session, now_ms)
         self._due = {session for session in self._due if not session.is_over}
@@ -423,9 +418,8 @@ class ShareConsumerCore:
                 data = None if session.is_over else parts.get(locked.partition)
                 for offset in (offsets - locked.to_renew) & locked.renewed.keys():
                     locked.renewed[offset] = data is not None and not data.error_code
-            self._report_unsupported_renewal(
-                session, [response, *parts.values()] if response else []
-            )
+            if response is not None:
+                self._report_unsupported_renewal(session, [response, *parts.values()])
             self._on_acknowledge_response(response, parts, now_ms)
 
         if session.waiting:
@@ -454,10 +448,8 @@ class ShareConsumerCore:
         if response is not None and response.acquisition_lock_timeout_ms > 0:
             self.lock_ms = response.acquisition_lock_timeout_ms
         # The locks of a former leader have ended, so its buffered records must not be returned.
-        for partition, data in parts.items():
-            if data.error_code in NOT_THE_LEADER and not self._update_leader_from_error(
-                partition.tp, data
-            ):
+        for (_, tp), data in parts.items():
+            if data.error_code in NOT_THE_LEADER and not self._update_leader_from_error(tp, data):
                 self.exchange.refresh_metadata(now_ms)
         self.pump(now_ms)
 
@@ -507,12 +499,8 @@ class ShareConsumerCore:
             self._fetching.add(broker_id)
             self._fetched_ms.pop(broker_id, None)
             self._fetched_ms[broker_id] = now_ms
-            session.fetch(
-                request,
-                partitions,
-                partial(self._handle_fetch_response, session, partitions),
-                now_ms,
-            )
+            done = partial(self._handle_fetch_response, session, partitions)
+            session.fetch(request, partitions, done, now_ms)
 
     def _fetchable_by_leader(self, now_ms: int) -> dict[int, list[SharePartition]]:
         """Return the leaders of the assigned partitions, each with its partitions that can be
@@ -546,9 +534,8 @@ class ShareConsumerCore:
     ) -> None:
         """Fetch a partition again after a pause. An error that may last is reported once."""
         exchange = self.exchange
-        until_ms = now_ms + exchange.timeouts.pause_ms(
-            exchange.waits.record_failure(tp, now_ms, code)
-        )
+        waited_ms = exchange.waits.record_failure(tp, now_ms, code)
+        until_ms = now_ms + exchange.timeouts.pause_ms(waited_ms)
         if until_ms != self._wakes_at_ms:
             self._wakes_at_ms = until_ms
             exchange.call_at(until_ms, self.pump)  # The owner polls again after this deadline.
@@ -575,9 +562,8 @@ class ShareConsumerCore:
             if response is None:
                 self._delay_fetch(tp, ErrorCode.NONE, None, now_ms)
             elif response.error_code:
-                self._delay_fetch(
-                    tp, ErrorCode(response.error_code), response.error_message, now_ms
-                )
+                code = ErrorCode(response.error_code)
+                self._delay_fetch(tp, code, response.error_message, now_ms)
             elif data is not None and data.error_code:
                 if not self._update_leader_from_error(tp, data):
                     self._delay_fetch(tp, ErrorCode(data.error_code), data.error_message, now_ms)
@@ -587,14 +573,9 @@ class ShareConsumerCore:
                     self._reported.pop(tp, None)
                 if data is not None and data.acquired_records and not self.is_closing:
                     self._empty.discard(session.broker_id)
-                    batches = AcquiredBatches(
-                        tp,
-                        data,
-                        partial(session.add_acknowledgement, partition),
-                        self.problems.append,
-                    )
+                    acknowledge = partial(session.add_acknowledgement, partition)
+                    batches = AcquiredBatches(tp, data, acknowledge, self.problems.append)
                     release_at_ms = now_ms + (self.lock_ms or INT32_MAX) // 2
-                    self._buffered.append(
-                        _LockedRecords(session, partition, batches, release_at_ms)
-                    )
+                    locked = _LockedRecords(session, partition, batches, release_at_ms)
+                    self._buffered.append(locked)
         self.pump(now_ms)

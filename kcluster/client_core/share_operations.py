@@ -6,7 +6,7 @@ share group in a partition takes the place of a committed offset.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from kcluster.basics.model import TopicPartition, partitions_by_topic
@@ -21,9 +21,9 @@ from kcluster.client_core.coordinator_operations import (
     split_keys,
 )
 from kcluster.client_core.exchange import NOT_THE_LEADER
-from kcluster.client_core.operations import build_request_topics, raise_for_error
+from kcluster.client_core.list_offsets import build_request_topics
+from kcluster.client_core.operations import raise_for_result
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.codec.message import Message
 from kcluster.wire.messages import alter_share_group_offsets as ao
 from kcluster.wire.messages import delete_share_group_offsets as do
 from kcluster.wire.messages import describe_share_group_offsets as so
@@ -46,20 +46,15 @@ Starts = dict[TopicPartition, Start]
 def fetch_start_offsets(group: str) -> Operation[Starts]:
     """Return the start offsets and the lag of a group, in all partitions for which it has a state.
     Raises ApiError when the coordinator refuses the group or one of the partitions."""
+    request = _describe_offsets_request([group])
     response, _ = yield from send_to_coordinator(
-        GROUPS,
-        group,
-        _describe_offsets_request([group]),
-        lambda reply: _group_error_code(reply.groups[0]),
-        is_read_only=True,
+        GROUPS, group, request, lambda reply: _group_error_code(reply.groups[0]), is_read_only=True
     )
     [result] = response.groups
-    raise_for_error(result.error_code, result.error_message, f"group {group}")
+    raise_for_result(result, f"group {group}")
     for tp, part in _partition_results(result.topics):
         if part.error_code not in NOT_THE_LEADER:
-            raise_for_error(
-                part.error_code, part.error_message, f"the offset of group {group} in {tp}"
-            )
+            raise_for_result(part, f"the offset of group {group} in {tp}")
     return _parse_start_offsets(result)
 
 
@@ -87,11 +82,8 @@ def known_start_offsets(found: Starts) -> dict[TopicPartition, int]:
 
 
 def _describe_offsets_request(groups: list[str]) -> so.DescribeShareGroupOffsetsRequest:
-    return so.DescribeShareGroupOffsetsRequest(
-        groups=[
-            so.DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None) for name in groups
-        ]
-    )
+    entries = [so.DescribeShareGroupOffsetsRequestGroup(group_id=id, topics=None) for id in groups]
+    return so.DescribeShareGroupOffsetsRequest(groups=entries)
 
 
 def _group_error_code(group: so.DescribeShareGroupOffsetsResponseGroup) -> int:
@@ -131,9 +123,10 @@ def alter_start_offsets(group: str, offsets: Mapping[TopicPartition, int]) -> Op
         codes = {entry.error_code for topic in response.responses for entry in topic.partitions}
         return response.error_code or min(codes & NOT_YET, default=0)
 
-    response = yield from _send_change_request(group, request, error_code_of)
+    response, _ = yield from send_to_coordinator(GROUPS, group, request, error_code_of)
+    raise_for_result(response, f"group {group}")
     for tp, part in _partition_results(response.responses):
-        raise_for_error(part.error_code, part.error_message, str(tp))
+        raise_for_result(part, str(tp))
 
 
 def delete_start_offsets(group: str, partitions: Iterable[TopicPartition]) -> Operation[None]:
@@ -148,19 +141,10 @@ def delete_start_offsets(group: str, partitions: Iterable[TopicPartition]) -> Op
             f"the offsets of share group {group} can be deleted only for whole topics, and "
             f"{min(others)} is not named",
         )
-    request = do.DeleteShareGroupOffsetsRequest(
-        group_id=group,
-        topics=[do.DeleteShareGroupOffsetsRequestTopic(topic_name=name) for name in topics],
-    )
+    entries = [do.DeleteShareGroupOffsetsRequestTopic(topic_name=name) for name in topics]
+    request = do.DeleteShareGroupOffsetsRequest(group_id=group, topics=entries)
     # The errors of single topics are final: a second request would fail for those that are deleted.
-    response = yield from _send_change_request(group, request, lambda reply: reply.error_code)
+    response, _ = yield from send_to_coordinator(GROUPS, group, request)
+    raise_for_result(response, f"group {group}")
     for topic in response.responses:
-        raise_for_error(topic.error_code, topic.error_message, f"topic {topic.topic_name}")
-
-
-def _send_change_request(
-    group: str, request: Message, code_of: Callable[[Any], int]
-) -> Operation[Any]:
-    response, _ = yield from send_to_coordinator(GROUPS, group, request, code_of)
-    raise_for_error(response.error_code, response.error_message, f"group {group}")
-    return response
+        raise_for_result(topic, f"topic {topic.topic_name}")

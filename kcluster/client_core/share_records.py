@@ -107,9 +107,8 @@ class AcquiredBatches:
             elif records[start].offset != first:
                 self.skip_to(max(first + 1, records[start].offset), AcknowledgeType.GAP)
             else:
-                end = min(
-                    bisect_right(records, last, start + 1, key=_OFFSET), start + limit - len(taken)
-                )
+                range_end = bisect_right(records, last, start + 1, key=_OFFSET)
+                end = min(range_end, start + limit - len(taken))
                 if records[end - 1].offset != first + end - 1 - start:
                     # Compaction has removed records. This round ends at the first missing one.
                     end = next(

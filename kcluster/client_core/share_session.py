@@ -11,7 +11,7 @@ Sources: KIP-932, KIP-1206, KIP-1222.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
 from kcluster.basics.model import TopicId, TopicPartition
@@ -27,19 +27,14 @@ CLOSES: Final = -1
 EPOCH_MAX: Final = 0x7FFFFFFF
 """The highest epoch of a share session. The next one after it is 1."""
 
-SESSION_ERRORS: Final = frozenset(
-    {
-        ErrorCode.SHARE_SESSION_NOT_FOUND,
-        ErrorCode.INVALID_SHARE_SESSION_EPOCH,
-        ErrorCode.SHARE_SESSION_LIMIT_REACHED,
-    }
-)
-
-WITHOUT_EFFECT: Final = (
-    SESSION_ERRORS
-    | DENIALS
-    | {ErrorCode.INVALID_RECORD_STATE, ErrorCode.INVALID_REQUEST, ErrorCode.UNSUPPORTED_VERSION}
-)
+WITHOUT_EFFECT: Final = DENIALS | {
+    ErrorCode.SHARE_SESSION_NOT_FOUND,
+    ErrorCode.INVALID_SHARE_SESSION_EPOCH,
+    ErrorCode.SHARE_SESSION_LIMIT_REACHED,
+    ErrorCode.INVALID_RECORD_STATE,
+    ErrorCode.INVALID_REQUEST,
+    ErrorCode.UNSUPPORTED_VERSION,
+}
 """A broker responds with these errors before it changes anything. With any other, such as
 NOT_LEADER_OR_FOLLOWER, it may have stored the acknowledgement before it failed."""
 
@@ -114,25 +109,19 @@ class ShareSession:
         unsent acknowledgements. The request names only the changes since the last one, and the
         acknowledgements."""
         self.sent, self.waiting = self.waiting, {}
-        named = [
-            partition
-            for partition in partitions
-            if partition in self.sent or partition not in self._partitions
-        ]
-        request.topics = [
-            sf.FetchTopic(topic_id,
-                [sf.FetchPartition(partition.tp.partition, 0,
-                    self._acknowledgement_batches(partition))
-                                     for partition in of_topic])
-            for topic_id, of_topic in _group_by_topic_id(named).items()
-        ]  # fmt: skip
-        request.forgotten_topics_data = [
-            sf.ForgottenTopic(topic_id, [partition.tp.partition for partition in of_topic])
-            for topic_id, of_topic in _group_by_topic_id(
-                self._partitions.difference(partitions)
-            ).items()
-        ]
-        self._partitions = set(partitions)
+        wanted = set(partitions)
+        added, removed = wanted - self._partitions, self._partitions - wanted
+        self._partitions = wanted
+        topics: dict[TopicId, list[sf.FetchPartition]] = {}
+        for partition in sorted(added.union(self.sent)):
+            batches = self._acknowledgement_batches(partition)
+            entry = sf.FetchPartition(partition.tp.partition, 0, batches)
+            topics.setdefault(partition.topic_id, []).append(entry)
+        request.topics = [sf.FetchTopic(*topic) for topic in topics.items()]
+        forgotten: dict[TopicId, list[int]] = {}
+        for topic_id, tp in sorted(removed):
+            forgotten.setdefault(topic_id, []).append(tp.partition)
+        request.forgotten_topics_data = [sf.ForgottenTopic(*topic) for topic in forgotten.items()]
         self._send_request(request, partitions, done, now_ms, request.max_wait_ms)
 
     def acknowledge(
@@ -148,12 +137,12 @@ class ShareSession:
         self.sent, self.waiting = self.waiting, {}
         if closes:
             self.epoch = CLOSES
-        topics = [
-            sa.AcknowledgeTopic(topic_id, [sa.AcknowledgePartition(partition.tp.partition,
-                                           self._acknowledgement_batches(partition))
-                                           for partition in of_topic])
-            for topic_id, of_topic in _group_by_topic_id(self.sent).items()
-        ]  # fmt: skip
+        by_topic: dict[TopicId, list[sa.AcknowledgePartition]] = {}
+        for partition in sorted(self.sent):
+            batches = self._acknowledgement_batches(partition)
+            entry = sa.AcknowledgePartition(partition.tp.partition, batches)
+            by_topic.setdefault(partition.topic_id, []).append(entry)
+        topics = [sa.AcknowledgeTopic(*topic) for topic in by_topic.items()]
         request = sa.ShareAcknowledgeRequest(is_renew_ack=renews, topics=topics)
         self._send_request(request, list(self.sent), done, now_ms)
 
@@ -161,10 +150,8 @@ class ShareSession:
         """Return the acknowledgements of a partition in `sent`, in ascending order."""
         batches: list[sa.AcknowledgementBatch] = []
         for first, last, kind in sorted(self.sent.get(partition, ())):
-            if batches and (batches[-1].last_offset + 1, *batches[-1].acknowledge_types) == (
-                first,
-                kind,
-            ):
+            is_adjacent = batches and batches[-1].last_offset + 1 == first
+            if is_adjacent and batches[-1].acknowledge_types == [kind]:
                 batches[-1].last_offset = last
             else:
                 batches.append(sa.AcknowledgementBatch(first, last, [kind.value]))
@@ -222,10 +209,8 @@ class ShareSession:
             if response is not None and response.error_code:
                 code, why = response.error_code, response.error_message
             elif data is None:
-                code, why = (
-                    ErrorCode.NETWORK_EXCEPTION,
-                    f"broker {self.broker_id} has not responded",
-                )
+                code = ErrorCode.NETWORK_EXCEPTION
+                why = f"broker {self.broker_id} has not responded"
             elif isinstance(data, sf.PartitionData):
                 code, why = data.acknowledge_error_code, data.acknowledge_error_message
             else:
@@ -245,10 +230,3 @@ class ShareSession:
             error = ApiError(code, f"{partition.tp}: {why or code.name}")
         for first, last, kind in ranges:
             self._on_result(Acknowledged(partition.tp, first, last, kind, outcome, error))
-
-
-def _group_by_topic_id(partitions: Iterable[SharePartition]) -> dict[TopicId, list[SharePartition]]:
-    groups: dict[TopicId, list[SharePartition]] = {}
-    for partition in sorted(partitions):
-        groups.setdefault(partition.topic_id, []).append(partition)
-    return groups

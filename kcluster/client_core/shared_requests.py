@@ -203,9 +203,8 @@ class SharedRequests(AdminCore):
 
     def _timeout_error(self, why: str) -> OperationStopped:
         why = self.exchange.why_unreachable() or why
-        return OperationStopped(
-            f"{self.name} has not responded for {GIVE_UP_MS // 1000} s: {why}", self._hint
-        )
+        text = f"{self.name} has not responded for {GIVE_UP_MS // 1000} s: {why}"
+        return OperationStopped(text, self._hint)
 
     def _refusal_error(self, api: PartitionApi, code: int) -> OperationStopped:
         if code in DENIALS:

@@ -100,6 +100,5 @@ def _keep_existing_partitions(
     member: r.GroupMember, existing: Container[TopicPartition]
 ) -> r.GroupMember:
     assigned = [tp for tp in member.partitions if tp in existing]
-    return replace(
-        member, partitions=assigned, target=[tp for tp in member.target if tp in existing]
-    )
+    target = [tp for tp in member.target if tp in existing]
+    return replace(member, partitions=assigned, target=target)

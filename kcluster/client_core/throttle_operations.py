@@ -13,7 +13,7 @@ from kcluster.client_core.operations import (
     DELETE,
     SET,
     TOPIC,
-    raise_for_error,
+    raise_for_result,
     send_to_controller,
 )
 from kcluster.wire.messages import incremental_alter_configs as ac
@@ -31,6 +31,4 @@ def alter_throttles(configs: Mapping[str, Mapping[str, str | None]]) -> Operatio
         resources.append(ac.AlterConfigsResource(TOPIC if topic else BROKER, topic, altered))
     response = yield from send_to_controller(ac.IncrementalAlterConfigsRequest(resources=resources))
     for result in response.responses:
-        raise_for_error(
-            result.error_code, result.error_message, result.resource_name or "the brokers"
-        )
+        raise_for_result(result, result.resource_name or "the brokers")

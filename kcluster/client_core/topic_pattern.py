@@ -10,8 +10,8 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection
 
-from kcluster.client_core.exchange import CLUSTER, METADATA_VERSION, Exchange
-from kcluster.wire.messages.metadata import MetadataRequest, MetadataResponse
+from kcluster.client_core.exchange import CLUSTER, METADATA_VERSION, Exchange, metadata_request
+from kcluster.wire.messages.metadata import MetadataResponse
 
 
 class TopicPattern:
@@ -31,10 +31,8 @@ class TopicPattern:
         """All topics of the cluster; None before the first response."""
 
     def list_topics(self, now_ms: int) -> None:
-        request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
-        self._exchange.send_to_any(
-            request, METADATA_VERSION, self._handle_topic_list, now_ms=now_ms
-        )
+        request, done = metadata_request(None), self._handle_topic_list
+        self._exchange.send_to_any(request, METADATA_VERSION, done, now_ms=now_ms)
 
     def forget_deleted(self, in_use: Collection[str] = ()) -> None:
         """Stop requesting Metadata for topics that no longer exist, except for those in

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from kcluster.basics.model import NO_LEADER, ZERO_TOPIC_ID
-from kcluster.errors import ErrorCode
+from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.metadata import MetadataResponsePartition
 
 
@@ -32,6 +32,9 @@ class TopicView:
     """The entry of each partition in the last Metadata response, by partition index."""
     partitions_at_first: int | None = None
     """The number of partitions in the first response about this topic; 0 if it did not exist."""
+
+    def missing_topic_error(self, topic: str) -> ApiError:
+        return ApiError(self.error, f"there is no topic {topic} ({self.error.name})")
 
     def is_added_later(self, partition: int) -> bool:
         """Whether this partition was created after the client's first request for the topic."""

@@ -30,47 +30,39 @@ class ErrorAction(enum.Enum):
 
 FENCED: Final = frozenset({ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH})
 
-ABORTED_BY: Final[dict[type[Message], frozenset[ErrorCode]]] = {
-    FindCoordinatorRequest: frozenset(
-        {ErrorCode.GROUP_AUTHORIZATION_FAILED, ErrorCode.TRANSACTION_ABORTABLE}
-    ),
-    AddOffsetsToTxnRequest: frozenset(
-        {
-            ErrorCode.UNKNOWN_PRODUCER_ID,
-            ErrorCode.GROUP_AUTHORIZATION_FAILED,
-            ErrorCode.TRANSACTION_ABORTABLE,
-        }
-    ),
-    TxnOffsetCommitRequest: frozenset(
-        {
-            ErrorCode.UNKNOWN_MEMBER_ID,
-            ErrorCode.ILLEGAL_GENERATION,
-            ErrorCode.FENCED_INSTANCE_ID,
-            ErrorCode.GROUP_AUTHORIZATION_FAILED,
-            ErrorCode.TRANSACTION_ABORTABLE,
-        }
-    ),
-    EndTxnRequest: frozenset({ErrorCode.UNKNOWN_PRODUCER_ID, ErrorCode.TRANSACTION_ABORTABLE}),
+ABORTED_BY: Final[dict[type[Message], set[ErrorCode]]] = {
+    FindCoordinatorRequest: {ErrorCode.GROUP_AUTHORIZATION_FAILED, ErrorCode.TRANSACTION_ABORTABLE},
+    AddOffsetsToTxnRequest: {
+        ErrorCode.UNKNOWN_PRODUCER_ID,
+        ErrorCode.GROUP_AUTHORIZATION_FAILED,
+        ErrorCode.TRANSACTION_ABORTABLE,
+    },
+    TxnOffsetCommitRequest: {
+        ErrorCode.UNKNOWN_MEMBER_ID,
+        ErrorCode.ILLEGAL_GENERATION,
+        ErrorCode.FENCED_INSTANCE_ID,
+        ErrorCode.GROUP_AUTHORIZATION_FAILED,
+        ErrorCode.TRANSACTION_ABORTABLE,
+    },
+    EndTxnRequest: {ErrorCode.UNKNOWN_PRODUCER_ID, ErrorCode.TRANSACTION_ABORTABLE},
 }
 """Errors after which the transaction is aborted. All others stop the producer."""
 
-STOPPED_BY: Final[dict[type[Message], frozenset[ErrorCode]]] = {
-    AddPartitionsToTxnRequest: FENCED
-    | {
+STOPPED_BY: Final[dict[type[Message], set[ErrorCode]]] = {
+    AddPartitionsToTxnRequest: {
+        *FENCED,
         ErrorCode.INVALID_TXN_STATE,
         ErrorCode.INVALID_PRODUCER_ID_MAPPING,
         ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
     },
     # After INVALID_PRODUCER_EPOCH, the coordinator says whether the producer is fenced.
-    ProduceRequest: frozenset(
-        {
-            ErrorCode.PRODUCER_FENCED,
-            ErrorCode.INVALID_PRODUCER_ID_MAPPING,
-            ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-            ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
-            ErrorCode.UNSUPPORTED_VERSION,
-        }
-    ),
+    ProduceRequest: {
+        ErrorCode.PRODUCER_FENCED,
+        ErrorCode.INVALID_PRODUCER_ID_MAPPING,
+        ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
+        ErrorCode.UNSUPPORTED_VERSION,
+    },
 }
 """Errors after which the producer stops. All others abort the transaction."""
 

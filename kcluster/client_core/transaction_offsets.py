@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from kcluster.basics.model import TopicPartition, partitions_by_topic
+from kcluster.basics.model import TopicPartition
 from kcluster.client_core.coordination import CoordinatorConnection
 from kcluster.client_core.exchange import Exchange
 from kcluster.client_core.producer_id import ProducerId
@@ -112,13 +112,11 @@ class TransactionOffsets:
                 self._on_response(coordination, response, now_ms)
             self._pump(now_ms)
 
-        topics = {
-            name: TxnOffsetCommitRequestTopic(name=name)
-            for name in partitions_by_topic(self._offsets)
-        }
+        by_topic: dict[str, list[TxnOffsetCommitRequestPartition]] = {}
         for (name, index), offset in sorted(self._offsets.items()):
             entry = TxnOffsetCommitRequestPartition(partition_index=index, committed_offset=offset)
-            topics[name].partitions.append(entry)
+            by_topic.setdefault(name, []).append(entry)
+        topics = [TxnOffsetCommitRequestTopic(name, partitions=by_topic[name]) for name in by_topic]
         request = TxnOffsetCommitRequest(
             transactional_id=self._transactional_id,
             group_id=member.group,
@@ -127,18 +125,15 @@ class TransactionOffsets:
             generation_id=member.generation,
             member_id=member.member_id,
             group_instance_id=member.instance_id,
-            topics=list(topics.values()),
+            topics=topics,
         )
         coordination.ask(request, self.version, on_response, now_ms=now_ms)
 
     def _on_response(
         self, coordination: CoordinatorConnection, response: TxnOffsetCommitResponse, now_ms: int
     ) -> None:
-        codes = {
-            ErrorCode(partition.error_code)
-            for topic in response.topics
-            for partition in topic.partitions
-        } - {ErrorCode.NONE}
+        parts = [part for topic in response.topics for part in topic.partitions]
+        codes = {ErrorCode(part.error_code) for part in parts} - {ErrorCode.NONE}
         if codes and codes <= RETRIABLE:
             waited_ms = 0
             for code in codes:

@@ -24,9 +24,9 @@ from kcluster.client_core.coordinator_operations import (
     send_to_coordinator,
     split_keys,
 )
+from kcluster.client_core.list_offsets import build_request_topics
 from kcluster.client_core.operations import (
     RetryReason,
-    build_request_topics,
     raise_for_error,
     send_to_leaders,
     topics,
@@ -74,11 +74,7 @@ def transactions() -> Operation[list[r.TransactionListing]]:
 def describe_transactions(ids: Iterable[str] | None = None) -> Operation[list[r.Transaction]]:
     """Describe all transactional ids, or those of `ids` that exist, sorted."""
     wanted = None if ids is None else frozenset(ids)
-    return (
-        yield from _describe_matching(
-            lambda listing: wanted is None or listing.transactional_id in wanted
-        )
-    )
+    return _describe_matching(lambda listing: wanted is None or listing.transactional_id in wanted)
 
 
 def _describe_matching(
@@ -108,9 +104,7 @@ def _describe_matching(
             # An id that was listed may have expired since.
             for code in codes - {ErrorCode.TRANSACTIONAL_ID_NOT_FOUND}:
                 raise_for_error(code)
-            results = [
-                _to_transaction(state, broker) for state, broker in states if not state.error_code
-            ]
+            results = [_to_transaction(state, id) for state, id in states if not state.error_code]
             return sorted(results, key=lambda transaction: transaction.transactional_id)
 
 
@@ -142,9 +136,7 @@ def fence_producer(transactional_id: str) -> Operation[None]:
         request = ip.InitProducerIdRequest(
             transactional_id=transactional_id, transaction_timeout_ms=timeout_ms
         )
-        response, _ = yield from send_to_coordinator(
-            TRANSACTIONS, transactional_id, request, lambda reply: reply.error_code
-        )
+        response, _ = yield from send_to_coordinator(TRANSACTIONS, transactional_id, request)
         is_too_long = response.error_code == ErrorCode.INVALID_TRANSACTION_TIMEOUT
         if not is_too_long or timeout_ms == 1:
             raise_for_error(response.error_code, None, f"transactional id {transactional_id}")
@@ -181,27 +173,17 @@ def _drop_ended_transactions(
 ) -> Operation[list[r.OpenTransaction]]:
     """Leave out transactions that have ended since the leaders were asked. They would seem to hang,
     because their coordinator has forgotten their partitions."""
-    doubtful = {
-        TopicPartition(transaction.topic, transaction.partition)
-        for transaction in candidates
-        if not transaction.transaction
-    }
-    if not doubtful:
-        return candidates
+    unknown = [entry for entry in candidates if entry.transaction is None]
+    doubtful = {TopicPartition(entry.topic, entry.partition) for entry in unknown}
     still_open = {
-        (tp, producer.producer_id, producer.current_txn_start_offset)
+        (*tp, producer.producer_id, producer.current_txn_start_offset)
         for tp, producer in (yield from _describe_open_producers(doubtful))
     }
     return [
-        transaction
-        for transaction in candidates
-        if transaction.transaction is not None
-        or (
-            TopicPartition(transaction.topic, transaction.partition),
-            transaction.producer_id,
-            transaction.first_offset,
-        )
-        in still_open
+        entry
+        for entry in candidates
+        if entry.transaction is not None
+        or (entry.topic, entry.partition, entry.producer_id, entry.first_offset) in still_open
     ]
 
 
@@ -241,14 +223,11 @@ def _describe_open_producers(
     while left:
         results |= yield from send_to_leaders(left[:PARTITIONS_PER_REQUEST], build_request)
         left = left[PARTITIONS_PER_REQUEST:]
-    return [
-        (tp, producer)
-        for tp, (part, _) in results.items()
-        for producer in sorted(
-            part.active_producers, key=lambda state: state.current_txn_start_offset
-        )
-        if producer.current_txn_start_offset >= 0
-    ]
+    in_logs = []
+    for tp, (part, _) in results.items():
+        producers = sorted(part.active_producers, key=lambda state: state.current_txn_start_offset)
+        in_logs += [(tp, state) for state in producers if state.current_txn_start_offset >= 0]
+    return in_logs
 
 
 def abort_transaction(partition: TopicPartition, first_offset: int) -> Operation[None]:
@@ -259,17 +238,12 @@ def abort_transaction(partition: TopicPartition, first_offset: int) -> Operation
     partitions."""
     about = f"the transaction at offset {first_offset} of {partition}"
     in_log = yield from open_transactions([partition])
-    hanging = next(
-        (transaction for transaction in in_log if transaction.first_offset == first_offset), None
-    )
+    hanging = next((entry for entry in in_log if entry.first_offset == first_offset), None)
     if hanging is None:
         raise ApiError(ErrorCode.INVALID_TXN_STATE, f"{about} is not open")
     if hanging.transaction is not None:
-        raise ApiError(
-            ErrorCode.INVALID_TXN_STATE,
-            f"{about} does not hang: it belongs to transactional id"
-            f" {hanging.transaction.transactional_id}",
-        )
+        why = f"it belongs to transactional id {hanging.transaction.transactional_id}"
+        raise ApiError(ErrorCode.INVALID_TXN_STATE, f"{about} does not hang: {why}")
 
     def build_request(some: list[TopicPartition]) -> Message:
         marker = wm.WritableTxnMarker(

@@ -54,8 +54,7 @@ class AcksZeroTracker:
         for broker in sorted(self._brokers):
             self._asked += 1
             self._exchange.send_request(
-                broker, MetadataRequest(topics=[]), METADATA_VERSION, MetadataResponse, on_response,
-                now_ms=now_ms,
-            )  # fmt: skip
+                broker, MetadataRequest(topics=[]), METADATA_VERSION, on_response, now_ms=now_ms
+            )
         self._brokers.clear()
         self._is_wanted = False

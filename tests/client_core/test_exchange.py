@@ -17,9 +17,12 @@ from kcluster.wire.messages.metadata import (
 
 def ask(exchange: Exchange, broker_id: int, now_ms: int, answers: list[Any]) -> None:
     exchange.send_request(
-        broker_id, MetadataRequest(), 12, MetadataResponse,
-        lambda response, _: answers.append(response), now_ms=now_ms,
-    )  # fmt: skip
+        broker_id,
+        MetadataRequest(),
+        12,
+        lambda response, _: answers.append(response),
+        now_ms=now_ms,
+    )
 
 
 def sent_to(exchange: Exchange) -> list[int]:

@@ -153,9 +153,7 @@ def test_short_waits_and_fetches_without_records_have_no_reason() -> None:
     brokers.answers["ListOffsets"] = None
     assert brokers.run(3000) == {}
     exchange = Exchange([1])
-    exchange.send_request(
-        1, FindCoordinatorRequest(), 4, m.MetadataResponse, lambda *_: None, now_ms=0
-    )  # fmt: skip
+    exchange.send_request(1, FindCoordinatorRequest(), 4, lambda *_: None, now_ms=0)
     assert (
         WaitExplainer(exchange).wait_reason(2000) == "broker 1 has not responded to FindCoordinator"
     )

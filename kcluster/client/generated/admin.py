@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from kcluster.basics.model import (
-    TopicPartition,
-)
+from kcluster.basics.model import TopicPartition
 from kcluster.client.admin_calls import AdminBase
 from kcluster.client.runners.interrupts import public
 from kcluster.client.runners.threads import BlockingRunner
