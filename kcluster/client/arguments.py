@@ -175,18 +175,15 @@ def _convert_iterable(item: _Converter, kept: tuple[type, ...], value: Any) -> A
 
 def _convert_headers(item: _Converter, value: Any) -> Any:
     """Convert record headers, given as a list of pairs or as a dict."""
-    return _convert_iterable(
-        item, (list, tuple), value.items() if isinstance(value, Mapping) else value
-    )
+    pairs = value.items() if isinstance(value, Mapping) else value
+    return _convert_iterable(item, (list, tuple), pairs)
 
 
 def _convert_nested_list(item: _Converter, value: Any) -> list[Any]:
     """Convert a list of lists. A flat list is refused, because it could mean one list or
     several."""
-    return [
-        item.coerce(_require_instance(Iterable, inner))
-        for inner in _require_instance(Iterable, value)
-    ]
+    lists = _require_instance(Iterable, value)
+    return [item.coerce(_require_instance(Iterable, inner)) for inner in lists]
 
 
 def _convert_struct(struct: type, fields: ArgumentChecker, value: Any) -> Any:
@@ -211,24 +208,21 @@ def _converter_for(hint: Any) -> _Converter:
         return _Converter(f"{', '.join(others)} or {last}", partial(_convert_union, kinds), plain)
     if origin is tuple:
         items = [_converter_for(arg) for arg in args]
-        return _Converter(
-            f"a pair ({', '.join(item.words for item in items)})", partial(_convert_tuple, items)
-        )
+        words = f"a pair ({', '.join(item.words for item in items)})"
+        return _Converter(words, partial(_convert_tuple, items))
     if origin is collections.abc.Mapping:
         key, value = [_converter_for(arg) for arg in args]
         if args[1] is str:
             value = value._replace(convert=_to_config_value)
-        return _Converter(
-            f"a dict of {key.words} to {value.words}", partial(_convert_mapping, key, value)
-        )
+        words = f"a dict of {key.words} to {value.words}"
+        return _Converter(words, partial(_convert_mapping, key, value))
     if origin in (list, collections.abc.Sequence, collections.abc.Iterable):
         item = _converter_for(args[0])
         if get_origin(args[0]) is tuple:
             return _Converter(f"a list of {item.words}, or a dict", partial(_convert_headers, item))
         if get_origin(args[0]) is list:
-            return _Converter(
-                f"a list in which each item is {item.words}", partial(_convert_nested_list, item)
-            )
+            words = f"a list in which each item is {item.words}"
+            return _Converter(words, partial(_convert_nested_list, item))
         kept = (list,) if origin is list else (list, tuple, set, frozenset)
         return _Converter(f"a list of {item.words}", partial(_convert_iterable, item, kept))
     expected = object if hint is Any or isinstance(hint, TypeVar) else origin or hint
@@ -264,28 +258,22 @@ class ArgumentChecker:
             given = with_new_names(self.name, given, self._kinds, self._positional[: len(args)])
         count = len(self._positional)
         if len(args) > count and not self._rest:
-            raise ArgumentError(
-                f"{self.name} takes {count} arguments by position, not {len(args)}:"
-                f" {', '.join(self._positional)}"
-            )
+            what = f"{self.name} takes {count} arguments by position, not {len(args)}"
+            raise ArgumentError(f"{what}: {', '.join(self._positional)}")
         converted = tuple(map(self._convert_argument, self._positional, args))
         if len(args) > count:
             # The only value may be a list of them.
-            rest = args[count:]
-            converted += tuple(
-                self._convert_argument(self._rest, rest[0] if len(rest) == 1 else rest)
-            )
-        return converted, {
-            name: self._convert_argument(name, value) for name, value in given.items()
-        }
+            rest = args[count] if len(args) == count + 1 else args[count:]
+            converted += tuple(self._convert_argument(self._rest, rest))
+        keywords = {name: self._convert_argument(name, value) for name, value in given.items()}
+        return converted, keywords
 
     def _convert_argument(self, name: str, value: Any) -> Any:
         """Convert the value of the parameter `name`. Raises ArgumentError."""
         kind = self._kinds.get(name)
         if kind is None:
-            raise ArgumentError(
-                f"{self.name} has no argument {name}; it has {', '.join(self._kinds)}"
-            )
+            known = ", ".join(self._kinds)
+            raise ArgumentError(f"{self.name} has no argument {name}; it has {known}")
         if type(value) in kind.plain:
             return value
         try:

@@ -410,21 +410,17 @@ class ConsumerBase(Runner):
         group.commit(offsets, self._now_ms())
         wanted = dict(group.offsets.uncommitted if offsets is None else offsets)
         while not deadline.is_over:
-            held = [tp for tp in wanted if tp in group.membership.owned]
-            if len(held) < len(wanted):
-                raise ApiError(
-                    ErrorCode.ILLEGAL_GENERATION,
-                    f"{min(set(wanted) - set(held))} is no longer assigned to this member",
-                )
+            if lost := wanted.keys() - group.membership.owned:
+                message = f"{min(lost)} is no longer assigned to this member"
+                raise ApiError(ErrorCode.ILLEGAL_GENERATION, message)
             if group.problem is not None:
                 raise group.problem
-            if all(group.offsets.has_committed(tp, wanted[tp]) for tp in held):
+            if all(group.offsets.has_committed(tp, offset) for tp, offset in wanted.items()):
                 return
             yield deadline.wait_ms()
             group.commit(None, self._now_ms())
-        raise ApiError(
-            ErrorCode.REQUEST_TIMED_OUT, f"the offsets were not committed within {timeout_s:g} s"
-        )
+        message = f"the offsets were not committed within {timeout_s:g} s"
+        raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
 
     def _prepare_transaction_offsets(self, aborted_s: float) -> Waiting[None]:
         """Make sure that a transaction can commit the offsets of this consumer. `aborted_s` is the
@@ -451,9 +447,8 @@ class ConsumerBase(Runner):
             if group.problem is not None:
                 raise group.problem
             if deadline.is_over:
-                raise TransactionAborted(
-                    ErrorCode.REQUEST_TIMED_OUT, "the group coordinator has not responded in time"
-                )
+                message = "the group coordinator has not responded in time"
+                raise TransactionAborted(ErrorCode.REQUEST_TIMED_OUT, message)
             yield deadline.wait_ms()
         if group.taken_away:
             raise TransactionAborted(
@@ -473,9 +468,8 @@ class ConsumerBase(Runner):
         """The offsets that the group has committed, for these partitions or for all.
 
         Each is the next offset to read. Partitions without a committed offset are left out."""
-        operation = group_operations.committed(
-            self._require_group_id(), partitions, require_stable=True
-        )
+        group_id = self._require_group_id()
+        operation = group_operations.committed(group_id, partitions, require_stable=True)
         return (yield from self._run_operation(operation))
 
     def _require_group_id(self) -> str:
@@ -488,10 +482,8 @@ class ConsumerBase(Runner):
 
     def _waiting_topics(self) -> Waiting[list[str]]:
         """The names of all topics of the cluster, including internal ones."""
-        return [
-            topic.name
-            for topic in (yield from self._run_operation(operations.topics(internal=True)))
-        ]
+        topics = yield from self._run_operation(operations.topics(internal=True))
+        return [topic.name for topic in topics]
 
     def _waiting_offsets_for_time(
         self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None

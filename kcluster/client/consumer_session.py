@@ -102,9 +102,8 @@ class ConsumerSession:
         if self.group is None:
             return GroupMember(self.group_id)
         member = self.group.membership
-        return GroupMember(
-            self.group_id, member.member_id, member.generation, member.settings.instance_id
-        )
+        instance_id = member.settings.instance_id
+        return GroupMember(self.group_id, member.member_id, member.generation, instance_id)
 
     def uncommitted_offsets(self) -> dict[TopicPartition, int]:
         """Return the next offset of each partition from which `poll` has returned records since the

@@ -38,10 +38,8 @@ def compute_reset_offsets(
     that do not exist any more are left out, and in the second case also those without a committed
     offset."""
     existing = admin.led(partitions)
-    starts, ends = (
-        offsets_at(admin, existing, From(Place.START)),
-        offsets_at(admin, existing, From(Place.END)),
-    )
+    starts = offsets_at(admin, existing, From(Place.START))
+    ends = offsets_at(admin, existing, From(Place.END))
     if isinstance(to, int):
         targets = {tp: at + to for tp in existing if (at := committed.get(tp)) is not None}
     elif to.place is Place.END:

@@ -52,9 +52,5 @@ def _parse_time_ms(text: str, example: str) -> int:
 
 
 def _invalid_position_error(text: str, example: str) -> UsageError:
-    return InvalidInput(
-        f"{text!r} is not a position",
-        "it must be start, end, an offset, -100 (before the end), @12:00, @2026-01-31T12:00 or"
-        " @-5m",
-        example,
-    )
+    valid = "start, end, an offset, -100 (before the end), @12:00, @2026-01-31T12:00 or @-5m"
+    return InvalidInput(f"{text!r} is not a position", f"it must be {valid}", example)

@@ -53,11 +53,8 @@ def _parse_compression(compression: str | Compression) -> Compression:
         return compression
     known = {codec.name.lower(): codec for codec in Compression}
     if compression not in known:
-        raise InvalidInput(
-            f"compression cannot be {compression!r}",
-            f"it must be one of {', '.join(known)}",
-            'compression="zstd"',
-        )
+        why = f"it must be one of {', '.join(known)}"
+        raise InvalidInput(f"compression cannot be {compression!r}", why, 'compression="zstd"')
     return known[compression]
 
 
@@ -193,10 +190,8 @@ class ProducerBase(Runner):
         """Raise ApiError at the end of a `with` block if a record may not have been written.
         `is_flushed` is the result of `flush`."""
         if not is_flushed:
-            raise ApiError(
-                ErrorCode.REQUEST_TIMED_OUT,
-                f"some records were not acknowledged within {CLOSE_S:g} s",
-            )
+            message = f"some records were not acknowledged within {CLOSE_S:g} s"
+            raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
         self.raise_failure()
 
     def _waiting_flush(self, timeout_s: float = CLOSE_S) -> Waiting[bool]:
@@ -228,10 +223,8 @@ class ProducerBase(Runner):
         self._core.flush(self._now_ms())
         while not delivery.is_done:
             if deadline.is_over:
-                raise ApiError(
-                    ErrorCode.REQUEST_TIMED_OUT,
-                    f"the record was not acknowledged within {timeout_s:g} s",
-                )
+                message = f"the record was not acknowledged within {timeout_s:g} s"
+                raise ApiError(ErrorCode.REQUEST_TIMED_OUT, message)
             yield deadline.wait_ms()
         yield CALLBACKS
         if (error := delivery.error) is not None:

@@ -79,11 +79,9 @@ class ShareConsumerBase(Runner):
         `poll`, `commit` and `close`."""
         names = normalize_subscription(topics)
         if not (group and names):
-            raise ArgumentError(
-                f"{type(self).__name__} needs {'topics' if group else 'a group'}",
-                "",
-                f'{type(self).__name__}("localhost:19092", "jobs", group="workers")',
-            )
+            kind = type(self).__name__
+            hint = f'{kind}("localhost:19092", "jobs", group="workers")'
+            raise ArgumentError(f"{kind} needs {'topics' if group else 'a group'}", "", hint)
         if acknowledgement not in (IMPLICIT, EXPLICIT):
             raise InvalidInput(
                 f"acknowledgement cannot be {acknowledgement!r}",
@@ -165,9 +163,8 @@ class ShareConsumerBase(Runner):
             raise used_after_fork_error(self)
         if self._core.is_closing:
             kind = type(self).__name__
-            raise UsageError(
-                f"this {kind} is closed", "its records were released", f"create a new {kind}"
-            )
+            why = "its records were released"
+            raise UsageError(f"this {kind} is closed", why, f"create a new {kind}")
         return self._core
 
     def _acknowledge_implicitly(self) -> None:

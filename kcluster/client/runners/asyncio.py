@@ -153,11 +153,8 @@ class AsyncRunner(Runner):
         if self._failure is not None:
             return
         due_ms = self._driver.next_deadline_ms()
-        due_s = self._transport.next_deadline_s()
-        wait_s = [due_ms / 1000 - clock.monotonic()] if due_ms is not None else []
-        if due_s is not None:
-            wait_s.append(due_s - clock.monotonic())
-        if wait_s:
+        deadlines_s = (None if due_ms is None else due_ms / 1000, self._transport.next_deadline_s())
+        if wait_s := [at_s - clock.monotonic() for at_s in deadlines_s if at_s is not None]:
             # Deadlines are rounded to whole ms. The lower bound avoids a timer that fires too early
             # and has to be set again.
             self._timer = self._loop.call_later(max(0.0005, min(wait_s)), self._on_timer)

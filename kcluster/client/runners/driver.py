@@ -230,9 +230,7 @@ class Driver:
             for request in outgoing if self._is_read_only else ():
                 require_read_only(request.request)
             if negotiation is not None:
-                outgoing = [
-                    admitted for request in outgoing for admitted in negotiation.prepare(request)
-                ]
+                outgoing = [ready for request in outgoing for ready in negotiation.prepare(request)]
             self._send(outgoing)
             has_sent = True
         return has_sent
@@ -268,17 +266,14 @@ class Driver:
         }
         if self._negotiation is not None:
             self._negotiation.forget_broker(broker_id)
-        self._exchange.on_connection_lost(
-            broker_id, self.now_ms(), why or self._transport.why_lost(broker_id)
-        )
+        why = why or self._transport.why_lost(broker_id)
+        self._exchange.on_connection_lost(broker_id, self.now_ms(), why)
 
     def _on_response(self, event: Arrived) -> None:
         frame = memoryview(event.frame)
         if len(frame) < 4:
-            raise RemoteProtocolError(
-                f"broker {event.broker_id} sent a response of {len(frame)} bytes, too short for its"
-                " header"
-            )
+            what = f"broker {event.broker_id} sent a response of {len(frame)} bytes"
+            raise RemoteProtocolError(f"{what}, too short for its header")
         correlation = int.from_bytes(frame[:4], "big", signed=True)
         sent = self._in_flight.pop((event.broker_id, correlation), None)
         if sent is None or sent.response is None:
@@ -287,13 +282,12 @@ class Driver:
         if correlation == CORRELATION and self._negotiation is not None:
             released = self._negotiation.on_response(event.broker_id, frame[position:])
             # Requests that have timed out in the meantime are not sent: their senders repeat them.
-            self._send(
-                [
-                    request
-                    for request in released
-                    if request.correlation == CORRELATION or self._exchange.is_still_wanted(request)
-                ]
-            )
+            wanted = [
+                request
+                for request in released
+                if request.correlation == CORRELATION or self._exchange.is_still_wanted(request)
+            ]
+            self._send(wanted)
             return
         response = decode(
             sent.response, frame, sent.version, position, objects=RESPONSE_OBJECTS_MAX

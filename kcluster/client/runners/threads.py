@@ -72,7 +72,8 @@ class BlockingRunner(Runner):
         self._alone_until_ms = NEVER_MS
         """Until this time no thread plans to do I/O soon, so `send` has to wake one for a new
         record."""
-        self._background: _BackgroundThread | None = None
+        self._wakeups: _WakeupQueue | None = None
+        """The queue that wakes the background thread; None until that thread has started."""
         self._failure: BaseException | None = None
         """The background thread stores its error here. The next method that waits raises it."""
         self._is_closed = False
@@ -195,10 +196,10 @@ class BlockingRunner(Runner):
             if self._driven_by is not None:
                 self._driver.wake()
                 return
-            if self._background is None:
-                self._background = _BackgroundThread(self)
+            if self._wakeups is None:
+                self._wakeups = _start_background_thread(self)
             self._background_at_ms = 0
-            self._background.bell.put(self)
+            self._wakeups.put(self)
 
     def _next_io_due_ms(self) -> int:
         """Return when the background thread has to do I/O at the latest, if no other thread
@@ -261,8 +262,8 @@ class BlockingRunner(Runner):
             if self._is_closed:
                 return
             self._is_closed, self._is_usable = True, False
-            if self._background is not None:
-                self._background.bell.put(None)
+            if self._wakeups is not None:
+                self._wakeups.put(None)
             while self._driven_by not in (None, threading.get_ident()):
                 self._driver.wake()
                 self._waiting += 1
@@ -319,30 +320,26 @@ class OneThreadRunner(BlockingRunner):
             )  # fmt: skip
 
 
-class _BackgroundThread:
-    """The background thread of one client. It ends when the client is closed or dropped."""
-
-    def __init__(self, client: BlockingRunner) -> None:
-        self.bell: _Bell = queue.SimpleQueue()
-        """The queue that wakes the thread. Unlike an Event, it is safe to use from the garbage
-        collector at any time. A client in the queue is not freed before the thread has taken it."""
-        bell = self.bell
-        watched = weakref.ref(client, lambda _: bell.put(None))
-        name = f"kcluster {type(client).__name__}"
-        threading.Thread(
-            target=_background_loop, args=(watched, bell), name=name, daemon=True
-        ).start()
+_WakeupQueue = queue.SimpleQueue[BlockingRunner | None]
+"""A queue that wakes a background thread. Unlike an Event, it is safe to use from the garbage
+collector at any time. A client in the queue is not freed before the thread has taken it."""
 
 
-_Bell = queue.SimpleQueue[BlockingRunner | None]
+def _start_background_thread(client: BlockingRunner) -> _WakeupQueue:
+    """Start the background thread of a client. It exits when the client is closed or dropped."""
+    wakeups: _WakeupQueue = queue.SimpleQueue()
+    watched = weakref.ref(client, lambda _: wakeups.put(None))
+    name, args = f"kcluster {type(client).__name__}", (watched, wakeups)
+    threading.Thread(target=_background_loop, args=args, name=name, daemon=True).start()
+    return wakeups
 
 
-def _background_loop(watched: weakref.ref[BlockingRunner], bell: _Bell) -> None:
+def _background_loop(watched: weakref.ref[BlockingRunner], wakeups: _WakeupQueue) -> None:
     wait_s: float | None = None
     while True:
         client: BlockingRunner | None
         try:
-            client = bell.get(timeout=wait_s)
+            client = wakeups.get(timeout=wait_s)
         except queue.Empty:
             client = watched()
         if client is None or client._is_closed:

@@ -198,10 +198,8 @@ def explain_tls_error(error: Exception) -> str:
             other = f"its certificate is not valid: {error.verify_message}"
             return REASONS.get(error.verify_code, other)
         case ssl.SSLError(reason=str() as reason):
-            is_tls = reason not in _NO_TLS
-            return _explain_alert(error) or (
-                f"the handshake failed: {reason}" if is_tls else NOT_TLS
-            )
+            other = NOT_TLS if reason in _NO_TLS else f"the handshake failed: {reason}"
+            return _explain_alert(error) or other
     return str(error)
 
 
@@ -287,12 +285,12 @@ def open_socket(
     """Open a blocking connection to a broker, with TLS and authentication done. Each step may take
     `timeout_s`. Raises OSError if the broker cannot be reached, and AuthenticationFailed if the
     handshake or the authentication fails."""
-    access = ConnectionSecurity(security) if security is not None else None
+    if security is None:
+        return socket.create_connection(address, timeout_s)
+    access = ConnectionSecurity(security)
     while True:
-        sasl = access.sasl_exchange() if access is not None else None
+        sasl = access.sasl_exchange()
         opened = socket.create_connection(address, timeout_s)
-        if access is None:
-            return opened
         try:
             return secure_socket(opened, address[0], access, sasl)
         except UnsupportedMechanism as other:

@@ -29,9 +29,7 @@ _TOKEN: Final = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _ESCAPE: Final = re.compile(r"\\([0-3][0-7]{2}|[0-7]{1,2}|.)", re.DOTALL)
-_LETTERS: Final = {
-    "a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v",
-}  # fmt: skip
+_LETTERS: Final = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,10 +81,8 @@ def _tokenize(text: str, warn: Callable[[str], None]) -> list[tuple[str, bool]]:
         if token[0].isspace() and not token[0].isascii():
             warn("sasl.jaas.config has a space that is not ASCII, such as a no-break space")
         if kind == "word" and not _WORD.fullmatch(token[0]):
-            warn(
-                "a value in sasl.jaas.config needs quotes, because it begins with a digit or has"
-                " punctuation"
-            )
+            why = "it begins with a digit or has punctuation"
+            warn(f"a value in sasl.jaas.config needs quotes, because {why}")
         if kind is not None:
             value = token[kind]
             if kind in ("double", "single"):

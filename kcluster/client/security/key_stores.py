@@ -35,9 +35,8 @@ def load_trust_store(given: Mapping[str, str], warn: Warn) -> str:
 def load_key_store(given: Mapping[str, str], warn: Warn) -> str:
     """Return the private key and the certificates of these settings as PEM, or "" if they name
     none."""
-    key_pem = _load_store(
-        given, "key", ("ssl.keystore.key", "ssl.keystore.certificate.chain"), warn
-    )
+    inline = ("ssl.keystore.key", "ssl.keystore.certificate.chain")
+    key_pem = _load_store(given, "key", inline, warn)
     if re.search(f"{PEM}(RSA|EC|DSA) PRIVATE KEY", key_pem):
         warn("the private key has to be PKCS8, which `openssl pkcs8 -topk8` makes of it")
     if "ssl.key.password" in given and f"{PEM}PRIVATE KEY" in key_pem:
@@ -86,10 +85,8 @@ def _load_store(given: Mapping[str, str], kind: str, inline: tuple[str, ...], wa
         if re.search(rf"{PEM}[A-Z ]+-----\S|-----END [A-Z ]+-----[^\s-]", value):
             warn(f"{name} needs a space or a line end after each BEGIN and END line")
         elif any(line.count(f"{PEM}CERTIFICATE") > 1 for line in value.splitlines()):
-            warn(
-                f"Java reads only the last of the certificates in one line of {name};"
-                " write \\n after each END line"
-            )
+            what = f"Java reads only the last of the certificates in one line of {name}"
+            warn(f"{what}; write \\n after each END line")
     return normalize_pem("\n".join(texts.values()))
 
 
@@ -162,6 +159,5 @@ def _load_pkcs12(path: Path, content: bytes, password: str) -> tuple[Any, Any]:
     try:
         return pkcs12.load_pkcs12(content, password.encode() or None), serialization
     except ValueError:
-        raise InvalidInput(
-            f"{path} cannot be read", "its password is wrong, or it is neither PEM nor PKCS12"
-        ) from None
+        why = "its password is wrong, or it is neither PEM nor PKCS12"
+        raise InvalidInput(f"{path} cannot be read", why) from None

@@ -16,6 +16,7 @@ import codecs
 import logging
 import re
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Final, NoReturn
@@ -100,8 +101,7 @@ def read_properties(path: Path) -> dict[str, str]:
         raise InvalidInput(f"{path} is too large for a properties file")
     properties = parse_properties(content, str(path))
     if not properties:
-        why = "it is empty, or has comments only"
-        raise InvalidInput(f"{path} has no settings", why)
+        raise InvalidInput(f"{path} has no settings", "it is empty, or has comments only")
     return properties
 
 
@@ -127,6 +127,9 @@ def parse_properties(content: bytes, place: str) -> dict[str, str]:
     def current_location() -> str:
         return f"{place}, line {text.count(chr(10), 0, start) + 1}"
 
+    def warn(why: str) -> None:
+        _warn_java_incompatible(current_location(), why)
+
     while position < len(text):
         if comment := _COMMENT.match(text, position):
             position = comment.end()
@@ -148,18 +151,11 @@ def parse_properties(content: bytes, place: str) -> dict[str, str]:
                 r"write the character as an escape, such as \u20ac for the euro sign",
             )
         if any(letter == "u" for _, letter in _ESCAPE.findall(joined)):
-            _warn_java_incompatible(
-                current_location(), r"\u begins no Unicode escape; write a backslash as \\"
-            )
+            warn(r"\u begins no Unicode escape; write a backslash as \\")
         if not start and content.startswith(codecs.BOM_UTF8):
-            _warn_java_incompatible(
-                current_location(), "a byte order mark counts as a part of the first name"
-            )
+            warn("a byte order mark counts as a part of the first name")
         if is_utf8 and name in FOLLOWED and not joined.isascii() and PEM not in value:
-            _warn_java_incompatible(
-                current_location(),
-                r"Kafka's tools do not read UTF-8; write an escape, such as \u00fc for ü",
-            )
+            warn(r"Kafka's tools do not read UTF-8; write an escape, such as \u00fc for ü")
         properties[name] = value
     return properties
 
@@ -235,21 +231,15 @@ def _check_supported(given: Mapping[str, str], protocol: str, refuse: Refuse) ->
                 refuse(name, "this client does not have what it asks for")
         elif name in LIBRDKAFKA and LIBRDKAFKA[name] not in given:
             why = f"librdkafka has it; this file is read as one for Java, with {LIBRDKAFKA[name]}"
-            refuse(
-                name,
-                why,
-                ConnectionOptions("--ca, --user and --password-file, without --client-config"),
-            )
+            options = "--ca, --user and --password-file, without --client-config"
+            refuse(name, why, ConnectionOptions(options))
         elif name.lower() in FOLLOWED:
             refuse(name, "Kafka writes the names of settings in small letters", name.lower())
         else:
             others.append(name)
     if others:
-        logging.getLogger(LOGGER).warning(
-            "only the settings with which a client connects are read from a properties file,"
-            " not %s",
-            ", ".join(others),
-        )
+        what = "only the settings with which a client connects are read from a properties file"
+        logging.getLogger(LOGGER).warning("%s, not %s", what, ", ".join(others))
 
 
 def _parse_tls_settings(
@@ -294,7 +284,6 @@ def _tls_version(given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
 def _with_sasl(
     tls: ClientSecurity, given: Mapping[str, str], refuse: Refuse, warn: key_stores.Warn
 ) -> ClientSecurity:
-    from dataclasses import replace  # noqa: PLC0415
 
     mechanism = given.get("sasl.mechanism", "").strip().upper()
     if mechanism not in MECHANISMS:
@@ -311,13 +300,11 @@ def _with_sasl(
     if mechanism == OAUTHBEARER:
         if any(name.startswith("unsecuredLogin") for name in options):
             refuse("sasl.jaas.config", "this client makes no unsigned tokens")
-        url = urlsplit(given.get("sasl.oauthbearer.token.endpoint.url", ""))
+        setting = "sasl.oauthbearer.token.endpoint.url"
+        url = urlsplit(given.get(setting, ""))
         if url.scheme.lower() != "file":
-            refuse(
-                "sasl.oauthbearer.token.endpoint.url",
-                "this client takes a token only from a file",
-                "sasl.oauthbearer.token.endpoint.url=file:///home/alice/token.jwt",
-            )
+            hint = f"{setting}=file:///home/alice/token.jwt"
+            refuse(setting, "this client takes a token only from a file", hint)
         extensions = tuple(
             (name.removeprefix("extension_"), value)
             for name, value in options.items()

@@ -53,24 +53,18 @@ class ClientSecurity:
         known = {name.casefold(): name for name in MECHANISMS}
         mechanism = known.get(self.mechanism.strip().casefold().replace("_", "-"), "")
         if self.mechanism and not mechanism:
-            raise ArgumentError(
-                f"there is no SASL mechanism {self.mechanism!r} here",
-                f"known are {', '.join(MECHANISMS)}",
-            )
+            why = f"known are {', '.join(MECHANISMS)}"
+            raise ArgumentError(f"there is no SASL mechanism {self.mechanism!r} here", why)
         if self.tls_version not in ("", *TLS_VERSIONS):
-            raise ArgumentError(
-                f"there is no TLS version {self.tls_version!r} here",
-                f"known are {', '.join(TLS_VERSIONS)}",
-            )
+            why = f"known are {', '.join(TLS_VERSIONS)}"
+            raise ArgumentError(f"there is no TLS version {self.tls_version!r} here", why)
         if self.token_file and mechanism not in ("", OAUTHBEARER):
             raise ArgumentError("a token file cannot be used here", "only OAUTHBEARER has tokens")
         if mechanism == OAUTHBEARER and not self.token_file:
             raise ArgumentError("OAUTHBEARER needs a token", "", 'token_file="token.jwt"')
         if bool(self.user) != bool(self.password):
-            missing = "password" if self.user else "user"
-            raise ArgumentError(
-                f"the {missing} is missing", "authentication needs a user and a password"
-            )
+            what = "the password is missing" if self.user else "the user is missing"
+            raise ArgumentError(what, "authentication needs a user and a password")
         if self.password.endswith(("\n", "\r")):
             raise ArgumentError(
                 "the password ends with a line break",

@@ -31,9 +31,8 @@ def has_trust_mark(
     `cryptography` has read from `content`. In a file with other encryption than today's default of
     `keytool` and OpenSSL, a name counts as the attribute, because `keytool` always writes both."""
     try:
-        return TRUSTED in content or any(
-            TRUSTED in part for part in _decrypt_parts(content, password)
-        )
+        decrypted = _decrypt_parts(content, password)
+        return TRUSTED in content or any(TRUSTED in part for part in decrypted)
     except (ValueError, IndexError):
         return any(certificate.friendly_name for certificate in certificates)
 
@@ -41,9 +40,8 @@ def has_trust_mark(
 def _decrypt_parts(content: bytes, password: str) -> Iterator[bytes]:
     """Decrypt and yield the encrypted parts of a PKCS12 file. Raises ValueError or IndexError for
     unsupported encryption."""
-    for part in _parse_der_values(
-        content, 0, 1, 1, 0, 0
-    ):  # PFX, authSafe, content, its octets, their list
+    # The path leads through PFX, authSafe, its content and its octets to their list.
+    for part in _parse_der_values(content, 0, 1, 1, 0, 0):
         kind, data = _parse_der_values(part)
         if kind != ENCRYPTED_DATA:
             continue

@@ -161,11 +161,8 @@ def connection_error(transport: TcpTransport) -> UsageError:
     if transport.failure is not None:
         return transport.failure
     reasons = dict.fromkeys(transport.why_lost(broker_id) for broker_id in transport.brokers())
-    return NotRunning(
-        f"cannot connect to {transport.bootstrap}",
-        "; ".join(reasons),
-        "kcluster ls, or kcluster up",
-    )
+    what = f"cannot connect to {transport.bootstrap}"
+    return NotRunning(what, "; ".join(reasons), "kcluster ls, or kcluster up")
 
 
 def parse_bootstrap(text: str) -> list[tuple[str, int]]:

@@ -259,6 +259,3 @@ class SecureTcpTransport(TcpTransport):
                 events.append(event)
             elif self._is_open(connection):
                 self._continue_authentication(connection, event.frame)
-
-    def _is_open(self, connection: TcpConnection) -> bool:
-        return self._open.get(connection.broker_id) is connection

@@ -127,9 +127,8 @@ class TcpTransport:
         """The monotonic time at which `wait` has to be called even if nothing arrives."""
         if not self._connecting:
             return None
-        return min(
-            filter(None, (connection.connecting_until for connection in self._open.values()))
-        )
+        deadlines_s = [connection.connecting_until for connection in self._open.values()]
+        return min(filter(None, deadlines_s))
 
     def connect(self) -> None:
         """Begin to connect to all bootstrap addresses."""
@@ -278,8 +277,7 @@ class TcpTransport:
     def _record_loss_reason(self, broker_id: int, number: int) -> None:
         """Remember why a broker was lost. `number` is an errno, or 0 when it closed the
         connection."""
-        host, port = self._addresses[broker_of_connection(broker_id)]
-        at = format_address(host, port)
+        at = format_address(*self._addresses[broker_of_connection(broker_id)])
         match number:
             case errno.ECONNREFUSED:
                 why = f"{at} refused the connection"
@@ -319,21 +317,22 @@ class TcpTransport:
     def _on_connect_failed(self, connection: TcpConnection, number: int) -> None:
         """A connection could not be opened: try the host's next address, or report the broker as
         lost."""
-        unsent = connection.unsent
+        broker_id, others = connection.broker_id, connection.others
         self._close_connection(connection)
-        self._record_loss_reason(connection.broker_id, number)
-        if not connection.others or not self._try_addresses(
-            connection.broker_id, connection.others, unsent
-        ):
-            self._report_connect_failure(connection.broker_id)
+        self._record_loss_reason(broker_id, number)
+        if not others or not self._try_addresses(broker_id, others, connection.unsent):
+            self._report_connect_failure(broker_id)
 
     def _report_connect_failure(self, broker_id: int) -> None:
         """Report that no connection to this broker could be opened."""
         self._untried.discard(broker_id)
         self._lost.append(Lost(broker_id))
 
+    def _is_open(self, connection: TcpConnection) -> bool:
+        return self._open.get(connection.broker_id) is connection
+
     def _close_connection(self, connection: TcpConnection) -> None:
-        if self._open.get(connection.broker_id) is not connection:
+        if not self._is_open(connection):
             return
         del self._open[connection.broker_id]
         if connection.connecting_until is not None:
@@ -380,13 +379,9 @@ class TcpTransport:
     def _on_tls_detected(self, address: Address) -> None:
         """Record the error that this address expects TLS. The thread of the TLS probe calls
         this."""
-        self.failure = AuthenticationFailed(
-            f"{format_address(*address)} speaks TLS",
-            "this client does not",
-            ConnectionOptions(
-                "--tls --ca FILE; a properties file needs security.protocol=SSL or SASL_SSL"
-            ),
-        )
+        what = f"{format_address(*address)} speaks TLS"
+        hint = "--tls --ca FILE; a properties file needs security.protocol=SSL or SASL_SSL"
+        self.failure = AuthenticationFailed(what, "this client does not", ConnectionOptions(hint))
         self._wakeup.wake()
 
     def _update_selector(self, connection: TcpConnection) -> None:
@@ -431,11 +426,9 @@ class TcpTransport:
 
     def _on_readable(self, connection: TcpConnection, events: list[Arrived | Lost]) -> None:
         frame = connection.frame
+        buffer = self._chunk if frame is None else frame[connection.filled :]
         try:
-            if frame is not None:
-                count = connection.socket.recv_into(frame[connection.filled :])
-            else:
-                count = connection.socket.recv_into(self._chunk)
+            count = connection.socket.recv_into(buffer)
         except BlockingIOError:
             return
         except OSError:

@@ -72,9 +72,8 @@ class BusTransport:
 
     def brokers(self) -> list[int]:
         # A paused broker does not respond, so it is asked last.
-        return sorted(
-            self._endpoints, key=lambda broker: (self._states[broker] != "running", broker)
-        )
+        states = self._states
+        return sorted(self._endpoints, key=lambda broker: (states[broker] != "running", broker))
 
     def learn(self, broker_id: int, host: str, port: int) -> None:
         """Ignore this broker address from a response, because the supervisor provides the
@@ -86,10 +85,9 @@ class BusTransport:
             return False
         process = connection.process
         envelope = bus.Envelope(0, 0, process.id, process.incarnation, bus.KafkaRequest())
+        body = memoryview(frame)[HEAD_BYTES:]
         try:
-            connection.socket.send_multipart(
-                [bus.encode(envelope), memoryview(frame)[HEAD_BYTES:]], zmq.DONTWAIT
-            )
+            connection.socket.send_multipart([bus.encode(envelope), body], zmq.DONTWAIT)
         except zmq.Again:
             return False
         return True
@@ -184,12 +182,11 @@ class BusTransport:
         self._refreshed_s = clock.monotonic()
 
     def _connect(self, broker_id: int) -> _BusConnection | None:
-        process = self._endpoints.get(broker_of_connection(broker_id))
-        if process is None:
+        broker = broker_of_connection(broker_id)
+        if broker not in self._endpoints:
             self._refresh_states()
-            process = self._endpoints.get(broker_of_connection(broker_id))
-            if process is None:
-                return None
+        if (process := self._endpoints.get(broker)) is None:
+            return None
         socket = self._context.socket(zmq.DEALER)
         socket.setsockopt(zmq.LINGER, 0)
         socket.setsockopt(zmq.MAXMSGSIZE, LIMITS.bus_message_bytes)
