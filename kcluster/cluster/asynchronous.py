@@ -102,12 +102,10 @@ def _wrap_cancellable(
 
     @functools.wraps(method)
     async def call(self: AsyncCluster, /, *args: P.args, **given: P.kwargs) -> T:
-        bound: Callable[[], T] = functools.partial(
-            getattr(self._cluster, method.__name__), *args, **given
-        )
+        bound = functools.partial(getattr(self._cluster, method.__name__), *args, **given)
         cancelled, context = threading.Event(), contextvars.Context()
         context.run(IS_CANCELLED.set, cancelled.is_set)
-        task = asyncio.create_task(self._calls.run(lambda: context.run(bound)))
+        task: asyncio.Task[T] = asyncio.create_task(self._calls.run(lambda: context.run(bound)))
         try:
             await asyncio.wait([task])
         finally:

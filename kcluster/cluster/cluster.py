@@ -135,11 +135,8 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         self.name, self._is_ephemeral = description.name, description.directory is None
         self.schemas = Path(description.schemas) if description.schemas else None
         self._content = description.content or InitialContent([], ClusterOrigin())
-        self._place, self._launch, self._is_open = (
-            unclosed.caller_location(),
-            SupervisorProcess(),
-            False,
-        )
+        self._place, self._is_open = unclosed.caller_location(), False
+        self._launch = SupervisorProcess()
         self._metrics = ExitStack()
         watch_for_fork(self)
         try:
@@ -231,10 +228,9 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
 
         Raises UsageError when it exists with another number of partitions or replicas, and ApiError
         for a config that is not valid."""
+        configs = stringify_configs(config)
         try:
-            created = self.own_admin.create_topic(
-                name, partitions or -1, replicas or -1, stringify_configs(config)
-            )
+            created = self.own_admin.create_topic(name, partitions or -1, replicas or -1, configs)
             return Topic(self, name, created.partitions)
         except ApiError as error:
             if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
@@ -244,10 +240,9 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
             raise self._topic_exists_error(name, len(topic.partitions))
         present = len(topic.partitions[0].replicas)
         if replicas not in (None, -1, 0, present):
-            why = f"it has {pluralize(present, 'replica')}"
-            raise InvalidInput(f"topic {name} exists", why)
+            raise InvalidInput(f"topic {name} exists", f"it has {pluralize(present, 'replica')}")
         if config:
-            self.own_admin.alter_configs(name, stringify_configs(config))
+            self.own_admin.alter_configs(name, configs)
         return Topic(self, name, len(topic.partitions))
 
     def _topic_exists_error(self, name: str, partitions: int) -> UsageError:
@@ -259,9 +254,8 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         the wait for the replicas."""
         self._end_faults(timeout)
         self.wait_for_isr(timeout=timeout)
-        ClusterOrigin.load(self.directory).save(
-            self.directory
-        )  # The next report of events begins here.
+        # Saving stores the current time, at which the next report of events begins.
+        ClusterOrigin.load(self.directory).save(self.directory)
 
     def _end_faults(self, timeout: float | None = None) -> None:
         for scenario in self._scenarios:
@@ -270,11 +264,9 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         repair(self._connections, seconds_to_ms(timeout))
         if self.security.has_tls:  # `show_certificate` may have replaced the good one.
             file = self._read_cluster_file()
-            certificates.ensure_certificate(
-                self.security_dir,
-                certificates.certificate_hosts(file),
-                certificates.listen_addresses(file),
-            )
+            hosts = certificates.certificate_hosts(file)
+            addresses = certificates.listen_addresses(file)
+            certificates.ensure_certificate(self.security_dir, hosts, addresses)
 
     def reset(self, *, file: str | Path | None = None) -> None:
         """Bring the cluster back to the state of a new one: all processes run, and there are no
@@ -310,9 +302,8 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
     def _content_for_reset(self, added: Path | None) -> InitialContent:
         content, origin = self._content, ClusterOrigin.load(self.directory)
         if content is not None:
-            origin = content.origin.with_files(
-                project.path for project in content.projects if project.path
-            )
+            files = [project.path for project in content.projects if project.path]
+            origin = content.origin.with_files(files)
         origin = msgspec.structs.replace(origin, schemas=str(self.schemas or ""))
         return InitialContent.for_reset(origin, added, content.projects if content else ())
 

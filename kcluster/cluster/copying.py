@@ -66,17 +66,15 @@ class CopyMethods(RunningCluster):
         if other is None or not (source is None or target is None):
             raise ArgumentError("copy needs either source or target; this cluster is the other one")
         if not isinstance(name := getattr(other, "name", other), str):
-            raise ArgumentError(
-                f"copy: {'target' if source is None else 'source'} must be a Cluster, its name or"
-                f' "host:port,host:port", not {other!r}'
-            )
+            side = "target" if source is None else "source"
+            expected = 'a Cluster, its name or "host:port,host:port"'
+            raise ArgumentError(f"copy: {side} must be {expected}, not {other!r}")
         if not (follow_until is None or callable(follow_until)):
             raise ArgumentError(
                 f"copy: follow_until must be a function, such as event.is_set, not {follow_until!r}"
             )
-        _, options = ArgumentChecker(request.CopyRequest, "copy", has_self=False).convert_all(
-            (), {"topics": topics, **options}
-        )
+        checker = ArgumentChecker(request.CopyRequest, "copy", has_self=False)
+        _, options = checker.convert_all((), {"topics": topics, **options})
         if "follow" in options:
             raise ArgumentError("copy has follow_until in place of follow")
         wanted = request.CopyRequest(follow=follow_until is not None, **options)

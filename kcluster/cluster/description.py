@@ -125,9 +125,8 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             raise ArgumentError(f"a cluster needs at least 1 broker, not {self.brokers}")
         for name, valid in CHOICES.items():
             if value := getattr(self, name):
-                check_choice(
-                    option_name(name), value.lower(), valid, start_command(**{name: valid[0]})
-                )
+                hint = start_command(**{name: valid[0]})
+                check_choice(option_name(name), value.lower(), valid, hint)
                 setattr(self, name, value.lower())
         parse_mechanisms("none" if self.auth is None else self.auth)
         if self.schemas is not None:
@@ -181,10 +180,9 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
             if (value := config.pop(name, None)) is None:
                 continue
             if not (value.isascii() and value.isdigit()) or int(value) > FIRST_ID_MAX:
+                what = f"-X {name}={value} is not valid"
                 why = f"a broker id is a number from 0 to {FIRST_ID_MAX}"
-                raise InvalidInput(
-                    f"-X {name}={value} is not valid", why, start_command(first_id=0)
-                )
+                raise InvalidInput(what, why, start_command(first_id=0))
             if self.first_id not in (None, int(value)):
                 raise InvalidInput(
                     f"-X {name}={value} contradicts another option",
@@ -232,15 +230,12 @@ class ClusterSpec(msgspec.Struct, kw_only=True):
         The ids and ports in the result mean nothing."""
         old = self.last_start
         has_registry = old.registry_port if self.schema_registry is None else self.schema_registry
+        mechanisms = old.security.mechanisms if self.auth is None else parse_mechanisms(self.auth)
+        has_acls = old.security.has_acls if self.acls is None else self.acls
         return ClusterFile(
             self.name,
             brokers=[BrokerEntry(0, 0)] * (self.brokers or len(old.brokers) or DEFAULT_BROKERS),
-            security=Security(
-                mechanisms=old.security.mechanisms
-                if self.auth is None
-                else parse_mechanisms(self.auth),
-                has_acls=old.security.has_acls if self.acls is None else self.acls,
-            ),
+            security=Security(mechanisms=mechanisms, has_acls=has_acls),
             registry_port=int(has_registry),
             options=old.options if self.config is None else dict(self.config),
             like_kafka=parse_like_kafka(self.like_kafka) or old.like_kafka,

@@ -113,25 +113,22 @@ class FaultInjectionMethods(RunningCluster):
     ) -> int:  # fmt: skip
         """Suspend processes with SIGSTOP, until `resume` or for `duration`. They keep their
         connections, and do nothing."""
-        return self._send_process_command(
-            c.Pause([self._resolve_process(broker, role), *more], seconds_to_ms(duration))
-        )
+        ids = [self._resolve_process(broker, role), *more]
+        return self._send_process_command(c.Pause(ids, seconds_to_ms(duration)))
 
     def stop(
         self, broker: int | None = None, *more: int, timeout: float = 30, **role: Unpack[Role]
     ) -> int:
         """End processes with a controlled shutdown. One that runs after `timeout` is killed."""
-        return self._send_process_command(
-            c.Stop([self._resolve_process(broker, role), *more], round(timeout * 1000))
-        )
+        ids = [self._resolve_process(broker, role), *more]
+        return self._send_process_command(c.Stop(ids, round(timeout * 1000)))
 
     def restart(
         self, broker: int | None = None, *more: int, timeout: float = 30, **role: Unpack[Role]
     ) -> int:
         """End processes with a controlled shutdown, all at once, and start them again."""
-        return self._send_process_command(
-            c.Restart([self._resolve_process(broker, role), *more], round(timeout * 1000))
-        )
+        ids = [self._resolve_process(broker, role), *more]
+        return self._send_process_command(c.Restart(ids, round(timeout * 1000)))
 
     def start(
         self, broker: int | None = None, *, timeout: float = 30, **role: Unpack[Role]
@@ -139,9 +136,8 @@ class FaultInjectionMethods(RunningCluster):
         """Start a process that has exited, or all of them. Returns when they serve requests.
 
         A leader or coordinator loses its role when it ends, so name it by its id."""
-        return self._revive_processes(
-            broker, role, ENDED, partial(c.Start, timeout_ms=round(timeout * 1000))
-        )
+        command = partial(c.Start, timeout_ms=round(timeout * 1000))
+        return self._revive_processes(broker, role, ENDED, command)
 
     def resume(self, broker: int | None = None, **role: Unpack[Role]) -> list[int]:
         """Continue a paused process, or all of them."""
@@ -191,12 +187,10 @@ class FaultInjectionMethods(RunningCluster):
         command: Callable[[list[int]], c.Command],
     ) -> list[int]:
         """Send the command for the named process, or else for all in one of these states."""
-        is_named = broker is not None or bool(role)
-        ids = (
-            [self._resolve_process(broker, role, states)]
-            if is_named
-            else self._connections.ids_in_state(*states)
-        )
+        if broker is not None or role:
+            ids = [self._resolve_process(broker, role, states)]
+        else:
+            ids = self._connections.ids_in_state(*states)
         if ids:
             self._control.run_command(command(ids))
         return [process_output_id(id, self._first_id) for id in ids]
@@ -209,9 +203,8 @@ class FaultInjectionMethods(RunningCluster):
         if isinstance(broker, bool | str):
             raise ArgumentError(f"a broker id is a number, not {broker!r}")
         if broker is not None:
-            return (
-                COORDINATOR if broker == process_output_id(COORDINATOR, self._first_id) else broker
-            )
+            controller_id = process_output_id(COORDINATOR, self._first_id)
+            return COORDINATOR if broker == controller_id else broker
         if role.get("controller"):
             return COORDINATOR
         if role.get("coordinator_of") is not None:

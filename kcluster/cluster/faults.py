@@ -134,11 +134,8 @@ class Faults:
         """Lose, delay or repeat messages between processes. Without another effect, all are lost.
         `rate` is in bytes per second, and `share` between 0 and 1. Without `right`, `left` is a
         whole link such as "1-2"."""
-        fault = parse_link(
-            _format_link_side(left)
-            if right is None
-            else f"{_format_link_side(left)}/{_format_link_side(right)}"
-        )
+        sides = [left] if right is None else [left, right]
+        fault = parse_link("/".join(map(_format_link_side, sides)))
         fault = msgspec.structs.replace(
             fault,
             is_one_way=one_way or fault.is_one_way,

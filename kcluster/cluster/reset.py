@@ -68,10 +68,9 @@ def consumers_warning(clients: Callable[[], Mapping[int, list[ClientConnection]]
     }:
         if clock.monotonic() > deadline:
             return (
-                f"the reset has deleted the topics of a consumer that is still connected:"
-                f" {join_first_names(sorted(names), CLIENTS_SHOWN)}. It"
-                " keeps its old position, so it"
-                " can miss the next records. Stop it before the reset, or keep the topics with a"
+                "the reset has deleted the topics of a consumer that is still connected:"
+                f" {join_first_names(sorted(names), CLIENTS_SHOWN)}. It keeps its old position, so"
+                " it can miss the next records. Stop it before the reset, or keep the topics with a"
                 " repair in place of the reset."
             )
         clock.sleep(POLL_S)

@@ -86,12 +86,9 @@ def followers_of(
 
 def check_one_selector(**given: object) -> None:
     """Raise ArgumentError unless exactly one of these arguments is given, and none is unknown."""
-    unknown = sorted(given.keys() - {"broker", *Role.__annotations__})
-    named = unknown or [
-        name for name, value in given.items() if value is not None and value is not False
-    ]
-    if unknown or len(named) != 1:
-        raise ArgumentError(
-            "name one process: a broker id, leader_of, follower_of, coordinator_of or controller"
-            + (f"; {'unknown' if unknown else 'given'}: {', '.join(named)}" if named else ""),
-        )
+    what = "name one process: a broker id, leader_of, follower_of, coordinator_of or controller"
+    if unknown := sorted(given.keys() - {"broker", *Role.__annotations__}):
+        raise ArgumentError(f"{what}; unknown: {', '.join(unknown)}")
+    named = [name for name, value in given.items() if value is not None and value is not False]
+    if len(named) != 1:
+        raise ArgumentError(f"{what}; given: {', '.join(named)}" if named else what)

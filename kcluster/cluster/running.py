@@ -120,9 +120,8 @@ class RunningCluster(ProcessBound):
         """The connections of this thread."""
         check_for_fork()
         if not self._is_open:
-            raise UsageError(
-                f"cluster {self.name} has ended", "it was closed, or its `with` block is over"
-            )
+            why = "it was closed, or its `with` block is over"
+            raise UsageError(f"cluster {self.name} has ended", why)
         connections: ThreadConnections | None = getattr(self._local, "connections", None)
         if connections is None:
             connections = self._local.connections = self._connect()

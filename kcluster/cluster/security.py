@@ -80,10 +80,8 @@ def acl_for(
     for an operation that the resource does not have."""
     is_prefix = name != EVERYTHING and name.endswith("*")
     pattern, name = (Pattern.PREFIXED, name[:-1]) if is_prefix else (Pattern.LITERAL, name)
-    principal, wanted = (
-        USER_PREFIX + user.removeprefix(USER_PREFIX),
-        _parse_operation(operation, resource),
-    )
+    principal = USER_PREFIX + user.removeprefix(USER_PREFIX)
+    wanted = _parse_operation(operation, resource)
     return Acl(resource, pattern, name, principal, host, wanted, permission)
 
 
@@ -110,17 +108,12 @@ def show_certificate(security_dir: Path, cluster: ClusterFile, kind: str) -> Non
     if not cluster.security.has_tls:
         raise InvalidInput(f"cluster {cluster.name} has no TLS", "", "Cluster(tls=True)")
     if kind not in certificates.KINDS:
-        raise ArgumentError(
-            f"{kind!r} is not a certificate", f"possible are {', '.join(certificates.KINDS)}"
-        )
+        why = f"possible are {', '.join(certificates.KINDS)}"
+        raise ArgumentError(f"{kind!r} is not a certificate", why)
     from kcluster.processes.datadir.certificate_authority import issue_for_brokers  # noqa: PLC0415 - takes 140 ms
 
-    issue_for_brokers(
-        security_dir,
-        certificates.certificate_hosts(cluster),
-        kind,
-        addresses=certificates.listen_addresses(cluster),
-    )
+    hosts = certificates.certificate_hosts(cluster)
+    issue_for_brokers(security_dir, hosts, kind, addresses=certificates.listen_addresses(cluster))
 
 
 def reset_users(

@@ -16,9 +16,5 @@ def caller_location() -> str:
 
 def warn(cluster: object, place: str) -> None:
     """Emit a ResourceWarning for an unclosed cluster. `place` is where it was created."""
-    warnings.warn(
-        f"unclosed {cluster!r}, created at {place}; it runs until this process ends",
-        ResourceWarning,
-        stacklevel=3,
-        source=cluster,
-    )
+    text = f"unclosed {cluster!r}, created at {place}; it runs until this process ends"
+    warnings.warn(text, ResourceWarning, stacklevel=3, source=cluster)

@@ -56,16 +56,14 @@ class WaitingMethods(ClientMethods):
         """Wait until all replicas of the partition are in sync. Without `partition`, wait for all
         partitions. Without `timeout`, the wait ends when no replica has joined its ISR for 30 s."""
 
-        def selected_states(
-            image: ClusterImage,
-        ) -> Iterable[tuple[TopicPartition, PartitionChanged]]:
+        def selected_states(image: ClusterImage) -> dict[TopicPartition, PartitionChanged]:
             if partition is None:
-                return roles.partition_states(image).items()
-            return [roles.find_partition(partition, image)]
+                return roles.partition_states(image)
+            return dict([roles.find_partition(partition, image)])
 
         def check_in_sync(image: ClusterImage) -> str | None:
             unnoticed = self.sessions_left_s().keys()
-            for tp, state in selected_states(image):
+            for tp, state in selected_states(image).items():
                 if missing := sorted(set(state.replicas) - set(state.isr)):
                     return f"{tp} has the ISR {sorted(state.isr)}, without {missing}"
                 if ended := sorted(unnoticed & state.isr):
@@ -73,7 +71,7 @@ class WaitingMethods(ClientMethods):
             return None
 
         def out_of_sync_flags(image: ClusterImage) -> Distances:
-            for tp, state in selected_states(image):
+            for tp, state in selected_states(image).items():
                 yield from (((tp, id), id not in state.isr) for id in state.replicas)
 
         self._poll_until(check_in_sync, timeout, out_of_sync_flags)
@@ -117,23 +115,16 @@ class WaitingMethods(ClientMethods):
                 row = rows.get(tp)
                 at = row.committed if row else None
                 if row and row.deleted:
-                    return (
-                        f"group {group} has lost records: {deleted_unread_text(row.deleted)}"
-                        f" in {tp}"
-                    )
-                if (
-                    at == end.offset
-                    or not end.offset
-                    or (described.type == SHARE and row and row.lag == 0)
-                ):
+                    deleted = deleted_unread_text(row.deleted)
+                    return f"group {group} has lost records: {deleted} in {tp}"
+                is_all_acknowledged = described.type == SHARE and row and row.lag == 0
+                if at == end.offset or not end.offset or is_all_acknowledged:
                     continue
                 if is_known := is_known or self._has_records(tp, at or 0, end.offset):
                     behind.append(f"{tp} at {'no offset' if at is None else at} of {end.offset}")
-            return (
-                f"group {group} has lag: {join_first_names(behind, PARTITIONS_NAMED)}"
-                if behind
-                else described
-            )
+            if behind:
+                return f"group {group} has lag: {join_first_names(behind, PARTITIONS_NAMED)}"
+            return described
 
         return self._poll_until(check_no_lag, timeout)
 

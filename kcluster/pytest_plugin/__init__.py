@@ -84,9 +84,8 @@ def pytest_report_header(config: pytest.Config) -> str | None:
     existing = config.getoption("kcluster_bootstrap") or config.getoption("kcluster_client_config")
     if "KCLUSTER_RUN" not in os.environ or existing:
         return None
-    return (
-        f"kcluster: the tests use {os.environ['KCLUSTER_CLUSTER']}, the cluster of `kcluster run`"
-    )
+    name = os.environ["KCLUSTER_CLUSTER"]
+    return f"kcluster: the tests use {name}, the cluster of `kcluster run`"
 
 
 @pytest.fixture(scope="session")

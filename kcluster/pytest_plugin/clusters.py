@@ -101,10 +101,8 @@ class Clusters:
         marked = _mark_arguments(test)
         if self._existing is not None:
             if marked and not (self._existing.has_registry and _wants_only_registry(marked)):
-                wanted = ", ".join(
-                    f"{name}={value}" for mark in marked for name, value in mark.items()
-                )
-                skip_test(f"the test needs a cluster with {wanted}")
+                wanted = [f"{name}={value}" for mark in marked for name, value in mark.items()]
+                skip_test(f"the test needs a cluster with {', '.join(wanted)}")
             with lock_shared_cluster(self._tmp_paths), self._existing.cleanup_after_test():
                 yield self._existing
             return
@@ -250,9 +248,8 @@ def _check_configs(cluster: Cluster, wanted: Mapping[str, str]) -> None:
     `kcluster_config` sets for all tests."""
     admin = cluster.own_admin
     present = {c.name: c.value for c in admin.configs(str(min(admin.ids())), "broker")}
-    options = validate_settings(
-        stringify_configs(wanted), "kcluster up -X num.partitions=3"
-    ).options
+    hint = "kcluster up -X num.partitions=3"
+    options = validate_settings(stringify_configs(wanted), hint).options
     missing = [f"{name}={value}" for name, value in options.items() if present.get(name) != value]
     if missing:
         flags = " ".join(f"-X {setting}" for setting in missing)
@@ -301,9 +298,8 @@ def _parse_config_line(line: str) -> tuple[str, str]:
 
 def _mark_arguments(test: pytest.Item) -> list[Arguments]:
     """Return the arguments of each `kcluster` mark of a test, the closest mark last."""
-    return [
-        _as_keyword_arguments(mark.args, mark.kwargs) for mark in test.iter_markers("kcluster")
-    ][::-1]
+    marks = list(test.iter_markers("kcluster"))
+    return [_as_keyword_arguments(mark.args, mark.kwargs) for mark in reversed(marks)]
 
 
 def _wants_only_registry(marked: Sequence[Arguments]) -> bool:

@@ -83,7 +83,7 @@ class ExistingKafka(Cluster):
         self.has_registry = bool(registry_url)
         addresses = parse_bootstrap(bootstrap)
         # Not all client libraries take an address that begins with a protocol.
-        self.name = self.bootstrap = ",".join(format_address(*each) for each in addresses)
+        self.name = self.bootstrap = ",".join(format_address(*address) for address in addresses)
         self.host, self.port = addresses[0]
         self._is_open = True
         self._local = threading.local()
@@ -120,9 +120,8 @@ class ExistingKafka(Cluster):
             skip_test(USERS)
         if self._client_security is None:
             return ClientSettings(self.bootstrap, registry_url=self._registry_url)
-        settings = external_client_settings(
-            self.bootstrap, self._client_security, Path(self._certificate_dir.name)
-        )
+        directory = Path(self._certificate_dir.name)
+        settings = external_client_settings(self.bootstrap, self._client_security, directory)
         return replace(settings, registry_url=self._registry_url)
 
     @cached_property

@@ -67,12 +67,8 @@ class SharedCluster:
         new = {client_text(current[key]) for key in current.keys() - self._left_open}
         self._left_open = current
         if new:
-            test.warn(
-                warning(
-                    f"Kafka clients are still connected after the test: {'; '.join(sorted(new))}."
-                    " Close them, because they can disturb the next test."
-                )
-            )
+            what = f"Kafka clients are still connected after the test: {'; '.join(sorted(new))}"
+            test.warn(warning(f"{what}. Close them, because they can disturb the next test."))
 
     def _open_connections(self) -> Open:
         return {

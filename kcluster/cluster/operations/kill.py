@@ -148,10 +148,8 @@ def execute_plan(
                 result.timelines.append(timeline)
                 on_step(timeline)
                 if not has_reached_stage(timeline, plan.until) and not is_over():
-                    what = (
-                        f"the step {plan.until!r} was not reached within"
-                        f" {format_duration(timeout_ms)}"
-                    )
+                    limit = format_duration(timeout_ms)
+                    what = f"the step {plan.until!r} was not reached within {limit}"
                     raise TimedOut(what, f"the last step was {timeline.describe_stage()}", hint)
     except UsageError as error:
         result.error = error
@@ -224,9 +222,7 @@ def summarize_stages(timelines: Sequence[Timeline]) -> dict[str, StageTimes]:
     """Return the median and the worst time of each stage that at least one kill has reached."""
     by_step = {}
     for step in STEPS:
-        times = [
-            ms for timeline in timelines if (ms := time_to_stage_ms(timeline, step)) is not None
-        ]
-        if times:
+        measured = [time_to_stage_ms(timeline, step) for timeline in timelines]
+        if times := [ms for ms in measured if ms is not None]:
             by_step[step] = StageTimes(len(times), round(statistics.median(times), 1), max(times))
     return by_step

@@ -28,26 +28,22 @@ def choose_moves(
     `replicas` ask for. Without any of these, the replicas are balanced. Raises NotFound for a name
     or an id that the cluster does not have, and TooFewBrokers."""
     image, sizes, cluster = reassigner.image(), reassigner.sizes(), reassigner.cluster
-    current, partitions = (
-        reassignment_plan.assignments(image),
-        partitions_named(names, image, cluster),
-    )
+    current = reassignment_plan.assignments(image)
+    partitions = partitions_named(names, image, cluster)
+    targets: Assignments
     if assignment is not None:
         partitions_named(list(assignment), image, cluster)
         targets = {tp: assignment[tp] for tp in partitions if tp in assignment}
-        return reassignment_plan.diff_assignments(current, targets, sizes)
-    if not (to or from_brokers or replicas):
+    elif not (to or from_brokers or replicas):
         chosen = {tp: current[tp] for tp in partitions}
-        return reassignment_plan.diff_assignments(
-            current, reassignment_plan.balance(chosen, usable_brokers(image), sizes), sizes
-        )
-    check_brokers([*to, *from_brokers], image.brokers, cluster)
-    if from_brokers:
-        partitions = [tp for tp in partitions if set(from_brokers) & set(current[tp])]
-    brokers = {id for id in to or usable_brokers(image) if id not in from_brokers}
-    return reassignment_plan.diff_assignments(
-        current, reassignment_plan.to_brokers(current, partitions, brokers, replicas), sizes
-    )
+        targets = reassignment_plan.balance(chosen, usable_brokers(image), sizes)
+    else:
+        check_brokers([*to, *from_brokers], image.brokers, cluster)
+        if from_brokers:
+            partitions = [tp for tp in partitions if set(from_brokers) & set(current[tp])]
+        brokers = {id for id in to or usable_brokers(image) if id not in from_brokers}
+        targets = reassignment_plan.to_brokers(current, partitions, brokers, replicas)
+    return reassignment_plan.diff_assignments(current, targets, sizes)
 
 
 def usable_brokers(image: ClusterImage) -> list[int]:

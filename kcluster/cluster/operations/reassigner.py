@@ -146,18 +146,16 @@ class Reassigner:
 
     def sizes(self) -> dict[TopicPartition, int]:
         """Return the size of each partition in bytes, which is that of its largest replica."""
-        return {
-            TopicPartition(status.topic, status.partition): max(
-                (replica.size or 0 for replica in status.replicas), default=0
-            )
-            for status in self._partition_statuses()
-        }
+        sizes = {}
+        for status in self._partition_statuses():
+            largest = max((replica.size or 0 for replica in status.replicas), default=0)
+            sizes[TopicPartition(status.topic, status.partition)] = largest
+        return sizes
 
     def progress(self) -> list[ReassignmentProgress]:
         """Return the progress of all partitions that are being reassigned."""
-        return [
-            _progress_of(status) for status in self._partition_statuses() if status.is_reassigning
-        ]
+        statuses = self._partition_statuses()
+        return [_progress_of(status) for status in statuses if status.is_reassigning]
 
     # --- reassignments --------------------------------------------------------------------
 
@@ -168,9 +166,8 @@ class Reassigner:
             return
         if bytes_per_s:
             self._throttle(moves, bytes_per_s)
-        _check_refusals(
-            self.alter_reassignments({move.tp: move.target for move in moves}), len(moves)
-        )
+        refusals = self.alter_reassignments({move.tp: move.target for move in moves})
+        _check_refusals(refusals, len(moves))
 
     def cancel(self, partitions: Iterable[TopicPartition]) -> list[TopicPartition]:
         """Cancel the reassignments of these partitions, and return those that had one. Raises
@@ -193,9 +190,8 @@ class Reassigner:
         from kcluster.client_core import replica_operations  # noqa: PLC0415
 
         alter = replica_operations.try_alter_partition_reassignments
-        errors = self._call_admin(
-            lambda admin: admin.do(alter(targets)), "no partition was reassigned"
-        )
+        failure = "no partition was reassigned"
+        errors = self._call_admin(lambda admin: admin.do(alter(targets)), failure)
         return [
             RefusedReassignment(*tp, error.code.name, error.message or "")
             for tp, error in errors.items()
@@ -221,11 +217,10 @@ class Reassigner:
             ongoing = self.progress()
             if not moves:
                 awaited |= {progress.tp: progress.move for progress in ongoing}
-            if (
-                is_complete(ongoing)
-                if is_complete
-                else not ongoing and self._are_moves_applied(awaited)
-            ):
+            if is_complete is not None:
+                if is_complete(ongoing):
+                    break
+            elif not ongoing and self._are_moves_applied(awaited):
                 break
             elapsed_s = clock.monotonic() - begun
             self._on_step(MovesInProgress(ongoing, elapsed_s))
@@ -309,9 +304,8 @@ class Reassigner:
     def _alter_throttles(self, configs: Mapping[str, Mapping[str, str | None]]) -> None:
         from kcluster.client_core.throttle_operations import alter_throttles  # noqa: PLC0415
 
-        self._call_admin(
-            lambda admin: admin.do(alter_throttles(configs)), "the throttle was not changed"
-        )
+        failure = "the throttle was not changed"
+        self._call_admin(lambda admin: admin.do(alter_throttles(configs)), failure)
 
     def throttles(self) -> dict[str, dict[str, None]]:
         """Return the throttle configs that are set for each topic, and under "" those for all
@@ -351,10 +345,7 @@ def _check_refusals(refusals: Sequence[RefusedReassignment], requested: int) -> 
 def _progress_of(status: PartitionStatus) -> ReassignmentProgress:
     sizes = {replica.broker: replica.size or 0 for replica in status.replicas}
     whole = max((sizes[id] for id in status.isr), default=0)
-    copied = sum(
-        whole if id in status.isr else min(sizes.get(id, 0), whole) for id in status.adding
-    )
-    replicas = list(sizes), status.adding, status.removing
-    return ReassignmentProgress(
-        status.topic, status.partition, *replicas, copied, whole * len(status.adding)
-    )
+    adding = status.adding
+    copied = sum(whole if id in status.isr else min(sizes.get(id, 0), whole) for id in adding)
+    replicas, total = (list(sizes), adding, status.removing), whole * len(adding)
+    return ReassignmentProgress(status.topic, status.partition, *replicas, copied, total)

@@ -66,9 +66,8 @@ def _plan_moves_off(reassigner: Reassigner, broker: int) -> list[Move]:
             if others
             else f"kcluster start-broker --all -c {cluster}",
         )
-    return reassignment_plan.diff_assignments(
-        current, reassignment_plan.to_brokers(current, held, others), reassigner.sizes()
-    )
+    targets = reassignment_plan.to_brokers(current, held, others)
+    return reassignment_plan.diff_assignments(current, targets, reassigner.sizes())
 
 
 def _is_broker_drained(

@@ -19,6 +19,7 @@ from kcluster.cluster.process_connections import ProcessConnections
 from kcluster.cluster.roles import partition_states
 from kcluster.cluster.timeout import ClusterTimeout
 from kcluster.errors import Unhealthy
+from kcluster.supervisor_client.control import ControlClient
 from kcluster.supervisor_client.find import locate
 from kcluster.supervisor_client.process_commands import format_process_command, process_names
 from kcluster.wire.bus import control as c
@@ -48,7 +49,7 @@ def rolling_restart(
     Before it stops a broker, it raises NotFound for an unknown id, and Unhealthy when a broker or
     the controller is not running, or when another rolling restart is in progress. Raises TimedOut
     when a step takes longer than `timeout_ms`."""
-    name = connections.control.name
+    control, name = connections.control, connections.control.name
     with (locate(name) / "logs" / "restart.lock").open("a") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -58,16 +59,21 @@ def rolling_restart(
                 "with a second one, two brokers could be down at the same time",
                 f"kcluster status -c {name}",
             ) from None
-        return _restart_in_turn(connections, ids, timeout_ms, on_step)
+        restarted = []
+        for id in _processes_to_restart(control, ids):
+            # Another broker may have failed since the last step.
+            _await_in_sync(connections, None, timeout_ms)
+            stop_ms = _duration_ms(control.run_command, c.Stop([id], timeout_ms))
+            start_ms = _duration_ms(control.run_command, c.Start([id], timeout_ms))
+            in_sync_ms = _duration_ms(_await_in_sync, connections, id, timeout_ms)
+            restarted.append(RestartedBroker(id, stop_ms, start_ms, in_sync_ms))
+            on_step(restarted[-1])
+        return restarted
 
 
-def _restart_in_turn(
-    connections: ProcessConnections,
-    ids: Sequence[int],
-    timeout_ms: int,
-    on_step: Callable[[RestartedBroker], None],
-) -> list[RestartedBroker]:
-    control = connections.control
+def _processes_to_restart(control: ControlClient, ids: Sequence[int]) -> Sequence[int]:
+    """Return `ids`, or all brokers if there are none. Raises NotFound for an unknown id, and
+    Unhealthy when a process that the restart needs is not running."""
     states = {process.id: process.state for process in control.states()}
     brokers = [id for id in states if id != COORDINATOR]
     chosen = [bus_address_of_id(id, brokers) for id in ids] or brokers
@@ -83,16 +89,7 @@ def _restart_in_turn(
                 f"a rolling restart needs {needed} to be running",
                 f"kcluster {format_process_command(repair)} -c {control.name}",
             )
-    restarted = []
-    for id in ids or brokers:
-        # Another broker may have failed since the last step.
-        _await_in_sync(connections, None, timeout_ms)
-        stop_ms = _duration_ms(control.run_command, c.Stop([id], timeout_ms))
-        start_ms = _duration_ms(control.run_command, c.Start([id], timeout_ms))
-        in_sync_ms = _duration_ms(_await_in_sync, connections, id, timeout_ms)
-        restarted.append(RestartedBroker(id, stop_ms, start_ms, in_sync_ms))
-        on_step(restarted[-1])
-    return restarted
+    return ids or brokers
 
 
 def _duration_ms(step: Callable[..., object], *arguments: object) -> float:

@@ -40,9 +40,7 @@ def merge_configs(
         if deletes_more(name, old, new) and new != without_file.topic_text(name, {}):
             config = TOPIC_SETTINGS[name].synonym
             wanted = merge_settings(wanted, {config: old})
-            differences.append(
-                f"{project.location_of('brokers', 'config')}: the brokers"
-                f" have {config}={old}, and {new}"
-                f" could delete records; -X {config}={new} sets it anyway"
-            )
+            place = project.location_of("brokers", "config")
+            why = f"the brokers have {config}={old}, and {new} could delete records"
+            differences.append(f"{place}: {why}; -X {config}={new} sets it anyway")
     return wanted, differences

@@ -92,10 +92,8 @@ class InitialContent(msgspec.Struct):
         project, earlier = self.projects[-1], self.origin.broker_configs
         if not (project.brokers.config or earlier):
             return given
-        is_alone = self.origin.files == [project.path]
-        configs, differences = brokers.merge_configs(
-            project, given, stored, earlier if is_alone else {}
-        )
+        of_same_file = earlier if self.origin.files == [project.path] else {}
+        configs, differences = brokers.merge_configs(project, given, stored, of_same_file)
         of_file = {**earlier, **parse_settings(project.brokers.config).options}
         typed = parse_settings(given or {}).options
         remembered = {name: value for name, value in of_file.items() if name not in typed}
@@ -120,9 +118,8 @@ class InitialContent(msgspec.Struct):
         ]
         for earlier, later in itertools.combinations(projects, 2):
             _drop_conflicts_and_warn(later, earlier)
-        options = Project.from_options(
-            origin.topics, Path(origin.schemas) if origin.schemas else None
-        )
+        schemas = Path(origin.schemas) if origin.schemas else None
+        options = Project.from_options(origin.topics, schemas)
         options.warnings += [
             f"{file} no longer exists, so the cluster does not get its topics again"
             for file in origin.files

@@ -141,9 +141,8 @@ def _table_lines(heading: str, table: t.ProjectTable) -> Iterator[str]:
     yield heading
     for key, value in msgspec.to_builtins(table).items():
         if isinstance(value, dict):
-            yield from (
-                f"{key}.{_toml_value(name)} = {_toml_value(item)}" for name, item in value.items()
-            )
+            for name, item in value.items():
+                yield f"{key}.{_toml_value(name)} = {_toml_value(item)}"
         else:
             is_whole = isinstance(value, float) and value.is_integer()
             yield f"{key} = {_toml_value(int(value) if is_whole else value)}"

@@ -70,9 +70,8 @@ class Project:
         self.users = self._named_tables("users", t.UserTable)
         self.quotas = self._listed_tables("quotas", t.QuotaTable)
         self.schemas = self._listed_tables("schemas", t.SchemaTable)
-        self.acls = [
-            self._parse_acls(*entry) for entry in self._listed_tables("acls", t.AclTable).items()
-        ]
+        acl_tables = self._listed_tables("acls", t.AclTable)
+        self.acls = [self._parse_acls(index, table) for index, table in acl_tables.items()]
         self.configs = {name: self._parse_topic_configs(name) for name in self.topics}
         self.records = {name: self._read_seed_records(name) for name in self.topics}
         self._check_entries()
@@ -120,9 +119,8 @@ class Project:
         sentences = []
         for what, keys, value in [*self._declarations()]:
             if theirs.get(what, value) != value:
-                sentences.append(
-                    f"{self.location_of(*keys)}: {other.path} describes {what} otherwise"
-                )
+                place = self.location_of(*keys)
+                sentences.append(f"{place}: {other.path} describes {what} otherwise")
                 if keys == BROKERS:
                     self.brokers = t.BrokersTable()
                 else:
@@ -185,19 +183,15 @@ class Project:
         for key, value in self._content.items():
             self._require(key in known, [key], f"unknown key {key}", _suggest_key(key, known, 6))
             if f"{key}s" in t.LISTED or f"{key}s" in t.NAMED:
-                why = (
-                    f"[{key}] has options of the command {key}; the table is"
-                    f" {_toml_heading(f'{key}s')}"
-                )
+                heading = _toml_heading(f"{key}s")
+                why = f"[{key}] has options of the command {key}; the table is {heading}"
                 self._require(isinstance(value, dict), [key], f"{key} has the wrong name", why)
                 for name in value if key == "topic" else ():
                     self._require(name in TOPIC_COMMANDS, [key, name], f"unknown key {name}", why)
 
     def _named_tables(self, key: str, kind: type[T]) -> dict[str, T]:
-        entries = self._raw_tables(key, dict)
-        return {
-            name: self._parse_table((key, name), values, kind) for name, values in entries.items()
-        }
+        entries = self._raw_tables(key, dict).items()
+        return {name: self._parse_table((key, name), values, kind) for name, values in entries}
 
     def _listed_tables(self, key: str, kind: type[T]) -> dict[int, T]:
         """Return the tables by their positions in the file."""

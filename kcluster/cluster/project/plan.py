@@ -28,6 +28,7 @@ from kcluster.errors import ApiError, Unhealthy, UsageError
 from kcluster.supervisor_client.find import ClusterFile
 
 if TYPE_CHECKING:
+    from kcluster.client.admin import Admin
     from kcluster.cluster.clients import ClientMethods
     from kcluster.registry.client import RegistryClient
     from kcluster.registry.formats.schema import Schema
@@ -103,19 +104,20 @@ class Plan:
             name = self._recorded.name
             files = " and ".join(str(project.path) for project in self._projects if project.path)
             hint = f"kcluster reset -c {name}, which deletes its topics, and applies the file"
-            raise Unhealthy(
-                f"cluster {name} differs from {files}", "\n".join(self.differences), hint
-            )
+            why = "\n".join(self.differences)
+            raise Unhealthy(f"cluster {name} differs from {files}", why, hint)
 
-    def _add_change(
-        self, verb: str, what: str, function: Callable[..., object], *arguments: Any
-    ) -> None:
-        self.changes.append(PlannedChange(verb, what, partial(function, *arguments)))
+    def _add_change(self, verb: str, what: str, action: Callable[..., object], *args: Any) -> None:
+        self.changes.append(PlannedChange(verb, what, partial(action, *args)))
 
     @property
     def _running_cluster(self) -> ClientMethods:
         assert self._cluster is not None, "a plan for an empty cluster is not carried out"
         return self._cluster
+
+    @property
+    def _admin(self) -> Admin:
+        return self._running_cluster.own_admin
 
     # --- users, ACLs and quotas -----------------------------------------------------------
 
@@ -129,25 +131,20 @@ class Plan:
         for name, user in users.items():
             is_other = user.password and not security.matches_password(image, name, user.password)
             if is_other or name not in image.credentials:
-                self._add_change(
-                    "set", f"the password of user {name}", self._set_password, project, name
-                )
+                what = f"the password of user {name}"
+                self._add_change("set", what, self._set_password, project, name)
         if project.acls and not has_acls:
             self._warn_of_skipped("ACLs", project, "checks no ACLs")
         elif acls := [acl for table in project.acls for acl in table if acl not in image.acls]:
             what = pluralize(len(acls), "ACL")
-            self._add_change(
-                "create", what, lambda: self._running_cluster.own_admin.create_acls(acls)
-            )
+            self._add_change("create", what, lambda: self._admin.create_acls(acls))
         for index, quota in project.quotas.items():
             names = {USER: quota.user, CLIENT_ID: quota.client_id}
             entity = {
                 k: None if name == t.DEFAULT_ENTITY else name for k, name in names.items() if name
             }
-            present = next(
-                (values for key, values in image.quotas.items() if dict(key) == entity), {}
-            )
-            if not quota_values(quota).items() <= present.items():
+            matching = (values for key, values in image.quotas.items() if dict(key) == entity)
+            if not quota_values(quota).items() <= next(matching, {}).items():
                 what = f"the quota of {' and '.join(filter(None, names.values()))}"
                 self._add_change("set", what, self._set_quota, project, index, entity)
 
@@ -158,9 +155,7 @@ class Plan:
 
     def _set_quota(self, project: Project, index: int, entity: dict[str, str | None]) -> None:
         with project.locate_errors("quotas", index):
-            self._running_cluster.own_admin.alter_client_quotas(
-                entity, quota_values(project.quotas[index])
-            )
+            self._admin.alter_client_quotas(entity, quota_values(project.quotas[index]))
 
     def _warn_of_skipped(self, tables: str, project: Project, why: str) -> None:
         self._warn(f"the {tables} of {project.path} are left out: the cluster {why}")
@@ -178,10 +173,8 @@ class Plan:
                 new = schemas.unregistered_subjects(project, registry)
             else:
                 new = [*schemas.parse_schemas(project)]
-            what = new and f"{pluralize(len(new), 'schema')}: {join_first_names(new, NAMED_MAX)}"
-            self._add_change(
-                "register", what or "", schemas.register, project, registry, self._warn
-            )
+            what = _count_and_names(new, "schema") if new else ""
+            self._add_change("register", what, schemas.register, project, registry, self._warn)
 
     @cached_property
     def _schemas(self) -> dict[str, Schema | None]:
@@ -204,7 +197,7 @@ class Plan:
         for name in empty:
             self._check_new_topic(project, name)
         if empty:
-            what = f"{pluralize(len(empty), 'topic')}: {join_first_names(empty, NAMED_MAX)}"
+            what = _count_and_names(empty, "topic")
             self._add_change("create", what, self._create_topics, project, [*empty])
         # An option --topic does not change a topic that exists.
         if project.path and (old := [name for name in names if name in self._image.topics]):
@@ -212,16 +205,10 @@ class Plan:
         if seeded := [name for name in empty if project.records[name]]:
             for name in seeded:
                 if name not in project.checked_topics:
-                    configs = {
-                        **self._image.configs.get((TOPIC_RESOURCE, name), {}),
-                        **project.configs[name],
-                    }
-                    seeds.check_records(
-                        project,
-                        name,
-                        self._schemas,
-                        partial(self._settings.topic_text, overrides=configs),
-                    )
+                    present = self._image.configs.get((TOPIC_RESOURCE, name), {})
+                    configs = {**present, **project.configs[name]}
+                    config_value = partial(self._settings.topic_text, overrides=configs)
+                    seeds.check_records(project, name, self._schemas, config_value)
                     project.checked_topics.add(name)
             count = pluralize(sum(len(project.records[name]) for name in seeded), "record")
             what = f"{count} to {join_first_names(seeded, NAMED_MAX)}"
@@ -239,7 +226,7 @@ class Plan:
                 raise UsageError(f"topic {name} collides with {other}", ". and _ count as the same")
 
     def _create_topics(self, project: Project, names: Sequence[str]) -> None:
-        admin = self._running_cluster.own_admin
+        admin = self._admin
         wanted = [
             NewTopic(name, table.partitions or -1, table.replicas or -1, project.configs[name])
             for name in names
@@ -261,7 +248,7 @@ class Plan:
     def _plan_existing_topics(self, project: Project, names: list[str]) -> list[str]:
         """Plan the changes that make these existing topics match their tables in the project file.
         Return the topics that have never had a record."""
-        admin, topics = self._running_cluster.own_admin, self._image.topics
+        admin, topics = self._admin, self._image.topics
         partitions = [TopicPartition(name, n) for name in names for n in topics[name].partitions]
         written, deleted = Counter[str](), Counter[str]()
         for tp, end in admin.offsets(partitions).items():
@@ -278,7 +265,7 @@ class Plan:
 
     def _plan_topic_changes(self, project: Project, name: str, *, is_empty: bool) -> None:
         table, states = project.topics[name], self._image.topics[name].partitions
-        admin, at_table = self._running_cluster.own_admin, project.locate_errors("topics", name)
+        admin, at_table = self._admin, project.locate_errors("topics", name)
 
         def add_difference(text: str, *keys: str) -> None:
             place = project.location_of("topics", name, *keys)
@@ -317,15 +304,17 @@ class Plan:
             had = f"topic {name} has had {pluralize(written, 'record')}, fewer than the file has"
             self.differences.append(f"{project.location_of('topics', name, 'records')}: {had}")
         elif (is_other := self._fingerprints.get(name) != seeds.fingerprint(records)) or deleted:
-            why = (
-                ", because it had others before the file had these"
-                if is_other
-                else " any more, because its oldest ones were deleted"
-            )
+            why = " any more, because its oldest ones were deleted"
+            if is_other:
+                why = ", because it had others before the file had these"
             self._warn(
                 f"{project.path}: topic {name} does not have the file's records{why};"
                 f" kcluster reset -c {self._recorded.name} writes them"
             )
+
+
+def _count_and_names(names: Sequence[str], noun: str) -> str:
+    return f"{pluralize(len(names), noun)}: {join_first_names(names, NAMED_MAX)}"
 
 
 def deletes_more(name: str, old: str, new: str) -> bool:

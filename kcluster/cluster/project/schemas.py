@@ -30,10 +30,8 @@ def parse_schemas(project: Project) -> dict[str, Schema | None]:
                 elif table.references and None in known.values():
                     known[table.subject] = None
                 else:
-                    kind, references = (
-                        _schema_type(table) or SchemaType.AVRO,
-                        _resolve_references(table, known),
-                    )
+                    kind = _schema_type(table) or SchemaType.AVRO
+                    references = _resolve_references(table, known)
                     known[table.subject] = parse(kind, table.text, references)
             except NotFound:
                 known[table.subject or table.path] = None
@@ -80,9 +78,8 @@ def register(project: Project, registry: RegistryClient, warn: Callable[[str], N
 def _schema_files(
     project: Project, table: SchemaTable, registry: RegistryClient | None
 ) -> SchemaFiles:
-    return SchemaFiles(
-        registry, [project.resolve_path(table.path)], table.subject or None, _schema_type(table)
-    )
+    path = project.resolve_path(table.path)
+    return SchemaFiles(registry, [path], table.subject or None, _schema_type(table))
 
 
 def _schema_type(table: SchemaTable) -> SchemaType | None:

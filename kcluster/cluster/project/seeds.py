@@ -67,14 +67,12 @@ def write_records(
     sent = []
     for topic in cluster.own_admin.topics(topics):
         with project.locate_errors("topics", name := topic.name, "records"):
-            sent += [
-                (name, record.number, producer.send(
+            for record in _assign_partitions(cluster, name, records[name], len(topic.partitions)):
+                delivery = producer.send(
                     name, record.value, record.key, record.headers, partition=record.partition,
                     timestamp_ms=record.timestamp_ms,
-                ))
-                for record in _assign_partitions(cluster, name, records[name],
-                    len(topic.partitions))
-            ]  # fmt: skip
+                )  # fmt: skip
+                sent.append((name, record.number, delivery))
     with suppress(ApiError):  # The error of a record is raised below, with its line.
         producer.flush()
     for name, number, delivery in sent:

@@ -78,12 +78,8 @@ class SchemaTable(ProjectTable, frozen=True):
     text: str = ""
 
 
-NAMED: Final[dict[str, type[ProjectTable]]] = {"topics": TopicTable, "users": UserTable}
+NAMED: Final = ("topics", "users")
 """The tables that have a name, and are written like [topics.NAME]."""
 
-LISTED: Final[dict[str, type[ProjectTable]]] = {
-    "acls": AclTable,
-    "quotas": QuotaTable,
-    "schemas": SchemaTable,
-}
+LISTED: Final = ("acls", "quotas", "schemas")
 """The tables that form a list, and are written like [[acls]]."""
