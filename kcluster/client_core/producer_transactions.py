@@ -393,7 +393,7 @@ class ProducerTransactions:
                     # The coordinator has no transaction of this producer.
                     self.partitions.clear()
                     self._groups.clear()
-            self.fail(code, f"the transaction coordinator answers {code.name}")
+            self.fail(code, f"the transaction coordinator responds with {code.name}")
 
     def _schedule_retry(self, code: ErrorCode, now_ms: int) -> None:
         """Send the refused request again after a pause."""

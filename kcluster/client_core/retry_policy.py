@@ -91,7 +91,7 @@ class RetryState:
         """Return the last response as the result of an operation that has timed out. The error
         message of each unfinished topic says what it has waited for."""
         if self._field is not None:
-            end = "the request was not repeated, because the time would not suffice"
+            end = "the request was not repeated, because too little time was left"
             if is_in_flight:
                 end = "the repeated request had no response in time, and may have taken effect"
             for result in getattr(self.response, self._field):

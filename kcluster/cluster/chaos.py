@@ -92,7 +92,7 @@ class Chaos:
         """What `kcluster chaos run -o json` prints; empty until the scenario has ended."""
         self._directory, _ = recorded_cluster(cluster)
         if lock_holder_pid(self._directory) is None:
-            raise NotRunning(f"cluster {cluster} does not run", "", f"kcluster up -c {cluster}")
+            raise NotRunning(f"cluster {cluster} is not running", "", f"kcluster up -c {cluster}")
         self._begun_ms = time.time_ns() // 1_000_000
         self._error: KclusterError | None = None
         self._worker = Worker[dict[str, Any]](
@@ -141,13 +141,13 @@ class Chaos:
         struck, least = report["faults_struck"], report["min_faults"]
         if struck < least and report["verdict"] in ("untested", "incomplete"):
             raise Unhealthy(
-                f"{pluralize(struck, 'fault')} struck during the scenario,"
+                f"{pluralize(struck, 'fault')} triggered during the scenario,"
                 f" but min_faults is {least}",
                 "the scenario ended too early, or its steps failed",
-                f"go on with the work while chaos.faults_struck < {least}",
+                f"keep the program working while chaos.faults_struck < {least}",
             )
         if not struck:
-            text = "no fault struck during the scenario, so its report says nothing about failures"
+            text = "no fault was triggered, so the scenario's report says nothing about failures"
             warnings.warn(text, stacklevel=2)
         return report
 

@@ -296,7 +296,7 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
         try:
             content.apply(self, _warn)
         except UsageError as error:
-            emptied = f"cluster {self.name} was emptied before, and is only filled in part"
+            emptied = f"cluster {self.name} has been emptied, and is only partly set up again"
             raise error.reworded(why="\n".join(filter(None, (error.why, emptied)))) from None
 
     def _content_for_reset(self, added: Path | None) -> InitialContent:
@@ -330,7 +330,7 @@ class Cluster(FaultInjectionMethods, MaintenanceMethods, WaitingMethods, CopyMet
             raise ArgumentError("the clock only moves forward, so the sum must not be negative")
         done = self._control.advance_clock(c.AdvanceClock(by_ms, int(timeout * 1000)))
         if done.unfinished:
-            raise self.timed_out(f"{done.unfinished} still do what is due", timeout)
+            raise self.timed_out(f"brokers {done.unfinished} still run tasks that are due", timeout)
         return done.events
 
     @checked

@@ -72,7 +72,8 @@ class BegunFault:
             if not is_active or clock.monotonic() >= deadline:
                 when = f"after {timeout:g} s" if is_active else "at its end"
                 met = f"{struck:,} of {pluralize(count, 'request')}"
-                raise ClusterTimeout(f"{when}, fault {self.number} had struck {met}", self.text)
+                what = f"{when}, fault {self.number} had been triggered by {met}"
+                raise ClusterTimeout(what, self.text)
             clock.sleep(POLL_S)
 
     def _request_hits(self) -> tuple[int, list[str], bool]:
@@ -81,7 +82,7 @@ class BegunFault:
         if shown.struck is None:
             raise InvalidInput(
                 f"fault {self.number} counts no requests",
-                f"it is a {shown.kind} fault, and only request faults count what they strike",
+                f"it is a {shown.kind} fault, and only request faults count their triggers",
             )
         return shown.struck, shown.client_ids, done.is_active
 

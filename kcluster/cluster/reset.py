@@ -92,7 +92,7 @@ def topic_exists_error(
     others = f", and {len(names) - CLIENTS_SHOWN} others" if len(names) > CLIENTS_SHOWN else ""
     return InvalidInput(
         f"topic {name} exists",
-        f"{why}. A client that uses a deleted topic creates it anew. Connected are"
+        f"{why}. A client that uses a deleted topic creates it again. Connected clients:"
         f" {'; '.join(names[:CLIENTS_SHOWN])}{others}",
         "close that client before the topic is deleted, or start the cluster with"
         " auto.create.topics.enable=false",

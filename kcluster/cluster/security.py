@@ -90,8 +90,8 @@ def _parse_operation(text: str, resource: Resource) -> Operation:
     for operation in possible:
         if operation.name == text.strip().upper().replace("-", "_"):
             return operation
-    names = ", ".join(op.name.lower() for op in possible)
-    raise ArgumentError(f"{text!r} is not an operation here", f"possible are {names}")
+    why = f"valid values are {', '.join(operation.name.lower() for operation in possible)}"
+    raise ArgumentError(f"{text!r} is not an operation of this resource", why)
 
 
 def matches_password(image: ClusterImage, user: str, password: str) -> bool:
@@ -108,7 +108,7 @@ def show_certificate(security_dir: Path, cluster: ClusterFile, kind: str) -> Non
     if not cluster.security.has_tls:
         raise InvalidInput(f"cluster {cluster.name} has no TLS", "", "Cluster(tls=True)")
     if kind not in certificates.KINDS:
-        why = f"possible are {', '.join(certificates.KINDS)}"
+        why = f"valid values are {', '.join(certificates.KINDS)}"
         raise ArgumentError(f"{kind!r} is not a certificate", why)
     from kcluster.processes.datadir.certificate_authority import issue_for_brokers  # noqa: PLC0415 - takes 140 ms
 

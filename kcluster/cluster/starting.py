@@ -41,7 +41,7 @@ def start(
             break
     else:
         raise SupervisorExitedEarly(
-            "the supervisor ended before the cluster was up",
+            "the supervisor exited before the cluster was up",
             f"its exit code was {launch.wait()}",
             f"kcluster logs supervisor -c {description.name}",
         )

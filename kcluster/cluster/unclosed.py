@@ -16,5 +16,5 @@ def caller_location() -> str:
 
 def warn(cluster: object, place: str) -> None:
     """Emit a ResourceWarning for an unclosed cluster. `place` is where it was created."""
-    text = f"unclosed {cluster!r}, created at {place}; it runs until this process ends"
+    text = f"unclosed {cluster!r}, created at {place}; it runs until this process exits"
     warnings.warn(text, ResourceWarning, stacklevel=3, source=cluster)

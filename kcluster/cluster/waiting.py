@@ -45,7 +45,7 @@ class WaitingMethods(ClientMethods):
             if state.leader == NO_LEADER:
                 return f"{tp} has no leader"
             if state.leader not in self._running_ids():
-                return f"broker {state.leader}, which led {tp}, ended"
+                return f"broker {state.leader}, which led {tp}, is not running"
             return state.leader
 
         return self._poll_until(check_leader, timeout)
@@ -67,7 +67,7 @@ class WaitingMethods(ClientMethods):
                 if missing := sorted(set(state.replicas) - set(state.isr)):
                     return f"{tp} has the ISR {sorted(state.isr)}, without {missing}"
                 if ended := sorted(unnoticed & state.isr):
-                    return f"broker {ended[0]} has ended silently, and is still in the ISR of {tp}"
+                    return f"broker {ended[0]} was killed silently, and is still in the ISR of {tp}"
             return None
 
         def out_of_sync_flags(image: ClusterImage) -> Distances:

@@ -182,7 +182,7 @@ class ExistingKafka(Cluster):
         return self.own_admin.ids()
 
     def timed_out(self, what: str, timeout: float) -> ClusterTimeout:
-        return ClusterTimeout(f"after {timeout:g} s, {what}", f"the Kafka is {self.bootstrap}")
+        return ClusterTimeout(f"after {timeout:g} s, {what}", f"the Kafka is at {self.bootstrap}")
 
     def reset(self, *, file: str | Path | None = None) -> None:
         """Delete the topics that the test has named."""

@@ -192,7 +192,7 @@ def test_offsets_of_an_old_generation_abort_the_transaction(
     producer.send(b"1")
     cluster.errors["TxnOffsetCommit"] = [ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, code]
     producer.send_offset(1)
-    with pytest.raises(TransactionAborted, match=f"group counts answers {code.name}"):
+    with pytest.raises(TransactionAborted, match=f"group counts responds with {code.name}"):
         producer.commit()
     producer.run(b"2")
     assert cluster.committed()[ORDERS] == [b"2"]

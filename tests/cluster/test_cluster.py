@@ -215,7 +215,7 @@ def test_a_client_that_has_created_a_deleted_topic_anew_is_named(cluster: Cluste
         with pytest.raises(UsageError, match="topic orders exists") as refused:
             cluster.topic("orders", partitions=7)
     # Clients of earlier tests may still be connected.
-    assert re.search(r"creates it anew\. Connected are .*kcluster 0", refused.value.why)
+    assert re.search(r"creates it again\. Connected clients: .*kcluster 0", refused.value.why)
 
 
 def test_a_cluster_that_cannot_start_says_why(cluster: Cluster) -> None:

@@ -84,7 +84,7 @@ def test_a_second_project_does_not_change_the_brokers_of_the_first() -> None:
     assert run("up --detach --any-port", "shop", "[brokers]\ncount = 1").returncode == 0
     assert run("down").returncode == 0
     done = run("up --detach --any-port", "blog", "[brokers]\ncount = 2")
-    assert (done.returncode, "describes the brokers otherwise" in done.stderr) == (10, True)
+    assert (done.returncode, "describes the brokers differently" in done.stderr) == (10, True)
     assert len(recorded_cluster(NAME)[1].brokers) == 1
 
 

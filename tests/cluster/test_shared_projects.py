@@ -130,7 +130,7 @@ def test_what_the_cluster_would_refuse_is_found_before_anything_is_deleted() -> 
     done = run(
         RESET, file=f'{SEEDED}config."min.compaction.lag.ms" = 2\nconfig.max.compaction.lag.ms = 1'
     )
-    assert (done.returncode, "was emptied before" in done.stderr) == (1, True)
+    assert (done.returncode, "has been emptied" in done.stderr) == (1, True)
 
 
 @pytest.mark.extended

@@ -42,7 +42,7 @@ def test_the_dead_leader_leads_until_its_session_ends_although_it_is_started(
     last_seq = cluster.events()[-1].seq
     dead = cluster.kill(leader_of="orders-0", silent=True)
     assert orders.leader == dead
-    with pytest.raises(ClusterTimeout, match="has ended silently") as timed_out:
+    with pytest.raises(ClusterTimeout, match="was killed silently") as timed_out:
         cluster.wait_for_isr(timeout=0)
     assert "the controller has not noticed" in timed_out.value.why
     # The timeout counts from the end of the session.

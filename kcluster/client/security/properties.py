@@ -198,7 +198,7 @@ def parse_security(given: Mapping[str, str], place: str) -> ClientSecurity:
     error messages."""
 
     def refuse_setting(name: str, why: str, hint: str = "") -> NoReturn:
-        raise InvalidInput(f"{place}: {name} cannot be followed", why, hint)
+        raise InvalidInput(f"{place}: {name} cannot be applied", why, hint)
 
     warn = cache(partial(_warn_java_incompatible, place))  # It gives each reason once.
     # Kafka removes blanks around each value, also around a password.
@@ -216,7 +216,7 @@ def parse_security(given: Mapping[str, str], place: str) -> ClientSecurity:
 
 
 Refuse = Callable[..., NoReturn]
-"""Called with the name of a setting, why it cannot be followed, and what to do."""
+"""Called with the name of a setting, why it cannot be applied, and what to do."""
 
 
 def _check_supported(given: Mapping[str, str], protocol: str, refuse: Refuse) -> None:
@@ -228,13 +228,13 @@ def _check_supported(given: Mapping[str, str], protocol: str, refuse: Refuse) ->
             continue
         if name in ACCEPTED and not name.startswith(unused):
             if not re.fullmatch(ACCEPTED[name], value, re.IGNORECASE):
-                refuse(name, "this client does not have what it asks for")
+                refuse(name, "this client does not support its value")
         elif name in LIBRDKAFKA and LIBRDKAFKA[name] not in given:
             why = f"librdkafka has it; this file is read as one for Java, with {LIBRDKAFKA[name]}"
             options = "--ca, --user and --password-file, without --client-config"
             refuse(name, why, ConnectionOptions(options))
         elif name.lower() in FOLLOWED:
-            refuse(name, "Kafka writes the names of settings in small letters", name.lower())
+            refuse(name, "Kafka writes the names of settings in lowercase", name.lower())
         else:
             others.append(name)
     if others:
@@ -313,7 +313,7 @@ def _with_sasl(
         file = unquote(url.path)
         return replace(tls, mechanism=mechanism, token_file=file, token_extensions=extensions)
     if not login.has_password:
-        refuse("sasl.jaas.config", f"{login.module} does not go with {mechanism}")
+        refuse("sasl.jaas.config", f"{login.module} cannot be used with {mechanism}")
     # Java has no SCRAM until it has loaded that module.
     if mechanism != PLAIN and not login.module.endswith("ScramLoginModule"):
         warn(f"{mechanism} needs {jaas.WITH_PASSWORD['ScramLoginModule']} in sasl.jaas.config")

@@ -53,11 +53,11 @@ class ClientSecurity:
         known = {name.casefold(): name for name in MECHANISMS}
         mechanism = known.get(self.mechanism.strip().casefold().replace("_", "-"), "")
         if self.mechanism and not mechanism:
-            why = f"known are {', '.join(MECHANISMS)}"
-            raise ArgumentError(f"there is no SASL mechanism {self.mechanism!r} here", why)
+            why = f"valid values are {', '.join(MECHANISMS)}"
+            raise ArgumentError(f"this client has no SASL mechanism {self.mechanism!r}", why)
         if self.tls_version not in ("", *TLS_VERSIONS):
-            why = f"known are {', '.join(TLS_VERSIONS)}"
-            raise ArgumentError(f"there is no TLS version {self.tls_version!r} here", why)
+            why = f"valid values are {', '.join(TLS_VERSIONS)}"
+            raise ArgumentError(f"this client has no TLS version {self.tls_version!r}", why)
         if self.token_file and mechanism not in ("", OAUTHBEARER):
             raise ArgumentError("a token file cannot be used here", "only OAUTHBEARER has tokens")
         if mechanism == OAUTHBEARER and not self.token_file:

@@ -79,14 +79,14 @@ class Target:
         if self.user is None and security is None:
             return where, None
         if isinstance(where, Transport):
-            raise ArgumentError("a transport that is open already has its user")
+            raise ArgumentError("user and security cannot be set for a transport that is open")
         if self.user is None:
             cluster = self.cluster
             return running_cluster(cluster).bootstrap if cluster is not None else where, security
         if self.cluster is None or security is not None:
             raise ArgumentError(
                 "a client needs more than the name of its user",
-                "only for a cluster of this machine, kcluster knows the password",
+                "kcluster knows the password only for a local cluster",
                 "security=ClientSecurity(user=..., password=...)",
             )
         from kcluster.client.security.local_user import local_security  # noqa: PLC0415 - rarely needed

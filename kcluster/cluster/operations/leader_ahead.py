@@ -64,9 +64,9 @@ class LeaderAheadResult(msgspec.Struct):
             texts.append(f"broker {self.leader} leads now; its log ended at {self.log_end_offset}")
         if self.lost > 0:
             records = pluralize(self.lost, "record")
-            texts.append(f"{killed} is back, and has cut {records} that only it had")
-            texts.append("with acks=1 they were confirmed before the kill, and are lost; with"
-                         " acks=all they were not confirmed")  # fmt: skip
+            texts.append(f"{killed} is back, and has truncated {records} that only it had")
+            texts.append("with acks=1 they were acknowledged before the kill, and are lost; with"
+                         " acks=all they were not acknowledged")  # fmt: skip
         elif self.lost == 0 and self.leader == self.killed:
             texts[1:] = [f"{killed} leads again, as no follower could take over; nothing is lost"]
         elif self.lost == 0:
@@ -98,7 +98,7 @@ def kill_leader_ahead(
         followers = sorted(id for id in state.replicas if id != leader and id in running)
         if not set(followers) & set(state.isr):
             raise Unhealthy(
-                f"{tp} has no follower that is in sync, so nobody could take over",
+                f"{tp} has no follower that is in sync, so no broker could take over",
                 f"replicas: {list(state.replicas)}, in sync: {list(state.isr)}",
                 "kcluster status --wait-healthy",
             )

@@ -69,10 +69,10 @@ class InitialContent(msgspec.Struct):
         if before.seeds is None and before.file:  # An earlier release has kept no fingerprints.
             seeds = {name: fingerprint(records) for name, records in project.records.items()}
             content.origin = replace(origin, seeds=seeds)
-        conflicts, cure = [], f'cluster = "{file.parent.name}" in the first line of {file}'
+        conflicts, fix = [], f'cluster = "{file.parent.name}" in the first line of {file}'
         for other in [] if is_file_named else others:
             shared = f"cluster {cluster} also has the project of {other}"
-            project.warnings.append(f"{shared}; to part them: {cure}")
+            project.warnings.append(f"{shared}; to separate them, set {fix}")
             with suppress(UsageError):  # A file with a mistake describes nothing.
                 if files.index(other) < files.index(file):
                     conflicts += project.drop_conflicts_with(Project(other))
@@ -80,7 +80,7 @@ class InitialContent(msgspec.Struct):
                     _drop_conflicts_and_warn(project, Project(other), is_earlier=False)
         if conflicts:
             what = f"cluster {cluster} keeps what another project describes"
-            hint = f"{cure}, or --file {file} to apply it anyway"
+            hint = f"{fix}, or --file {file} to apply it anyway"
             content.conflict = Unhealthy(what, "\n".join(conflicts), hint)
         return content
 

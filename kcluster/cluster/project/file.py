@@ -120,7 +120,7 @@ class Project:
         for what, keys, value in [*self._declarations()]:
             if theirs.get(what, value) != value:
                 place = self.location_of(*keys)
-                sentences.append(f"{place}: {other.path} describes {what} otherwise")
+                sentences.append(f"{place}: {other.path} describes {what} differently")
                 if keys == BROKERS:
                     self.brokers = t.BrokersTable()
                 else:
@@ -213,7 +213,7 @@ class Project:
             field, why = fields.get(key.lower().replace("-", "_")), _suggest_key(key, fields)
             if "config" in fields and ("." in key or isinstance(value, dict)):
                 quotes = ", and a topic with a dot needs quotes" * (kind is t.TopicTable)
-                why = f"a setting stands below config{quotes}"
+                why = f"a setting belongs below config{quotes}"
             self._require(field, [*keys, key], f"unknown key {key}", why)
             assert field is not None
             try:

@@ -92,7 +92,7 @@ def test_keys_separators_and_escapes_are_those_of_java_util_properties() -> None
         ("ssl.cipher.suites=TLS_AES_128_GCM_SHA256", "ssl.cipher.suites"),
         ("ssl.truststore.location=/does/not/exist.jks", "/does/not/exist.jks"),
         ("ssl.key.location=hidden", "librdkafka has it"),
-        ("Security.Protocol=SSL", "in small letters"),
+        ("Security.Protocol=SSL", "in lowercase"),
         ("config.providers=vault", "config.providers"),
         ('sasl.jaas.config=a.Krb5LoginModule required password="hidden";', "Krb5LoginModule"),
         ('sasl.jaas.config=a.PlainLoginModule required password="hidden";', "no username"),

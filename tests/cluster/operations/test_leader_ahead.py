@@ -21,9 +21,9 @@ LED = "broker 2 leads now; its log ended at 984"
             (2, 984, 132),
             [
                 LED,
-                "broker 1 is back, and has cut 132 records that only it had",
-                "with acks=1 they were confirmed before the kill, and are lost; with acks=all they"
-                " were not confirmed",
+                "broker 1 is back, and has truncated 132 records that only it had",
+                "with acks=1 they were acknowledged before the kill, and are lost; with acks=all"
+                " they were not acknowledged",
             ],
         ),
         (

@@ -35,7 +35,7 @@ def test_a_fault_counts_a_request_when_its_delay_begins(
     with attached.producer() as producer:
         producer.send(topic, "served", partition=0)
         producer.flush()
-        with pytest.raises(ClusterTimeout, match=r"after 0 s, .* struck 0 of 1 request"):
+        with pytest.raises(ClusterTimeout, match=r"after 0 s, .* triggered by 0 of 1 request"):
             fault.wait(timeout=0)
         producer.send(topic, "held", partition=1)
         assert fault.wait() == ["kcluster"]
@@ -44,7 +44,7 @@ def test_a_fault_counts_a_request_when_its_delay_begins(
         assert any(each["writes_to"] == [topic] and each["acks"] == -1 for each in listed)
         fault.heal()
     assert (fault.struck, fault.is_active) == (1, False)
-    with pytest.raises(ClusterTimeout, match=r"at its end, .* struck 1 of 2 requests"):
+    with pytest.raises(ClusterTimeout, match=r"at its end, .* triggered by 1 of 2 requests"):
         fault.wait(2, timeout=600)
     [shown] = json.loads(ok("fault", "wait", str(fault.number), "-c", "live", "-o", "json"))[
         "faults"
