@@ -164,7 +164,7 @@ class Faults:
         With `close`, connections end in the middle of a response. `only` is "requests" or
         "answers"."""
         fault = ClientFault(
-            [*brokers],
+            _check_broker_ids(brokers),
             only.lower(),
             close=close,
             drop=drop or not (delay or rate or close),
@@ -199,7 +199,7 @@ class Faults:
         from kcluster.wire.name_lookup import api_key, error_code  # noqa: PLC0415 - rarely needed
 
         fault = RequestFault(
-            brokers=[*brokers],
+            brokers=_check_broker_ids(brokers),
             api=None if api is None else api_key(api),
             topic=topic,
             partition=partition,
@@ -236,6 +236,15 @@ def seconds_to_ms(seconds: float | None) -> int | None:
     if seconds is not None and seconds < 0:
         raise ArgumentError(f"a time must not be negative, but is {seconds}")
     return None if seconds is None else round(seconds * 1000)
+
+
+def _check_broker_ids(brokers: Iterable[int]) -> list[int]:
+    """Return the ids as a list. Raises ArgumentError for one that is not a number, because the
+    supervisor does not respond to a command that it cannot decode."""
+    ids = list(brokers)
+    if any(isinstance(id, bool) or not isinstance(id, int) for id in ids):
+        raise ArgumentError(f"brokers must be broker ids, not {brokers!r}")
+    return ids
 
 
 def _format_link_side(side: Side) -> str:

@@ -69,9 +69,13 @@ def test_a_repair_ends_a_scenario_that_a_test_has_left_running(cluster: Cluster)
     assert cluster.fault.active() == []
 
 
-def test_a_disk_fault_takes_only_numbers_for_brokers(cluster: Cluster) -> None:
+def test_faults_take_only_numbers_for_brokers(cluster: Cluster) -> None:
     with pytest.raises(ArgumentError, match="brokers"):
         cluster.fault.disk("coordinator", full=True)
+    with pytest.raises(ArgumentError, match="brokers"):
+        cluster.fault.clients("coordinator")
+    with pytest.raises(ArgumentError, match="brokers"):
+        cluster.fault.request("Produce", close=True, brokers=["coordinator"])
 
 
 @pytest.mark.extended
