@@ -131,7 +131,7 @@ class ExistingKafka(Cluster):
         return TemporaryDirectory(prefix="kcluster-certificates-")
 
     def __getattr__(self, name: str) -> Any:
-        if name == "directory":
+        if name in ("directory", "_first_id"):
             skip_test(BREAKS)
         raise AttributeError(name)
 

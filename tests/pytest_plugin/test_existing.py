@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from pathlib import Path
 
 import pytest
@@ -28,6 +29,14 @@ def test_an_address_is_required(tmp_path: Path) -> None:
         "security.protocol": "SSL",
     }
     kafka.close()
+
+
+@pytest.mark.parametrize("method", ["kill", "pause", "stop", "restart", "start", "resume"])
+def test_a_test_that_names_a_broker_by_its_id_is_skipped(method: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        kafka = ExistingKafka(f"127.0.0.1:{server.getsockname()[1]}")
+        with kafka, pytest.raises(pytest.skip.Exception, match="breaks or inspects brokers"):
+            getattr(kafka, method)(2)
 
 
 def test_other_libraries_get_certificates_and_keys_as_files(tmp_path: Path) -> None:
