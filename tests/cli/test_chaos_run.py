@@ -26,19 +26,25 @@ def test_each_format_has_the_exit_code_of_the_program_when_records_were_lost(
 ) -> None:
     report = with_program_result(lost(is_promised=False), 3, [], [])
     assert (exit_code(report), report.program_exit_code) == (11, 3)
-    assert report.notes == ["the program ended with exit code 3"]
+    assert report.notes == ["the program exited with code 3"]
     assert failed_cases(report) == ["no acknowledged record is lost", junit.PROGRAM]
     assert 'exit code of the program</dt><dd class="bad">3' in html_page.render_html(report)
     print_verdict(report, VerdictFormat.TABLE)
-    assert "ended with exit code 3" in capsys.readouterr().out, "--quiet would hide a note"
+    assert "exited with code 3" in capsys.readouterr().out, "--quiet would hide a note"
 
 
 @pytest.mark.parametrize(
     ("struck", "least", "text", "outcome", "code"),
     [
-        (2, 2, "2 faults struck while the program ran", "system-out", 0),
-        (0, 0, "no fault struck while the program ran, so this run says nothing", "skipped", 0),
-        (1, 2, "1 fault struck while the program ran, but --min-faults is 2", "failure", 10),
+        (2, 2, "2 faults were triggered while the program ran", "system-out", 0),
+        (
+            0,
+            0,
+            "no fault was triggered while the program ran, so this run says nothing",
+            "skipped",
+            0,
+        ),
+        (1, 2, "1 fault was triggered while the program ran, but --min-faults is 2", "failure", 10),
     ],
 )
 def test_each_format_says_first_how_many_faults_struck(

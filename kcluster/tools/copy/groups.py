@@ -154,7 +154,7 @@ def _commit_forward(
         result.note = f"its metadata in {tp} exceeds offset.metadata.max.bytes of the target"
     result.offsets = len(wanted) - len(further)
     if further and not result.note:
-        result.note = f"it is further in {min(further)} of the target, and is not moved back"
+        result.note = f"it is ahead in {min(further)} of the target, and is not moved back"
 
 
 def _commit_with_metadata(

@@ -33,7 +33,7 @@ from kcluster.tools.copy.reading import RangeReader, RecordFilter, has_committed
 from kcluster.tools.copy.resuming import DELETE_IT, foreign_write_error
 from kcluster.tools.copy.task import PartitionProblem, TopicCopyTask
 
-AGAIN: Final = "the same command goes on where this one has stopped"
+AGAIN: Final = "the same command resumes where this one stopped"
 
 FETCHES_PER_TURN: Final = 16
 SAVE_RECORDS: Final = 50_000

@@ -298,7 +298,7 @@ class ClusterCopy:
         if self.plan.refusals:
             raise self.plan.refusals[0].to_error(UsageError, "nothing was copied")
         self._watcher = watcher or self._watcher
-        with _as_usage_error("the copy has stopped; the same command goes on with it"):
+        with _as_usage_error("the copy has stopped; the same command resumes it"):
             if self._schemas is not None:
                 self._schemas.copy_all()
             for topic in self.plan.topics:

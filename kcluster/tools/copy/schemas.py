@@ -366,7 +366,7 @@ class SchemaCopy:
             return [key for key in graphlib.TopologicalSorter(needs).static_order() if key in needs]
         except graphlib.CycleError as error:
             subject, _ = error.args[1][0]
-            raise UsageError(printable(f"the references of {subject} form a circle")) from None
+            raise UsageError(printable(f"the references of {subject} form a cycle")) from None
 
     def _find_conflicts(self) -> list[str]:
         target, texts = self._target, []

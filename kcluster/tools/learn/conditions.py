@@ -154,9 +154,8 @@ class CommandCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         try:
             re.compile(_output_pattern(self.says))
         except re.error:
-            raise ValueError(
-                f"{self.says!r}: a name in braces begins with a letter, and stands there once"
-            ) from None
+            why = "a name in braces must begin with a letter, and occur only once"
+            raise ValueError(f"{self.says!r}: {why}") from None
 
     def find(self, happening: Happening) -> Figures | None:
         if not isinstance(happening, CommandOutput | CommandExited) or not command_starts_with(

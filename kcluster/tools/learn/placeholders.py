@@ -160,6 +160,6 @@ def placeholder_errors(text: str, said: set[str]) -> Iterator[str]:
             if word not in said:
                 yield f"{match[0]} is in no `says` of a condition; there are {sorted(said)}"
         elif word not in EVENTS:
-            yield f"{match[0]} is no event; there are {', '.join(sorted(EVENTS))}"
+            yield f"{match[0]} is not an event; there are {', '.join(sorted(EVENTS))}"
         elif field not in (names := (*EVENT_FIELDS, *EVENTS[word], "ms")):
             yield f"{match[0]} is not known; {word} has {', '.join(dict.fromkeys(names))}"

@@ -88,9 +88,9 @@ def describe_clients(usages: Collection[ClientUsage]) -> list[str]:
 
 class FindingCause(msgspec.Struct, frozen=True):
     text: str
-    cure: str
+    fix: str
     """The fix in general words."""
-    cures: dict[str, str] = {}
+    library_fixes: dict[str, str] = {}
     """The fix in the words of each client library."""
     is_of_reader: bool = False
     """Whether the library of the consumer has the fix, and not that of the producer."""
@@ -104,12 +104,12 @@ class FindingCause(msgspec.Struct, frozen=True):
         # Kafka Streams and Spring Kafka sort after Java, as which they may also have been seen.
         chosen = readers if self.is_of_reader else writers
         library = max((usage.library for usage in chosen), default="")
-        cure = self.cures.get(library, self.cure)
-        if library == "Java" and library in self.cures:  # The program may still use Spring.
-            cure += f"; with {SPRING} instead: {self.cures[SPRING]}"
+        fix = self.library_fixes.get(library, self.fix)
+        if library == "Java" and library in self.library_fixes:  # The program may still use Spring.
+            fix += f"; with {SPRING} instead: {self.library_fixes[SPRING]}"
         if self.needs_acks_all and any(usage.acks != -1 for usage in writers):
-            cure = f"{WEAK_ACKS.fix_for(usages)}; {cure}"
-        return cure
+            fix = f"{WEAK_ACKS.fix_for(usages)}; {fix}"
+        return fix
 
 
 # Spring's DefaultErrorHandler and DefaultAfterRollbackProcessor skip a record after ten attempts
@@ -119,44 +119,44 @@ _NO_SKIP: Final = (
     " exceptions of malformed records in its addNotRetryableExceptions(), and skip null values"
 )
 _SAFE_COMMIT: Final = {
-    "librdkafka": "set enable.auto.commit=false; call flush(), end if a delivery report has an"
+    "librdkafka": "set enable.auto.commit=false; call flush(), exit if a delivery report has an"
     " error, and then commit()",
-    "Java": "set enable.auto.commit=false; call get() on the result of each send(), end at an"
+    "Java": "set enable.auto.commit=false; call get() on the result of each send(), exit on an"
     " exception, and then commitSync()",
     SPRING: "call get() on the result of each send() in the listener, and declare the bean"
     f" DefaultErrorHandler{_NO_SKIP}",
-    "kafka-python": "set enable_auto_commit=False; call get() on the result of each send(), end at"
+    "kafka-python": "set enable_auto_commit=False; call get() on the result of each send(), exit on"
     " an error, and then commit()",
-    "aiokafka": "set enable_auto_commit=False; write with await send_and_wait(), end at an error,"
+    "aiokafka": "set enable_auto_commit=False; write with await send_and_wait(), exit on an error,"
     " and then await commit()",
-    "KafkaJS": "await producer.send() in eachMessage, let its error leave eachMessage, and end the"
-    " process at the consumer's CRASH event",
-    "kafka-go": "read with FetchMessage, not ReadMessage; call WriteMessages without Async, end at"
+    "KafkaJS": "await producer.send() in eachMessage, let its error leave eachMessage, and exit"
+    " at the consumer's CRASH event",
+    "kafka-go": "read with FetchMessage, not ReadMessage; call WriteMessages without Async, exit on"
     " an error, and then CommitMessages",
-    "franz-go": "set kgo.DisableAutoCommit(); write with ProduceSync, end at an error, and then"
+    "franz-go": "set kgo.DisableAutoCommit(); write with ProduceSync, exit on an error, and then"
     " CommitUncommittedOffsets",
-    "Sarama": "write with a SyncProducer, end at an error of SendMessage, and then MarkMessage",
+    "Sarama": "write with a SyncProducer, exit on an error of SendMessage, and then MarkMessage",
 }
 """Each of these fixes both waits for a write and handles its error, because one without the other
 still loses records. The program has to exit, or its next commit would cover the failed record."""
 
 _TRANSACTION: Final = {
     "librdkafka": "set enable.auto.commit=false, and a transactional.id for each instance; write in"
-    " transactions, commit only with send_offsets_to_transaction(), and end at an error",
+    " transactions, commit only with send_offsets_to_transaction(), and exit on an error",
     "Java": "set enable.auto.commit=false, and a transactional.id for each instance; write in"
-    " transactions, commit only with sendOffsetsToTransaction(), and end at an exception",
+    " transactions, commit only with sendOffsetsToTransaction(), and exit on an exception",
     SPRING: "set a spring.kafka.producer.transaction-id-prefix for each instance, and replace the"
     f" error handler with the bean DefaultAfterRollbackProcessor{_NO_SKIP}",
     "Kafka Streams": "set processing.guarantee=exactly_once_v2",
     # These two calls send no generation (KIP-447), so only the transactional id fences a zombie.
     "aiokafka": "set enable_auto_commit=False, and a transactional_id for each input partition;"
-    " write in transactions, commit only with send_offsets_to_transaction(), and end at an error",
+    " write in transactions, commit only with send_offsets_to_transaction(), and exit on an error",
     "Sarama": "set Producer.Idempotent = true, Net.MaxOpenRequests = 1, and a"
     " Producer.Transaction.ID for each input partition; write in transactions, call"
-    " AddMessageToTxn in place of MarkMessage, and end at an error",
+    " AddMessageToTxn in place of MarkMessage, and exit on an error",
     "kafka-go": "kafka-go has no transactional Writer; franz-go has GroupTransactSession",
     "franz-go": "set a kgo.TransactionalID for each instance; write with ProduceSync between Begin"
-    " and End of a GroupTransactSession, and end the process at an error",
+    " and End of a GroupTransactSession, and exit on an error",
 }
 
 WEAK_ACKS: Final = FindingCause(
@@ -173,8 +173,8 @@ WEAK_ACKS: Final = FindingCause(
 )
 EARLY_COMMIT: Final = FindingCause(
     "offsets are committed while results of their records are not stored yet",
-    "commit an offset only when the results of all records before it are stored, and end without a"
-    " commit when a write has failed",
+    "commit an offset only when the results of all records before it are stored, and exit without"
+    " a commit when a write has failed",
     _SAFE_COMMIT,
     is_of_reader=True,
 )
@@ -192,7 +192,7 @@ ANSWER_BEFORE_RESPONSE: Final = FindingCause(
 )
 IGNORED_ERROR: Final = FindingCause(
     "input is committed although the write of its result has failed",
-    "check the result of each write before the commit, and end without one when a write has failed",
+    "check the result of each write before the commit, and exit without one when a write has failed",
     _SAFE_COMMIT,
 )
 COMMIT_AT_SHUTDOWN: Final = FindingCause(
@@ -207,7 +207,7 @@ COMMIT_BEFORE_RESPONSE: Final = FindingCause(
     "turn automatic commits off, and commit or mark a record only when its requests and those of"
     " all earlier records have succeeded, also in other threads and buffers",
 )
-_RETRY: Final = "retry without a limit, end without a commit, or write to a dead-letter topic"
+_RETRY: Final = "retry without a limit, exit without a commit, or write to a dead-letter topic"
 IGNORED_FAILURE: Final = FindingCause(
     "input is committed although its request to the dependency has failed or timed out",
     f"turn automatic commits off, and when a request fails, {_RETRY}",
@@ -218,17 +218,17 @@ IGNORED_FAILURE: Final = FindingCause(
     is_of_reader=True,
 )
 IGNORED_STATUS: Final = FindingCause(
-    "input is committed although its request has got the status 503",
+    "input is committed although its request got the status 503",
     f"check the status of each response, and at a status from 500 on, {_RETRY}",
 )
 FALLBACK: Final = FindingCause(
-    "the program has made results with other values while its dependency was failing",
+    "the program wrote different results while its dependency was failing",
     f"if these values are not right, then {_RETRY}",
 )
 UNSTORED: Final = FindingCause(
     "input is committed although its results could not be stored",
     f"commit only when the results are stored, and when that fails, {_RETRY}",
-    IGNORED_FAILURE.cures,
+    IGNORED_FAILURE.library_fixes,
     is_of_reader=True,
 )
 LATEST: Final = FindingCause(
@@ -251,7 +251,7 @@ NO_IDEMPOTENCE: Final = FindingCause(
         SPRING: "set spring.kafka.producer.properties.enable.idempotence=true",
         # After a refused batch, the idempotent producers of these two fail later sends as well.
         **dict.fromkeys(
-            ("kafka-python", "aiokafka"), "set enable_idempotence=True, and end when a send fails"
+            ("kafka-python", "aiokafka"), "set enable_idempotence=True, and exit when a send fails"
         ),
         # With concurrent sends, its idempotent producer still reorders records, and loses some.
         "KafkaJS": "create the producer with idempotent: true, and await each send() before the"
@@ -264,12 +264,12 @@ NO_IDEMPOTENCE: Final = FindingCause(
 )
 OUT_OF_TURN: Final = FindingCause(
     "the program writes a result after later ones of its key, as when it repeats a failed write",
-    "write the results of a key in the order of their input, and end without a commit when a"
+    "write the results of a key in the order of their input, and exit without a commit when a"
     " write has failed",
 )
 REPLAY: Final = FindingCause(
     "input whose offset was not committed is processed again",
-    "turn automatic commits off, write results and offsets in one transaction, and end at an error",
+    "turn automatic commits off, write results and offsets in a transaction, and exit on an error",
     _TRANSACTION,
     needs_acks_all=True,
 )
@@ -281,14 +281,14 @@ REPLAY_TO_SINK: Final = FindingCause(
 )
 REPEATED_REQUEST: Final = FindingCause(
     "a request takes effect, its response is lost, and the program makes the request again",
-    f"{REPLAY_TO_STATE.cure}; for HTTP, {REPLAY_TO_SINK.cure}",
+    f"{REPLAY_TO_STATE.fix}; for HTTP, {REPLAY_TO_SINK.fix}",
 )
 WRITTEN_AGAIN: Final = FindingCause(
     "after a restart, the program writes stored results again, as the relay of an outbox does",
     "give each result an id, by which its readers recognise a repetition",
 )
 OUTSIDE: Final = FindingCause(
-    "the transaction has the results, but not the offsets of their input", REPLAY.cure, _TRANSACTION
+    "the transaction has the results, but not the offsets of their input", REPLAY.fix, _TRANSACTION
 )
 UNCOMMITTED: Final = FindingCause(
     "the consumer is given records of aborted transactions",
@@ -323,24 +323,23 @@ TOMBSTONE: Final = FindingCause(
     is_of_reader=True,
 )
 TAKES_OTHERS: Final = FindingCause(
-    "the program drops other records together with one that it cannot read", MALFORMED.cure
+    "the program drops other records together with one that it cannot read", MALFORMED.fix
 )
 HANGS: Final = FindingCause(
-    "the program runs on, but commits nothing more",
-    "end the process after an error from which its client does not recover, so that it is"
-    " restarted",
+    "the program keeps running, but commits nothing more",
+    "exit after an error from which the client does not recover, so that the program is restarted",
     {
-        "KafkaJS": "end the process at the consumer's CRASH event, so that it is restarted",
-        "Sarama": "read Errors() of each AsyncProducer, which blocks otherwise, and end the process"
-        " at an error, so that it is restarted",
+        "KafkaJS": "exit on the consumer's CRASH event, so that the program is restarted",
+        "Sarama": "read Errors() of each AsyncProducer, which blocks otherwise, and exit"
+        " on an error, so that the program is restarted",
     },
     is_of_reader=True,
 )
 NO_RECONNECTION: Final = FindingCause(
     "the program commits nothing more, although its dependency works again",
-    "open a new connection after an error, or end the process, so that it is restarted",
+    "open a new connection after an error, or exit, so that the program is restarted",
 )
-ENDS: Final = FindingCause("the program ends each time that it starts", "see what it printed")
+ENDS: Final = FindingCause("the program exits each time it starts", "see what it printed")
 DEAD_LETTERS: Final = FindingCause(
     "results are missing, and as many records went to a topic that is empty without faults",
     "process that topic again when the fault is over",
@@ -353,7 +352,7 @@ IN_SHARE_GROUP: Final = {
     ),
     IGNORED_ERROR.text: FindingCause(
         "records are accepted although the write of their results has failed",
-        "check the result of each write, and end without an acknowledgement when one has failed",
+        "check the result of each write, and exit without an acknowledgement when one has failed",
     ),
     REPLAY.text: FindingCause(
         "records that were not acknowledged are delivered again",

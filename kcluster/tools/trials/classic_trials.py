@@ -115,18 +115,16 @@ def resume_zombie(stage: TrialContext) -> None:
             stage.await_commit(faults)
             old.signal(signal.SIGSTOP)
     run.expire_client_sessions()
-    run.log_step("it stands still while it waits to try a request again, and loses its partitions")
+    run.log_step("it is paused while it waits to retry a request, and loses its partitions")
     run.add_instance()
     if why_not := run.start():
         if run.instance.exit_code is not None:
-            raise NotApplicable("a second instance ends when it is started beside the first")
+            raise NotApplicable("a second instance exits when it is started while the first runs")
         raise NotTriggered(f"a second instance did not take over: {why_not}")
     run.send(stage.later_input)
     stage.is_rest_sent = True
     run.wait(lambda: run.is_done(QUIET_S))
-    run.log_step(
-        f"a second instance has confirmed {run.feeder.position_text}; the first one goes on"
-    )
+    run.log_progress("a second instance has taken over, and the first one resumes")
     old.signal(signal.SIGCONT)
     run.wait(lambda: old.exit_code is not None, 1.5 * run.plan.settle)
 
@@ -146,9 +144,7 @@ def refuse_writes(stage: TrialContext) -> None:
         )
         stage.await_giving_up(lambda: count_hits(faults))
         refused = pluralize(count_hits(faults), "request")
-    stage.run.log_step(
-        f"the refusal ends after {refused}; confirmed: {stage.run.feeder.position_text}"
-    )
+    stage.run.log_progress(f"the refusal ends after {refused}")
 
 
 def drop_write_response(stage: TrialContext) -> None:

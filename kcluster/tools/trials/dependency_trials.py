@@ -89,7 +89,7 @@ def fail_requests(stage: TrialContext, failure: RelayFailure = RelayFailure.RESE
         if failure is RelayFailure.HOLD:
             stage.outlasted_s = 0  # Many programs have no timeout.
             relay.reset_connections(only_held=True)
-    run.log_step(f"the refusal ends; confirmed: {run.feeder.position_text}")
+    run.log_progress("the refusal ends")
 
 
 def drop_response(stage: TrialContext) -> None:

@@ -27,7 +27,7 @@ WORDS: Final = {
 }
 
 UNDECIDED: Final = {
-    "not-provoked": "not provoked",
+    "not-provoked": "not triggered",
     "inconclusive": "inconclusive",
     "not-applicable": "does not apply",
 }
@@ -46,7 +46,7 @@ def summarize_finding(finding: TrialFinding) -> str:
 def describe_outcome(trial: TrialReport) -> str:
     if trial.reason:
         return f"{UNDECIDED[trial.outcome]}: {trial.reason}"
-    restarts = f" (the program ended {pluralize(trial.exits, 'time')})" if trial.exits else ""
+    restarts = f" (the program exited {pluralize(trial.exits, 'time')})" if trial.exits else ""
     uncompared = "" if trial.is_compared else "; not compared"
     return ("; ".join(map(summarize_finding, trial.findings)) or "same") + restarts + uncompared
 
@@ -74,7 +74,7 @@ def conclusion(report: Report) -> str:
     if names["error"]:
         return f"no verdict: {'; '.join(_no_verdict_reasons(report))}"
     if report.verdict != "ok":
-        return "no verdict: no trial has provoked a failure"
+        return "no verdict: no trial has triggered a failure"
     tried = [trial for trial in report.trials if not trial.reason]
     unfinished = [trial.title for trial in tried if not trial.is_compared]
     parts = []
@@ -91,7 +91,7 @@ def _no_verdict_reasons(report: Report) -> Iterator[str]:
     """Yield the reasons why there is no verdict: the required trials that have neither passed nor
     failed."""
     texts = {
-        "not-provoked": "{} could not be provoked",
+        "not-provoked": "{} could not be triggered",
         "inconclusive": "{} cannot tell whether records are lost",
         "differs": "in {}, the program did not finish its work after the repair",
     }
@@ -168,9 +168,9 @@ def _describe_program(report: Report) -> Iterator[str]:
 
 def _finding_details(trial: TrialReport, finding: TrialFinding) -> Iterator[tuple[str, list[str]]]:
     yield "such as" if finding.count else "it printed", finding.examples
-    yield "course", [f"{step.at_s:5.1f} s  {step.text}" for step in trial.steps]
+    yield "timeline", [f"{step.at_s:5.1f} s  {step.text}" for step in trial.steps]
     yield "cause", [finding.cause]
-    yield "cure", [finding.cure]
+    yield "fix", [finding.cure]
 
 
 def _explain_finding(trial: TrialReport, finding: TrialFinding) -> Iterator[str]:

@@ -208,7 +208,7 @@ def _run_on_cluster(
         if stage.later_input and not stage.is_rest_sent:
             run.send(stage.later_input, is_last=True)
         ProgramRecovery(stage, tried).finish_and_collect()
-        run.log_step(f"the trial ends; confirmed: {run.feeder.position_text}")
+        run.log_progress("the trial ends")
         kept = run.cluster.name if is_kept else ""
         tried.report = replace(
             tried.report,

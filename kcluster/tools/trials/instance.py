@@ -128,7 +128,7 @@ class ProgramInstance:
 
 
 def command_error(option: str, status: int, lines: list[str]) -> Unhealthy:
-    what = f"the command of {option} ended with exit code {shell_exit_code(status)}"
+    what = f"the command of {option} exited with code {shell_exit_code(status)}"
     return Unhealthy(what, "\n".join(lines))
 
 

@@ -58,19 +58,19 @@ def replace_instance(
         run.instance.start(run.plan.program)
         if run.wait(lambda: _group_members(run) - old_members, what="a second instance to join"):
             run.wait(lambda: _is_rebalanced(run), REBALANCE_S)
-            run.log_step(f"a second instance has joined; confirmed: {run.feeder.position_text}")
+            run.log_progress("a second instance has joined")
     # The request that waits may be a health check, and a rebalance makes the program read again.
     run.sleep_until(bool, run.plan.settle / 2, "the program to read its input")
     old.signal(signal.SIGTERM)
     run.log_step("the first instance gets SIGTERM")
-    run.sleep_until(lambda: old.has_ended, STILL_HELD_S, "the first instance to end")
+    run.sleep_until(lambda: old.has_ended, STILL_HELD_S, "the first instance to exit")
     end_hold(has_ended := old.has_ended)
     if not has_ended:
-        run.log_step("the write goes on")
-        run.sleep_until(lambda: old.has_ended, GRACE_S, "the first instance to end")
+        run.log_step("the write is released")
+        run.sleep_until(lambda: old.has_ended, GRACE_S, "the first instance to exit")
     run.refresh()
-    fate = "has ended" if old.has_ended else f"is killed after {GRACE_S} s"
-    run.log_step(f"the first instance {fate}; confirmed: {run.feeder.position_text}")
+    fate = "has exited" if old.has_ended else f"is killed after {GRACE_S} s"
+    run.log_progress(f"the first instance {fate}")
     old.kill()
     if not run.instance.is_started or run.instance.exit_code is not None:
         run.instance.kill()
@@ -103,7 +103,7 @@ def kill_all_brokers(stage: TrialContext) -> None:
     with stage.stall_program():
         for broker in cluster.own_admin.cluster().brokers:
             cluster.kill(broker.id)
-    run.log_step(f"all brokers are killed, and stay away for {OUTAGE_S} s")
+    run.log_step(f"all brokers are killed, and stay down for {OUTAGE_S} s")
     run.sleep_until(bool, OUTAGE_S, "the end of the outage")
     cluster.start()
     for partition in run.ends:

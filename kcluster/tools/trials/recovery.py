@@ -119,7 +119,7 @@ class ProgramRecovery(msgspec.Struct):
                 return False
             if is_stuck:
                 tried.stall = finding
-                run.log_step(f"the program has confirmed nothing for {run.stall_limit_s:.0f} s")
+                run.log_step(f"the program has made no progress for {run.stall_limit_s:.0f} s")
             run.restart()
         return True
 
@@ -129,9 +129,7 @@ class ProgramRecovery(msgspec.Struct):
         if FindingKind.LOST not in self._read_and_compare():
             return True
         late_s = max(LATE_S, run.plan.settle)
-        run.log_step(
-            f"results are missing; late ones get {late_s:g} s, and a longer --settle gives more"
-        )
+        run.log_step(f"results are missing; waiting {late_s:g} s for them (--settle extends that)")
         run.report_wait("results that are missing", late_s)
         deadline_s = time.monotonic() + late_s
         while time.monotonic() < deadline_s and FindingKind.LOST in self._read_and_compare():

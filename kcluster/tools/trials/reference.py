@@ -224,7 +224,7 @@ def _stalled_error(run: ProgramRun) -> Unhealthy:
     if isinstance(feeder, CommandFeeder) and not feeder.acknowledged:
         return run.failure_error(feeder.refusal)
     if not feeder.is_nearly_confirmed:
-        return run.failure_error(f"the program has confirmed only {feeder.position_text}")
+        return run.unfinished_input_error()
     if run.setup.is_job:
         return run.failure_error("the job has not exited")
     return run.failure_error(
@@ -314,7 +314,7 @@ def _ignored_fields(name: str, fields: set[str]) -> set[str]:
 def _no_results_error(plan: TrialPlan, where: str) -> Unhealthy:
     return Unhealthy(
         f"the program has no results{where} without a fault",
-        "it has confirmed its input, and so there is nothing to compare",
+        "it has processed its input without writing anything, so there is nothing to compare",
         "--settle 30s if results come late"
         + ("" if plan.state else ", or --state COMMAND if they are in a database"),
     )

@@ -191,6 +191,15 @@ class ProgramRun:
     def log_step(self, text: str) -> None:
         self.steps.append(Step(round(time.monotonic() - self._begun_s, 1), text))
 
+    def log_progress(self, text: str) -> None:
+        """Log a step together with how much of its input the program has committed."""
+        self.log_step(f"{text}; {self.commit_verb}: {self.feeder.position_text}")
+
+    @property
+    def commit_verb(self) -> str:
+        """The word in messages for input that the program has marked as done."""
+        return "acknowledged" if self.plan.feed or self.feeder.is_share_group else "committed"
+
     def encoded_records(self, lines: Iterable[Line]) -> list[Item]:
         return [self._items[line] for line in lines]
 
@@ -252,7 +261,7 @@ class ProgramRun:
         return self.feeder.is_confirmed or is_job_done
 
     def await_reading(self, or_else: Callable[[], object] = bool) -> str:
-        why, changed_s = "it has ended", time.monotonic()
+        why, changed_s = "it has exited", time.monotonic()
 
         def is_over() -> bool:
             nonlocal why, changed_s
@@ -291,7 +300,7 @@ class ProgramRun:
         )
         if (code := self.instance.exit_code) is not None:
             error = ProgramExited(
-                f"the program ended with exit code {code} without a fault", output,
+                f"the program exited with code {code} without a fault", output,
                 EXIT_HINTS.get(code, OTHER_EXIT_HINT),
             )  # fmt: skip
             error.is_success = code == 0
@@ -307,6 +316,11 @@ class ProgramRun:
         if self.cluster.client_settings().protocol != "PLAINTEXT":
             hint += "; TLS and SASL need the variables that kcluster env prints"
         return Unhealthy(f"after {self.plan.timeout:g} s without a fault, {what}", output, hint)
+
+    def unfinished_input_error(self) -> Unhealthy:
+        """The error for a program that has not committed all its input without a fault."""
+        position = self.feeder.position_text
+        return self.failure_error(f"the program has {self.commit_verb} only {position}")
 
     def kill(self) -> None:
         self.instance.kill()
@@ -326,12 +340,12 @@ class ProgramRun:
     def restart(self) -> None:
         if (code := self.instance.exit_code) is not None:
             self.exits += 1
-            self.log_step(f"the program ends with exit code {code}")
+            self.log_step(f"the program exits with code {code}")
         self.instance.kill()
         self.expire_client_sessions()
         self.refresh()
         self.confirmed_at_restarts.append(self.feeder.is_confirmed)
-        self.log_step(f"the program starts again; confirmed: {self.feeder.position_text}")
+        self.log_progress("the program starts again")
         self.start()
         self._changed_s = time.monotonic()
 
@@ -339,7 +353,7 @@ class ProgramRun:
 
     def wait(
         self, is_over: Callable[[], object], seconds: float | None = None,
-        what: str = "the program to confirm its input",
+        what: str = "the program to process its input",
     ) -> bool:  # fmt: skip
         """Wait until `is_over` is true. Returns False when the program has exited, or after
         `seconds`. By default, that is when the program has committed nothing for the timeout."""
@@ -504,8 +518,8 @@ def stale_state_error() -> Unhealthy:
     return Unhealthy(
         "the command of --state prints results of another run",
         "each run needs a database without them",
-        "--reset COMMAND, which deletes them; runs then take turns, unless {run} in the address of"
-        " --dependency gives each its own database",
+        "--reset COMMAND, which deletes them; the runs are then sequential, unless {run} in the"
+        " address of --dependency gives each its own database",
     )
 
 

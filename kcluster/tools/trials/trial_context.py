@@ -104,8 +104,8 @@ class TrialContext(msgspec.Struct):
         if not run.wait(
             lambda: run.is_done(run.plan.settle if self.portions.is_single else QUIET_S)
         ):
-            raise run.failure_error(f"the program has confirmed only {run.feeder.position_text}")
-        run.log_step(f"confirmed: {run.feeder.position_text}")
+            raise run.unfinished_input_error()
+        run.log_step(f"{run.commit_verb}: {run.feeder.position_text}")
 
     # --- faults ---------------------------------------------------------------------------
 
@@ -158,7 +158,7 @@ class TrialContext(msgspec.Struct):
         run = self.run
         run.wait(
             lambda: is_provoked() or run.is_done(run.plan.settle),
-            what="the program to meet the fault",
+            what="the program to trigger the fault",
         )
         if not is_provoked():
             raise NotTriggered(missing)
@@ -175,7 +175,7 @@ class TrialContext(msgspec.Struct):
         """Give a program that does not wait for its writes the time to commit its input."""
         run = self.run
         run.wait(lambda: run.feeder.is_confirmed, self.commit_limit_s, "a commit that is too early")
-        run.log_step(f"confirmed meanwhile: {run.feeder.position_text}")
+        run.log_step(f"{run.commit_verb} meanwhile: {run.feeder.position_text}")
 
     def await_giving_up(self, refused: Callable[[], int]) -> None:
         """Wait until the program gives up a write that is refused: until it has committed all input

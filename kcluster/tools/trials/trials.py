@@ -161,7 +161,7 @@ _HOLD_REQUESTS: Final = replace(
 # A client may report the first failed write in a way that the program ignores, and raise an error
 # at the next one. librdkafka does, and so does a database driver with a closed connection.
 _REFUSE: Final = TrialSpec(
-    "refuse", "one write fails for good", classic_trials.refuse_writes, FindingKind.LOST,
+    "refuse", "one write fails permanently", classic_trials.refuse_writes, FindingKind.LOST,
     [TrialRequirement.OUTPUT_TOPIC],
     fails_output=True, can_skip_input=True, can_end_before_commit=True, findings_of_resending=(),
 )  # fmt: skip
@@ -260,7 +260,7 @@ ROWS: Final = (
         cause_of_stall=causes.NO_RECONNECTION,
     ),
     TrialSpec(
-        "zombie", "replaced while it stands still", classic_trials.resume_zombie,
+        "zombie", "replaced while it is paused", classic_trials.resume_zombie,
         FindingKind.DUPLICATES,
         [TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE, TrialRequirement.GROUP],
         needs_later_input=True, cause_of_loss=causes.EARLY_COMMIT,

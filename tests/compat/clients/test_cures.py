@@ -46,7 +46,7 @@ TRIALS = {
 }
 """The trials whose cures are tested with each library."""
 
-TRANSACTIONAL = [library for library in TRIALS if library in causes.REPLAY.cures]
+TRANSACTIONAL = [library for library in TRIALS if library in causes.REPLAY.library_fixes]
 TRANSACTIONAL.remove("kafka-go")
 
 STUCK_AFTER = ("--timeout", "30s")
@@ -68,8 +68,10 @@ def findings(report: Report, trial: str) -> dict[FindingKind, TrialFinding]:
 
 def check_cure(finding: TrialFinding, cause: FindingCause, library: str) -> None:
     assert finding.cause.startswith(cause.text)
-    assert cause.cures.get(library, cause.cure) in finding.cure
-    assert (f"with {SPRING}" in finding.cure) == (library == "Java" and library in cause.cures)
+    assert cause.library_fixes.get(library, cause.fix) in finding.cure
+    assert (f"with {SPRING}" in finding.cure) == (
+        library == "Java" and library in cause.library_fixes
+    )
 
 
 def all_cures(library: str) -> str:
@@ -87,7 +89,7 @@ def test_each_bug_gets_the_cure_of_its_library(library: str, tmp_path: Path) -> 
         check_cure(finding, cause, library)
         if cause is causes.NO_IDEMPOTENCE:
             acks = causes.WEAK_ACKS
-            assert finding.cure.startswith(acks.cures.get(library, acks.cure))
+            assert finding.cure.startswith(acks.library_fixes.get(library, acks.fix))
 
 
 @pytest.mark.parametrize("library", TRIALS)

@@ -57,7 +57,7 @@ def test_a_program_runs_while_a_scenario_breaks_its_cluster(
 @pytest.mark.long
 def test_a_program_that_ends_before_the_first_fault_does_not_pass(live_home: object) -> None:
     done = kcluster("chaos", "run", "kill-leader", "--min-faults", "1", "--", "true")
-    first = "warning: no fault struck while the program ran, but --min-faults is 1\n"
+    first = "warning: no fault was triggered while the program ran, but --min-faults is 1\n"
     assert done.returncode == 10 and done.stdout.startswith(first), done.stderr
     assert kcluster("chaos", "report").stdout.startswith(first)
 
@@ -75,7 +75,7 @@ def test_heals_failed_steps_and_the_restart_after_a_fault_do_not_count(
     program = f"until {describe} >/dev/null 2>&1; do :; done"
     done = kcluster("chaos", "run", str(scenario), "--min-faults", "1", "--", "sh", "-c", program)
     assert done.returncode == 0, done.stderr
-    assert done.stdout.startswith("1 fault struck while the program ran\n")
+    assert done.stdout.startswith("1 fault was triggered while the program ran\n")
 
 
 @pytest.mark.extended

@@ -106,7 +106,7 @@ def test_a_program_that_ends_at_once_gets_no_verdict_and_its_output_is_shown() -
     options = ["-i", "orders=orders", "--brokers", "1", "--jobs", "1"]
     done = kcluster("test-app", *options, "--", "sh", "-c", "echo no license >&2; exit 3")
     assert done.returncode == 10
-    assert "no verdict: the program ended with exit code 3" in done.stdout
+    assert "no verdict: the program exited with code 3" in done.stdout
     assert "no license" in done.stdout
 
 

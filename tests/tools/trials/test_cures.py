@@ -51,17 +51,17 @@ def test_a_cure_with_idempotence_names_acks_where_they_are_weak(
     assert words not in cause.fix_for([usage(library)])
 
 
-@pytest.mark.parametrize("cause", [each for each in CAUSES if "Java" in each.cures])
+@pytest.mark.parametrize("cause", [each for each in CAUSES if "Java" in each.library_fixes])
 def test_a_cure_for_java_also_has_that_for_spring(cause: FindingCause) -> None:
-    assert cause.fix_for([usage("Java")]).startswith(cause.cures["Java"])
-    assert cause.fix_for([usage("Java")]).endswith(cause.cures[SPRING])
+    assert cause.fix_for([usage("Java")]).startswith(cause.library_fixes["Java"])
+    assert cause.fix_for([usage("Java")]).endswith(cause.library_fixes[SPRING])
 
 
 def test_spring_gets_its_own_cure_although_it_was_first_seen_as_java() -> None:
     cause = causes.IGNORED_ERROR
-    assert cause.fix_for([usage("Java"), usage(SPRING)]) == cause.cures[SPRING]
+    assert cause.fix_for([usage("Java"), usage(SPRING)]) == cause.library_fixes[SPRING]
 
 
 def test_each_cure_belongs_to_a_library_that_can_be_recognised() -> None:
     known = {*causes.LIBRARIES.values(), SPRING}
-    assert {library for cause in CAUSES for library in cause.cures} <= known
+    assert {library for cause in CAUSES for library in cause.library_fixes} <= known

@@ -50,10 +50,10 @@ def test_the_text_explains_what_fails_first_and_has_a_line_for_each_trial(app: S
     assert lines[begin + 1 : begin + 4] == [
         'such as k0: {"id": 0}',
         'k1: {"id": 1}',
-        "course 1.0 s it is killed",
+        "timeline 1.0 s it is killed",
     ]
     assert lines[begin + 4].startswith("cause offsets are committed while")
-    assert lines[begin + 5].startswith("cure set enable.auto.commit=false")
+    assert lines[begin + 5].startswith("fix set enable.auto.commit=false")
     assert lines.index("warning from no-commit: duplicates: 1 in out") > begin
     assert "".join(line[0] for line in lines[-18:-4]) == "✗!✓✓✓-?✓✓✓✓✓✓✓"
     assert lines[-1] == "at-least-once failed in hold-one: lost"
@@ -63,7 +63,7 @@ def test_the_text_explains_what_fails_first_and_has_a_line_for_each_trial(app: S
 def test_only_the_wide_text_explains_a_cause_twice(app: Scripted, form: str, count: int) -> None:
     for trial in ("hold-one", "zombie"):
         app.leaves(trial, results(range(2, COUNT)))
-    assert app.command("-o", form)[1].count("  cure ") == count
+    assert app.command("-o", form)[1].count("  fix ") == count
 
 
 def test_the_text_says_what_was_not_compared(app: Scripted) -> None:

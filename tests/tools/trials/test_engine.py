@@ -90,7 +90,7 @@ def test_each_expectation_is_broken_by_its_own_findings(app: Scripted, kind: Fin
         assert (code, report["verdict"]) == ((11, "broken") if is_broken else (0, "ok"))
 
 
-# --- trials that were not provoked ----------------------------------------------------------
+# --- trials that were not triggered ----------------------------------------------------------
 
 
 @pytest.mark.extended
@@ -100,8 +100,8 @@ def test_a_trial_that_was_not_provoked_never_passes(app: Scripted, name: str) ->
     app.raises(name, MISSED, times=4 if name == "garbage" else 2)  # It has two runs.
     code, printed, _ = app.command()
     assert code == EXIT_UNHEALTHY == 10
-    assert "not provoked: the program wrote nothing in time" in printed
-    assert printed.splitlines()[-1] == f"no verdict: {name} could not be provoked"
+    assert "not triggered: the program wrote nothing in time" in printed
+    assert printed.splitlines()[-1] == f"no verdict: {name} could not be triggered"
 
 
 @pytest.mark.extended
@@ -127,7 +127,7 @@ def test_a_trial_has_a_second_try(app: Scripted) -> None:
 
 
 def test_a_program_that_ends_before_the_fault_has_not_passed_the_trial(app: Scripted) -> None:
-    app.raises("refuse", ProgramExited("the program ended with exit code 1 without a fault"))
+    app.raises("refuse", ProgramExited("the program exited with code 1 without a fault"))
     code, report = app.report()
     assert (code, of_trial(report, "refuse")["outcome"]) == (10, "not-provoked")
 

@@ -229,7 +229,7 @@ class _CauseFinder:
     def _cause_of_loss(self, brokers: Sequence[int], run: AnomalyRange) -> _Cause:
         acks = self.producer.acks
         if acks == 0:
-            return _Cause(("the producer used acks=0, so no broker confirmed that it had them",))
+            return _Cause(("the producer used acks=0, so no broker acknowledged them",))
         acknowledged_ms = self.begun_ms + run.at_ms
         begun = self._truncating_leadership(run.first_offset, acknowledged_ms)
         for restore in self.restores:

@@ -139,9 +139,10 @@ def _iter_hazards(cluster: Cluster, watch: ClientWatch | None) -> Iterator[Hazar
 def producer_hazards(topic: str, writers: list[tuple[int, ClientConnection]]) -> Iterator[Hazard]:
     """Yield the risky settings and habits of the connections that wrote to a topic. `writers` has
     each connection with its broker's id."""
-    for acks, when in (0, "does not learn of refused records"), (1, "loses records with a leader"):
+    risks = {0: "does not learn of refused records", 1: "can lose records when a leader fails"}
+    for acks, risk in risks.items():
         if client := next((writer for _, writer in writers if writer.acks == acks), None):
-            text = f"{client_text(client)} writes to {topic} with acks={acks}, so it {when}"
+            text = f"{client_text(client)} writes to {topic} with acks={acks}, so it {risk}"
             yield Hazard("acks", topic, text)
     if client := next((writer for _, writer in writers if not writer.is_idempotent), None):
         text = f"{client_text(client)} writes to {topic} without idempotence"

@@ -44,7 +44,7 @@ TITLES: Final = {
     "violated": "A guarantee was broken",
     "lost": "Acknowledged records were lost",
     "incomplete": "Not everything could be checked",
-    "untested": "Too few faults struck",
+    "untested": "Too few faults were triggered",
 }
 
 STYLE: Final = """
@@ -91,7 +91,7 @@ svg .anomaly{stroke:var(--bad);stroke-width:3}
 def render_html(report: LoadReport) -> str:
     title, style = TITLES.get(report.verdict, report.verdict), report.verdict
     if report.verdict == "ok" and few_faults_warning(report):
-        title, style = "No fault struck", "untested"
+        title, style = "No fault was triggered", "untested"
     elif report.verdict == "ok" and report.has_program:
         title = "Nothing of kcluster's own load was lost"
     body = [

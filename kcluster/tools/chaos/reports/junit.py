@@ -46,13 +46,13 @@ SHARE: Final = "each record is accepted once, or archived at the delivery limit"
 GROUPS: Final = "consumer groups keep their promises"
 """The case for all other anomalies."""
 
-FAULTS: Final = "faults strike during the run"
+FAULTS: Final = "faults are triggered during the run"
 
 COMPLETE: Final = "everything could be checked"
 
-PROGRAM: Final = "the program ends with exit code 0"
+PROGRAM: Final = "the program exits with code 0"
 
-SCOPE: Final = "the cases about records judge kcluster's own load, not the program"
+SCOPE: Final = "the cases about records check kcluster's own load, not the program"
 
 
 class JUnitCase(NamedTuple):

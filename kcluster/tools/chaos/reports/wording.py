@@ -28,8 +28,8 @@ def fault_count_sentence(report: LoadReport) -> str:
     count = report.faults_struck
     if count is None:
         return ""
-    text = f"{pluralize(count, 'fault') if count else 'no fault'} struck while the"
-    text += " program ran" if report.has_program else " load ran"
+    faults = {0: "no fault was", 1: "1 fault was"}.get(count, f"{count:,} faults were")
+    text = f"{faults} triggered while the {'program' if report.has_program else 'load'} ran"
     if report.lacks_faults:
         return f"{text}, but --min-faults is {report.min_faults:,}"
     return text if count else f"{text}, so this run says nothing about failures"
@@ -62,13 +62,13 @@ def describe_exit(code: int | None) -> str:
     """Describe how the user's program exited. `code` is None if it had to be stopped."""
     if code is None:
         return "the program still ran at the end, and was stopped"
-    return f"the program ended with exit code {code}"
+    return f"the program exited with code {code}"
 
 
 def conclusion(report: LoadReport) -> str:
     match report.verdict:
         case "untested":
-            return "no acknowledged record is missing, but too few faults struck"
+            return "no acknowledged record is missing, but too few faults were triggered"
         case "ok" if report.load.acks == 0:
             return "no record was acknowledged, so none can be missing"
         case "ok" if report.anomalies:
@@ -107,7 +107,7 @@ def share_outcomes(share: ShareCounts) -> Iterator[tuple[str, int, str]]:
     for row in (
         ("probably accepted", share.probably_accepted, "no confirmation has arrived"),
         ("probably archived", share.probably_archived, "no member has seen the last delivery"),
-        ("unexplained", share.unexplained, "skipped, unless lost responses had their deliveries"),
+        ("unexplained", share.unexplained, "skipped, or delivered only in lost responses"),
         ("unfinished", share.unfinished, "neither accepted nor archived at the end"),
     ):
         if row[1]:

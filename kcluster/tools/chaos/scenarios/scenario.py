@@ -306,7 +306,7 @@ def _parse_condition(text: str) -> Callable[[ClusterSnapshot], bool]:
         if wanted > -2:
             return lambda state: _has_isr_size(_find_partition(partition, state), wanted)
     raise ValueError(
-        f"{text!r} is no state of a cluster; states are like 'orders-0 has no leader', 'orders-0"
+        f"{text!r} is not a cluster state; states are like 'orders-0 has no leader', 'orders-0"
         f" has one in-sync replica', 'broker 2 is down', '{_ALL_IN_SYNC}' or '{LOAD_IS_WRITING}'"
     )
 

@@ -141,7 +141,7 @@ def test_files_are_read_as_editors_save_them(encoding: str, tmp_path: Path) -> N
         (STEP.replace("1s", "soon"), "soon"),
         (STEP.replace("heal", "kill-broker {boss}"), "{boss}"),
         (STEP.replace("heal", "kill-broker '1"), "quotation"),
-        ('[[steps]]\nwhen = "it rains"\nrun = "heal"', "no state of a cluster"),
+        ('[[steps]]\nwhen = "it rains"\nrun = "heal"', "not a cluster state"),
     ],
 )
 def test_a_mistake_in_a_file_is_named(text: str, why: str, tmp_path: Path) -> None:
