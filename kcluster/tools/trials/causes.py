@@ -96,6 +96,8 @@ class FindingCause(msgspec.Struct, frozen=True):
     """Whether the library of the consumer has the fix, and not that of the producer."""
     needs_acks_all: bool = False
     """Whether the fix makes the producer idempotent, which clients refuse with other acks."""
+    in_share_group: FindingCause | None = None
+    """The cause that replaces this one if the program reads in a share group."""
 
     def fix_for(self, usages: Collection[ClientUsage]) -> str:
         """Return the fix in the words of the client library that has the cause."""
@@ -177,6 +179,10 @@ EARLY_COMMIT: Final = FindingCause(
     " a commit when a write has failed",
     _SAFE_COMMIT,
     is_of_reader=True,
+    in_share_group=FindingCause(
+        "records are accepted while their results are not stored yet",
+        "wait until the results are stored before you acknowledge their records or poll again",
+    ),
 )
 EARLY_ANSWER: Final = FindingCause(
     "an input is acknowledged while its result is not stored yet",
@@ -194,6 +200,10 @@ IGNORED_ERROR: Final = FindingCause(
     "input is committed although the write of its result has failed",
     "check the result of each write before the commit, and exit without one when a write has failed",
     _SAFE_COMMIT,
+    in_share_group=FindingCause(
+        "records are accepted although the write of their results has failed",
+        "check the result of each write, and exit without an acknowledgement when one has failed",
+    ),
 )
 COMMIT_AT_SHUTDOWN: Final = FindingCause(
     "offsets of records whose results are not stored yet are committed, as at SIGTERM or at a"
@@ -272,6 +282,10 @@ REPLAY: Final = FindingCause(
     "turn automatic commits off, write results and offsets in a transaction, and exit on an error",
     _TRANSACTION,
     needs_acks_all=True,
+    in_share_group=FindingCause(
+        "records that were not acknowledged are delivered again",
+        "there is none, because an acknowledgement cannot be part of a transaction",  # KIP-932
+    ),
 )
 REPLAY_TO_STATE: Final = FindingCause(
     REPLAY.text, "store each result under a unique key, as with INSERT ... ON CONFLICT"
@@ -288,10 +302,14 @@ WRITTEN_AGAIN: Final = FindingCause(
     "give each result an id, by which its readers recognise a repetition",
 )
 OUTSIDE: Final = FindingCause(
-    "the transaction has the results, but not the offsets of their input", REPLAY.fix, _TRANSACTION
+    "the transaction has the results, but not the offsets of their input",
+    REPLAY.fix,
+    _TRANSACTION,
+    in_share_group=REPLAY.in_share_group,
 )
+_READS_ABORTED: Final = "the consumer is given records of aborted transactions"
 UNCOMMITTED: Final = FindingCause(
-    "the consumer is given records of aborted transactions",
+    _READS_ABORTED,
     "set isolation.level=read_committed",
     {
         SPRING: "set spring.kafka.consumer.isolation-level=read-committed",
@@ -303,6 +321,9 @@ UNCOMMITTED: Final = FindingCause(
         "Sarama": "set Consumer.IsolationLevel = sarama.ReadCommitted",
     },
     is_of_reader=True,
+    in_share_group=FindingCause(
+        _READS_ABORTED, "give the group the setting share.isolation.level=read_committed"
+    ),
 )
 MALFORMED: Final = FindingCause(
     "the program does not get past a record that it cannot read",
@@ -345,32 +366,13 @@ DEAD_LETTERS: Final = FindingCause(
     "process that topic again when the fault is over",
 )
 
-IN_SHARE_GROUP: Final = {
-    EARLY_COMMIT.text: FindingCause(
-        "records are accepted while their results are not stored yet",
-        "wait until the results are stored before you acknowledge their records or poll again",
-    ),
-    IGNORED_ERROR.text: FindingCause(
-        "records are accepted although the write of their results has failed",
-        "check the result of each write, and exit without an acknowledgement when one has failed",
-    ),
-    REPLAY.text: FindingCause(
-        "records that were not acknowledged are delivered again",
-        "there is none, because an acknowledgement cannot be part of a transaction",  # KIP-932
-    ),
-    UNCOMMITTED.text: FindingCause(
-        UNCOMMITTED.text, "give the group the setting share.isolation.level=read_committed"
-    ),
-}
-"""What takes the place of a cause, by its text, if the program reads in a share group."""
-
 
 def explain_cause(
     cause: FindingCause, usages: Collection[ClientUsage], is_share_group: bool
 ) -> tuple[str, str]:
     """Return the text of a cause with what the brokers have seen, and its fix for this program."""
-    if is_share_group and cause not in (REPLAY_TO_STATE, REPLAY_TO_SINK):
-        cause = IN_SHARE_GROUP.get((REPLAY if cause is OUTSIDE else cause).text, cause)
+    if is_share_group:
+        cause = cause.in_share_group or cause
     readers = [usage for usage in usages if usage.isolation_level]
     writers = [usage for usage in usages if usage.acks is not None]
     clients = {usage.consumer_summary for usage in readers} if cause is UNCOMMITTED else set()

@@ -31,7 +31,6 @@ SKIPPED: Final = 7
 """How many offsets lie before the input when it is to begin at other offsets."""
 
 PLACES_NAMED: Final = 4
-NOT_FETCHED: Final = "the program does not fetch from"
 RETRY_S: Final = 0.1
 
 
@@ -64,6 +63,9 @@ class TopicFeeder:
         """If False, the input counts as nearly confirmed as soon as it is written."""
         self.has_group = False
         """Whether a group has assigned some of the input to the program."""
+        self.skips_partitions = False
+        """Whether the last call of `why_not_ready` has found that the program assigns its
+        partitions itself, and fetches only some of them."""
 
     def skip_offsets(self) -> None:
         """Advance the input partitions by a few offsets before any input is written. This reveals
@@ -142,6 +144,7 @@ class TopicFeeder:
     def why_not_ready(self, clients: dict[int, list[ClientConnection]]) -> str:
         """Return why the program does not read all input partitions yet, or "" if it does. A
         program that begins at the end of the log would not see what is written earlier."""
+        self.skips_partitions = False
         for group in self.groups:
             if group.why_not_ready:
                 return f"group {group.group} is not ready: {group.why_not_ready}"
@@ -159,7 +162,8 @@ class TopicFeeder:
             if tp not in assigned:
                 others = join_first_names(sorted({other.topic for other in assigned}), PLACES_NAMED)
                 return f"no group reads {tp}" + (others and f"; the program reads {others}")
-        return f"{NOT_FETCHED} {unread[0]}" if unread else ""
+        self.skips_partitions = is_self_assigned and bool(unread)
+        return f"the program does not fetch from {unread[0]}" if unread else ""
 
     @property
     def is_share_group(self) -> bool:
@@ -215,7 +219,7 @@ class CommandFeeder:
 
     groups: Sequence[Group] = ()
     offsets: Mapping[TopicPartition, set[int]] = {}
-    is_share_group = has_group = expects_commits = False
+    is_share_group = has_group = expects_commits = skips_partitions = False
     has_commits = True
 
     def __init__(self, plan: TrialPlan, instance: ProgramInstance) -> None:

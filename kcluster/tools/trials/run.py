@@ -25,7 +25,7 @@ from kcluster.processes.programs import ProgramRunner
 from kcluster.supervisor_client.find import data_home
 from kcluster.tools.trials.causes import ClientUsage
 from kcluster.tools.trials.dependencies import Dependency, DependencyRelays, dependency_passwords
-from kcluster.tools.trials.feeders import NOT_FETCHED, CommandFeeder, Item, TopicFeeder
+from kcluster.tools.trials.feeders import CommandFeeder, Item, TopicFeeder
 from kcluster.tools.trials.instance import ProgramInstance
 from kcluster.tools.trials.plan import InputFile, Line, TrialPlan
 from kcluster.tools.trials.report import Step
@@ -268,8 +268,7 @@ class ProgramRun:
             old_why, why = why, self.feeder.why_not_ready(self.cluster.clients())
             if why != old_why:
                 changed_s = time.monotonic()
-            reads_a_part = why.startswith(NOT_FETCHED) and not self.feeder.has_group
-            is_hopeless = reads_a_part and time.monotonic() - changed_s > UNREAD_S
+            is_hopeless = self.feeder.skips_partitions and time.monotonic() - changed_s > UNREAD_S
             return not why or is_hopeless or self.has_exited_cleanly or bool(or_else())
 
         self.wait(is_over, what="the program to start reading")
@@ -305,7 +304,7 @@ class ProgramRun:
             )  # fmt: skip
             error.is_success = code == 0
             return error
-        if what.startswith(NOT_FETCHED) and not self.feeder.has_group:
+        if self.feeder.skips_partitions:
             why = "it assigns its partitions itself, and has to read all of them"
             return Unhealthy(what, why, "--topic NAME:1, if it reads only the first partition")
         hint = (
