@@ -21,15 +21,16 @@ from kcluster.observe.event_traces import (
 from kcluster.wire.bus.events import ClusterEvent
 from kcluster.wire.bus.faults import DiskFault, LinkFault, parse_disks, parse_link
 
-STRIKES: Final = frozenset({"Signalled", "Asked", "Paused", "FaultSet", "ClockAdvanced"})
+INJECTIONS: Final = frozenset({"Signalled", "Asked", "Paused", "FaultSet", "ClockAdvanced"})
 """The events with which a command breaks something. `Died` is not one of them: it follows a
 signal, or is the effect of another fault."""
 
 
 class FaultSpan(msgspec.Struct):
-    """The time in which a fault was active. `fault` has only the processes that it affects."""
+    """The time in which a fault of `kcluster fault` was active."""
 
-    fault: LinkFault | DiskFault
+    fault: LinkFault | DiskFault | None
+    """The processes that a link or disk fault affects, without its effect. None for other kinds."""
     trace: FaultSet
     begun_ms: int
     ended: ClusterEvent | None = None
@@ -41,15 +42,16 @@ class FaultHistory:
         self._clock = clock
         self._active: dict[int, FaultSpan] = {}
         """The spans of the active faults, by their numbers."""
-        self._spans: list[FaultSpan] = []
+        self.spans: list[FaultSpan] = []
         """The spans of all faults, the newest last."""
         self._coordinator_runs = False
 
     def apply(self, event: ClusterEvent, action: Action) -> None:
         match action:
-            case FaultSet(number, kind, target) if fault := parse_fault(kind, target):
+            case FaultSet(number, kind, target):
+                fault = parse_fault(kind, target)
                 span = self._active[number] = FaultSpan(fault, action, event.at_ms)
-                self._spans.append(span)
+                self.spans.append(span)
             case FaultHealed(number) | FaultEnded(number) if number in self._active:
                 self._active.pop(number).ended = event
             case Started() if event.broker == COORDINATOR:
@@ -65,7 +67,7 @@ class FaultHistory:
         `within_ms` before `until`. Empty when there was none."""
         return "; ".join(
             self._describe(span)
-            for span in self._spans
+            for span in self.spans
             if (span.ended is None or until.at_ms - span.ended.at_ms <= within_ms)
             and can_delay_messages(span.fault, one, other, is_slow_disk=span.trace.is_slow_disk)
         )
@@ -73,7 +75,7 @@ class FaultHistory:
     def describe_disk_fault(self, id: int, at: ClusterEvent) -> list[str]:
         """Describes the last fault that the disk of a process had at the event `at`. Empty when
         there was none."""
-        for span in reversed(self._spans):
+        for span in reversed(self.spans):
             is_over = span.ended is not None and span.ended.seq < at.seq
             if isinstance(span.fault, DiskFault) and span.fault.is_for(id) and not is_over:
                 return [self._describe(span)]
@@ -87,14 +89,14 @@ class FaultHistory:
 
 
 def can_delay_messages(
-    fault: LinkFault | DiskFault, one: int, other: int, *, is_slow_disk: bool
+    fault: LinkFault | DiskFault | None, one: int, other: int, *, is_slow_disk: bool
 ) -> bool:
     """Return whether the fault can delay messages between the processes `one` and `other`: it
     affects their link, or slows the disk of `one`. A process writes with its only thread, so a slow
     disk delays its messages."""
     if isinstance(fault, LinkFault):
         return fault.affects(one, other) or fault.affects(other, one)
-    return is_slow_disk and fault.is_for(one)
+    return fault is not None and is_slow_disk and fault.is_for(one)
 
 
 def parse_fault(kind: str, target: str) -> LinkFault | DiskFault | None:
@@ -116,7 +118,7 @@ def count_injected_faults(events: Iterable[ClusterEvent], first_ms: int, last_ms
     inclusive). Each process that was killed, stopped or paused counts, as does each `kcluster
     fault` and each move of the clock."""
     return sum(
-        event.event in STRIKES
+        event.event in INJECTIONS
         and first_ms <= event.at_ms <= last_ms
         and not event.fields.get("is_repair")
         for event in events

@@ -6,11 +6,13 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.core.traces import ClockAdvanced
 from kcluster.observe import event_traces as e
 from kcluster.observe.causes import sort_by_time
+from kcluster.observe.fault_history import FaultSpan
 from kcluster.observe.process_history import Clock, ProcessHistories
 from kcluster.wire.bus.events import ClusterEvent
 
@@ -52,62 +54,55 @@ def faults_during(
     `begun_ms` is the beginning of the load by the wall clock, and `until_ms` its end in ms after
     that."""
     histories = ProcessHistories(clock)
-    open_: dict[object, FaultPeriod] = {}
+    ongoing: dict[tuple[str, int], FaultPeriod] = {}
+    """The processes that are down or paused, by that word and their id."""
     periods: list[FaultPeriod] = []
 
-    def begin_fault(
-        key: tuple[str, int],
-        subject: str,
-        text: str,
-        kind: str,
-        target: str = "",
-        is_slow_disk: bool = False,
-    ) -> None:
-        begin_ms = event.at_ms - begun_ms
-        open_.setdefault(
-            key, FaultPeriod(subject, text, begin_ms, None, 1, kind, target, is_slow_disk)
-        )
+    def begin_period(kind: str, text: str, event: ClusterEvent) -> None:
+        target = "coordinator" if event.broker == COORDINATOR else str(event.broker)
+        subject = target if event.broker == COORDINATOR else f"broker {target}"
+        period = FaultPeriod(subject, text, event.at_ms - begun_ms, None, kind=kind, target=target)
+        ongoing.setdefault((kind, event.broker), period)
 
-    def end_fault(*key: object) -> None:
-        fault = open_.pop(key, None)
-        if fault is not None and event.at_ms >= begun_ms:
-            periods.append(msgspec.structs.replace(fault, end_ms=event.at_ms - begun_ms))
+    def end_period(kind: str, event: ClusterEvent) -> None:
+        if period := ongoing.pop((kind, event.broker), None):
+            periods.append(replace(period, end_ms=event.at_ms - begun_ms))
 
     for event in sort_by_time([entry for entry in events if not entry.topic]):
         if event.at_ms > begun_ms + until_ms:
             break
         histories.apply(event)
-        id = event.broker
-        process = "coordinator" if id == COORDINATOR else str(id)
-        name = process if id == COORDINATOR else f"broker {id}"
         match e.trace_of(event):
             case e.Died():
-                end_fault("paused", id)
-                begin_fault(
-                    ("down", id), name, f"down: {histories.exit_cause(id)}", "down", process
-                )
+                end_period("paused", event)
+                begin_period("down", f"down: {histories.exit_cause(event.broker)}", event)
             case e.Ready() | e.Removed():
-                end_fault("down", id)
+                end_period("down", event)
             case e.Paused():
-                begin_fault(("paused", id), name, "paused", "paused", process)
+                begin_period("paused", "paused", event)
             case e.Resumed():
-                end_fault("paused", id)
-            case e.FaultSet(number, kind, target, effect, is_slow_disk):
-                begin_fault(
-                    ("fault", number), f"{kind} {target}", effect, kind, target, is_slow_disk
-                )
-            case e.FaultHealed(number) | e.FaultEnded(number):
-                end_fault("fault", number)
+                end_period("paused", event)
             case ClockAdvanced():
-                begin_fault(("clock", event.seq), "clock", event.text, "clock")
-                end_fault("clock", event.seq)
-    periods += open_.values()
+                at_ms = event.at_ms - begun_ms
+                periods.append(FaultPeriod("clock", event.text, at_ms, at_ms, kind="clock"))
+    periods += ongoing.values()
+    periods += [_period_of_span(span, begun_ms) for span in histories.faults.spans]
+    periods = [period for period in periods if period.end_ms is None or period.end_ms >= 0]
     periods.sort(key=lambda fault: fault.begin_ms)
     apart_ms = until_ms // FAULTS_MAX + 1
     while len(periods) > FAULTS_MAX and apart_ms <= until_ms:
         periods = _merge_nearby_faults(periods, apart_ms)
         apart_ms *= 2
     return periods[:FAULTS_MAX]
+
+
+def _period_of_span(span: FaultSpan, load_begun_ms: int) -> FaultPeriod:
+    fault, begin_ms = span.trace, span.begun_ms - load_begun_ms
+    end_ms = None if span.ended is None else span.ended.at_ms - load_begun_ms
+    subject = f"{fault.kind} {fault.target}"
+    return FaultPeriod(
+        subject, fault.effect, begin_ms, end_ms, 1, fault.kind, fault.target, fault.is_slow_disk
+    )
 
 
 def effect_time_ms(events: Iterable[ClusterEvent], started_ms: int) -> int:
@@ -126,17 +121,12 @@ def _merge_nearby_faults(periods: Sequence[FaultPeriod], apart_ms: int) -> list[
     joined = []
     for fault in periods:
         before = last.get(fault.subject)
-        if before is None or (
-            before.end_ms is not None and fault.begin_ms - before.end_ms >= apart_ms
-        ):
-            if before is not None:
+        if before is not None:
+            if before.end_ms is not None and fault.begin_ms - before.end_ms >= apart_ms:
                 joined.append(before)
-            last[fault.subject] = fault
-            continue
-        ends = (before.end_ms, fault.end_ms)
-        last[fault.subject] = msgspec.structs.replace(
-            before,
-            end_ms=None if None in ends else max(end for end in ends if end is not None),
-            times=before.times + fault.times,
-        )
+            else:
+                ends = (before.end_ms, fault.end_ms)
+                end_ms = None if None in ends else max(end for end in ends if end is not None)
+                fault = replace(before, end_ms=end_ms, times=before.times + fault.times)
+        last[fault.subject] = fault
     return sorted([*joined, *last.values()], key=lambda fault: fault.begin_ms)

@@ -72,6 +72,19 @@ def test_faults_that_commands_set_have_their_own_spans() -> None:
     ]
 
 
+def test_a_fault_ends_when_its_supervisor_is_killed() -> None:
+    journal = FakeJournal()
+    journal.started(-900, COORDINATOR)
+    fields = {"fault": 1, "kind": "request", "target": "Produce", "effect": "fails"}
+    journal._did(-800, "chaos", "FaultSet", "", -1, fields)
+    journal.started(-500, COORDINATOR)
+    assert faults(journal) == []
+    journal._did(100, "chaos", "FaultSet", "", -1, fields | {"target": "Fetch"})
+    assert [(fault.subject, fault.begin_ms) for fault in faults(journal)] == [
+        ("request Fetch", 100)
+    ]
+
+
 def test_a_moved_clock_is_listed_at_its_moment() -> None:
     journal = FakeJournal()
     journal.coordinator(300, t.ClockAdvanced(604_800_000, 604_800_000))
