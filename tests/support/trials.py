@@ -20,7 +20,6 @@ from kcluster.tools.trials.reference import ReferenceRun
 from kcluster.tools.trials.report import Step
 from kcluster.tools.trials.results import ResultRecord
 from kcluster.tools.trials.run import SharedSetup
-from kcluster.tools.trials.trials import TrialSpec
 
 COUNT = 20
 
@@ -82,9 +81,8 @@ class Scripted:
             dependencies=self.dependencies, has_group=self.has_group,
         )  # fmt: skip
 
-    def run_trial(
-        self, experiment: Any, trial: TrialSpec, portions: object, tried: TrialResult, **_: object
-    ):
+    def run_trial(self, experiment: Any, portions: object, tried: TrialResult, **_: object):
+        trial = tried.trial
         self.started.append(trial.name)
         # Unless the results are equal, the run with a single record has no script of its own.
         is_scripted = not trial.is_single or experiment.reference.covering

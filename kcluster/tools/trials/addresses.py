@@ -91,9 +91,8 @@ def _parse_keywords(text: str) -> DependencyAddress:
         raise ValueError("it is neither HOST:PORT nor a URL with one host, and no file or socket")
     ports = re.findall(_PORT_KEYWORD, text) or [DEFAULT_PORTS["postgres"] * (host[1] != "Server")]
     between = ";Port=" if re.search(r";\s*\w[\w ]*=", text) else " port="
-    return DependencyAddress(
-        rest[: host.start(2)], host[2], between, int(ports[-1]), rest[host.end() :]
-    )
+    before, after = rest[: host.start(2)], rest[host.end() :]
+    return DependencyAddress(before, host[2], between, int(ports[-1]), after)
 
 
 def find_passwords(text: str) -> set[str]:

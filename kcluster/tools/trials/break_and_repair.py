@@ -17,7 +17,6 @@ from typing import IO, Final
 
 from kcluster.errors import Unhealthy
 from kcluster.tools.trials.addresses import without_passwords
-from kcluster.tools.trials.dependencies import dependency_passwords
 from kcluster.tools.trials.instance import command_error
 from kcluster.tools.trials.run import ProgramRun
 
@@ -42,9 +41,8 @@ def break_then_repair(run: ProgramRun) -> Iterator[None]:
             stdin=subprocess.DEVNULL, stdout=output, stderr=output,
         )  # fmt: skip
         try:
-            run.sleep_until(
-                lambda: command.poll() is not None, plan.timeout, "the command of --break"
-            )
+            what = "the command of --break"
+            run.sleep_until(lambda: command.poll() is not None, plan.timeout, what)
             _raise_if_failed(run, "--break", command, output)
         except BaseException:
             run.programs.kill(command)  # Otherwise, it could take effect after the repair.
@@ -88,9 +86,7 @@ def _repair_with_retry(run: ProgramRun, first: _RepairAttempt) -> None:
     try:
         second.carry_out()
     except Unhealthy as error:
-        command = without_passwords(
-            run.plan.repair_command, dependency_passwords(run.setup.dependencies)
-        )
+        command = without_passwords(run.plan.repair_command, run.setup.passwords)
         run.setup.on_progress(f"the break is NOT repaired: {command}")  # Ctrl-C prints no verdict.
         raise error.reworded(f"{error.what}, so the break is NOT repaired", hint=command) from None
 

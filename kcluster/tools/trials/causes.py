@@ -81,9 +81,8 @@ def describe_clients(usages: Collection[ClientUsage]) -> list[str]:
     """Return sentences about the libraries and settings of the program's clients, as the brokers
     saw them."""
     reads = {usage.consumer_summary for usage in usages if usage.isolation_level}
-    return sorted(reads) + sorted(
-        {usage.producer_summary for usage in usages if usage.acks is not None}
-    )
+    writes = {usage.producer_summary for usage in usages if usage.acks is not None}
+    return sorted(reads) + sorted(writes)
 
 
 class FindingCause(msgspec.Struct, frozen=True):
@@ -198,7 +197,7 @@ ANSWER_BEFORE_RESPONSE: Final = FindingCause(
 )
 IGNORED_ERROR: Final = FindingCause(
     "input is committed although the write of its result has failed",
-    "check the result of each write before the commit, and exit without one when a write has failed",
+    "check the result of each write before the commit, and exit without one if a write has failed",
     _SAFE_COMMIT,
     in_share_group=FindingCause(
         "records are accepted although the write of their results has failed",

@@ -35,16 +35,14 @@ def kill_during_write(stage: TrialContext) -> None:
     stage.begin()
     if stage.has_topic:
         with stage.fail_output_writes(no_answer=True) as faults:
-            run.send(stage.fault_input)
-            stage.await_write(faults)
+            stage.trigger_write(faults)
             run.log_step(f"its write to {stage.fault_target} gets no response, and is not stored")
             stage.await_early_commit()
             run.kill()
     else:
         # A program that commits before it writes to its database waits for this response.
         with stage.fail_commits(after=True, no_answer=True) as faults:
-            run.send(stage.fault_input)
-            stage.await_commit(faults)
+            stage.trigger_commit(faults)
             run.log_step("its commit is stored, but gets no response")
             run.kill()
     run.restart()
@@ -59,21 +57,20 @@ def kill_before_commit(stage: TrialContext) -> None:
         if topics := stage.reference.topics:
             # Commits fail only from the first write on. Input before it may have no results.
             with stage.fail_all_writes(delay=UNTIL_HEALED_S) as writes:
-                run.send(stage.fault_input)
-                stage.await_write(writes)
+                stage.trigger_write(writes)
                 before = {tp: end for tp, end in run.ends.items() if tp.topic in topics}
                 commits = stack.enter_context(stage.fail_commits(no_answer=True))
-            stage.await_fault(
-                lambda: any(
+
+            def has_written() -> bool:
+                return any(
                     end > before.get(tp, 0) for tp, end in run.ends.items() if tp.topic in topics
-                ),
-                "the program wrote no result before its commit",
-            )
+                )
+
+            stage.await_fault(has_written, "the program wrote no result before its commit")
             run.wait(lambda: count_hits(commits), stage.commit_limit_s, "a commit")
         else:
             commits = stack.enter_context(stage.fail_commits(no_answer=True))
-            run.send(stage.fault_input)
-            stage.await_commit(commits)
+            stage.trigger_commit(commits)
         run.log_step("it has stored results, but its commit is not stored")
         run.kill()
     run.restart()
@@ -106,13 +103,11 @@ def resume_zombie(stage: TrialContext) -> None:
     stage.begin()
     if stage.reference.topics:
         with stage.fail_all_writes(error="NOT_ENOUGH_REPLICAS") as faults:
-            run.send(stage.fault_input)
-            stage.await_write(faults)
+            stage.trigger_write(faults)
             old.signal(signal.SIGSTOP)
     else:
         with stage.fail_commits(error="COORDINATOR_LOAD_IN_PROGRESS") as faults:
-            run.send(stage.fault_input)
-            stage.await_commit(faults)
+            stage.trigger_commit(faults)
             old.signal(signal.SIGSTOP)
     run.expire_client_sessions()
     run.log_step("it is paused while it waits to retry a request, and loses its partitions")
@@ -137,11 +132,8 @@ def refuse_writes(stage: TrialContext) -> None:
     notices."""
     stage.begin()
     with stage.fail_output_writes(error="TOPIC_AUTHORIZATION_FAILED") as faults:
-        stage.run.send(stage.fault_input)
-        stage.await_write(faults)
-        stage.run.log_step(
-            f"writes to {stage.fault_target} are refused with TOPIC_AUTHORIZATION_FAILED"
-        )
+        stage.trigger_write(faults)
+        stage.run.log_step(f"writes to {stage.fault_target} fail with TOPIC_AUTHORIZATION_FAILED")
         stage.await_giving_up(lambda: count_hits(faults))
         refused = pluralize(count_hits(faults), "request")
     stage.run.log_progress(f"the refusal ends after {refused}")
@@ -152,11 +144,8 @@ def drop_write_response(stage: TrialContext) -> None:
     twice."""
     stage.begin()
     with stage.fail_output_writes(after=True, close=True, times=1) as faults:
-        stage.run.send(stage.fault_input)
-        stage.await_write(faults)
-    stage.run.log_step(
-        f"one write to {stage.fault_target} is stored, and its connection ends without a response"
-    )
+        stage.trigger_write(faults)
+    stage.run.log_step(f"one write to {stage.fault_target} is stored, but its response is lost")
 
 
 def delay_and_fail_write(stage: TrialContext) -> None:
@@ -164,18 +153,15 @@ def delay_and_fail_write(stage: TrialContext) -> None:
     run, items = stage.run, stage.fault_input
     stage.begin()
     size = -(-len(items) // OVERTAKE_PORTIONS)
-    with stage.fail_output_writes(
-        delay=OVERTAKE_S, error="NOT_LEADER_OR_FOLLOWER", times=1
-    ) as faults:
+    error = "NOT_LEADER_OR_FOLLOWER"
+    with stage.fail_output_writes(delay=OVERTAKE_S, error=error, times=1) as faults:
         run.log_step(f"the program is given {pluralize(len(items), 'record')}, a few at a time")
         for begin in range(0, len(items), size):
             run.feeder.send(items[begin : begin + size])
             run.wait(bool, OVERTAKE_S / OVERTAKE_PORTIONS / 2)
-        stage.await_write(faults)
+        stage.await_write(lambda: count_hits(faults))
         run.wait(lambda: not any(fault.struck and fault.is_active for fault in faults))
-    run.log_step(
-        f"one write to {stage.fault_target} waited {OVERTAKE_S} s, and got NOT_LEADER_OR_FOLLOWER"
-    )
+    run.log_step(f"one write to {stage.fault_target} waited {OVERTAKE_S} s, and got {error}")
 
 
 def kill_leader(stage: TrialContext) -> None:
@@ -193,23 +179,18 @@ def kill_leader(stage: TrialContext) -> None:
     cluster.reassign(assignment={tp: [old, follower] for tp in moved})
 
     def unreplicated_records() -> int:
-        states = [part for part in cluster.status().partitions if part.topic == topic]
-        ends = [
-            {replica.broker: replica.log_end or 0 for replica in part.replicas} for part in states
-        ]
-        return sum(
-            by_broker[old] - by_broker[follower] for by_broker in ends if follower in by_broker
-        )
+        total = 0
+        for part in cluster.status().partitions:
+            ends = {replica.broker: replica.log_end or 0 for replica in part.replicas}
+            if part.topic == topic and follower in ends:
+                total += ends[old] - ends[follower]
+        return total
 
     with cluster.fault.link(old, follower):
         run.send(stage.fault_input)
-        stage.await_fault(
-            unreplicated_records, f"the program wrote nothing to {stage.fault_target} in time"
-        )
-        records = pluralize(unreplicated_records(), "record")
-        run.log_step(
-            f"the leader of {stage.fault_target} is killed with {records} that its follower lacks"
-        )
+        stage.await_write(unreplicated_records)
+        records = pluralize(unreplicated_records(), "unreplicated record")
+        run.log_step(f"the leader of {stage.fault_target} is killed with {records}")
         cluster.kill(old)
     cluster.wait_for_leader(moved[0])
     cluster.start(old)
@@ -255,9 +236,8 @@ def send_aborted_records(stage: TrialContext) -> None:
 
     def send_aborted() -> None:
         feeder.send_aborted(stage.fault_input)
-        run.log_step(
-            f"a transaction writes {pluralize(len(stage.fault_input), 'record')}, and is aborted"
-        )
+        records = pluralize(len(stage.fault_input), "record")
+        run.log_step(f"a transaction writes {records}, and is aborted")
 
     stage.begin()
     send_aborted()

@@ -31,9 +31,7 @@ def match_dead_letters(
     letters: Sequence[ResultRecord], files: Sequence[InputFile]
 ) -> DeadLetterMatches:
     values = {
-        (file.topic, record.number): ResultRecord.parse(
-            0, None, record.value.decode(errors="replace"), {}
-        )
+        (file.topic, record.number): ResultRecord.from_value(record.value.decode(errors="replace"))
         for file in (files if letters else ())
         for record in file.records
         if record.value
@@ -76,5 +74,5 @@ def _word_features(result: ResultRecord) -> set[Hashable]:
     for text in texts[:]:
         with contextlib.suppress(ValueError):  # Go and Jackson write bytes in base64.
             decoded = base64.b64decode(text.strip("'"), validate=True).decode()
-            texts += ResultRecord.parse(0, None, decoded, {}).fields.values()
+            texts += ResultRecord.from_value(decoded).fields.values()
     return {*re.findall(r"\w+", " ".join(texts))}

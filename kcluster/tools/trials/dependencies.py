@@ -86,14 +86,6 @@ def _parse_dependency(option: str, text: str) -> Dependency:
     return Dependency(f"${variable}", value, port)
 
 
-def dependency_passwords(dependencies: Iterable[Dependency]) -> set[str]:
-    return {
-        password
-        for dependency in dependencies
-        for password in addresses.find_passwords(dependency.address)
-    }
-
-
 class DependencyRelays(contextlib.ExitStack[None]):
     """The TCP relays through which one run of the program reaches its databases and HTTP services,
     and the HTTP sinks of that run."""
@@ -102,18 +94,16 @@ class DependencyRelays(contextlib.ExitStack[None]):
         """Start the HTTP sinks of one run. `number` replaces the placeholder {run} in addresses."""
         super().__init__()
         self._named = {dependency.name: dependency for dependency in named}
-        self.sinks = {
-            name: HttpSink() for name, dependency in self._named.items() if not dependency.address
-        }
-        for sink in self.sinks.values():
-            self.callback(sink.close)
+        self.sinks: dict[str, HttpSink] = {}
         # A registry with another host is meant for a container, which cannot reach a relay.
         is_local = urllib.parse.urlsplit(registry_url).hostname in _LOCAL
         self._real = {REGISTRY: registry_url} if is_local else {}
         for name, dependency in self._named.items():
-            self._real[name] = (
-                RUN_NUMBER.sub(str(number), dependency.address) or self.sinks[name].url
-            )
+            if dependency.address:
+                self._real[name] = RUN_NUMBER.sub(str(number), dependency.address)
+            else:
+                sink = self.sinks[name] = self.enter_context(contextlib.closing(HttpSink()))
+                self._real[name] = sink.url
         self.relays: dict[str, TcpRelay] = {}
         """The relays of the last instance of the program."""
 

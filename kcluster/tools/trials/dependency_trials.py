@@ -42,9 +42,7 @@ def _under_failure(
     once a request of the program has hit the failure. The failure ends with the block."""
     with relay.inject_failure(failure, is_due):
         stage.run.send(stage.fault_input)
-        stage.await_fault(
-            lambda: relay.struck, "no request has gone through the relay under the fault"
-        )
+        stage.await_fault(lambda: relay.hit_count, "no request reached the relay during the fault")
         yield
 
 
@@ -81,10 +79,10 @@ def fail_requests(stage: TrialContext, failure: RelayFailure = RelayFailure.RESE
     with _under_failure(stage, relay, failure):
         run.log_step(f"its requests to {stage.output} {_EFFECTS[failure]}")
         # Nobody sees the tries at a port that refuses them, so the program may always be trying.
-        tries = (
-            itertools.count().__next__ if failure is RelayFailure.RESET else lambda: relay.struck
+        is_refusing = failure is RelayFailure.RESET
+        stage.await_giving_up(
+            itertools.count().__next__ if is_refusing else lambda: relay.hit_count
         )
-        stage.await_giving_up(tries)
         _save_results_under_fault(stage)
         if failure is RelayFailure.HOLD:
             stage.outlasted_s = 0  # Many programs have no timeout.
@@ -115,7 +113,7 @@ def deploy_during_request(stage: TrialContext, *, overlaps: bool = True) -> None
 
     def let_second_instance_pass() -> None:
         if run.dependencies.relays[stage.output] is relay:  # It has a fixed port.
-            relay.recover(still_held=relay.struck)
+            relay.recover(still_held=relay.hit_count)
 
     def end_hold(has_ended: bool) -> None:
         if has_ended:

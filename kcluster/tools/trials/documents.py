@@ -64,7 +64,7 @@ def _junit_status(trial: TrialReport) -> str:
 def conclusion(report: Report) -> str:
     if report.problem:
         return f"no verdict: {report.problem.splitlines()[0]}"
-    names: dict[str, list[str]] = {standing: [] for standing in MARKS}
+    names: dict[str, list[str]] = {status: [] for status in MARKS}
     for trial in report.trials:
         names[_junit_status(trial)].append(trial.title)
     if names["failure"]:
@@ -116,11 +116,8 @@ def describe_coverage(report: Report) -> Iterator[str]:
         covered.append("ran the command of --break")
     yield f"covered: {'; '.join(covered)}"
     gaps = [f"writes to {output.name} never failed" for output in topics if not output.failed_in]
-    gaps += [
-        f"{dependency.name} was not tried"
-        for dependency in report.dependencies
-        if not dependency.failed_in
-    ]
+    untried = [dependency.name for dependency in report.dependencies if not dependency.failed_in]
+    gaps += [f"{name} was not tried" for name in untried]
     outputs = {output.name for output in report.outputs}
     if STATE in outputs and not {*failed} - {*outputs, REGISTRY}:
         gaps.append("the database never failed")
@@ -132,10 +129,8 @@ def describe_coverage(report: Report) -> Iterator[str]:
         gaps.append(f"{join_with_and(titles)} could not be tried")
     if seconds := max(trial.outlasted_s for trial in report.trials):
         gaps.append(f"the program outlasted --refuse-for {seconds:g}s, and may give up later")
-    if report.uncompared_topics:
-        gaps.append(
-            f"--results leaves out {join_first_names(report.uncompared_topics, FIELDS_NAMED)}"
-        )
+    if uncompared := join_first_names(report.uncompared_topics, FIELDS_NAMED):
+        gaps.append(f"--results leaves out {uncompared}")
     if report.omitted_trials:
         gaps.append(f"--trial leaves out {pluralize(len(report.omitted_trials), 'trial')}")
     yield f"NOT covered: {'; '.join(gaps)}"
@@ -193,13 +188,12 @@ def report_lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
         if is_wide or (finding.kind, finding.cause) not in explained:
             explained.add((finding.kind, finding.cause))
             yield ""
-            yield (
-                f"{'' if finding.fails else 'warning from '}{trial.title}:"
-                f" {summarize_finding(finding)}"
-            )
+            prefix = "" if finding.fails else "warning from "
+            yield f"{prefix}{trial.title}: {summarize_finding(finding)}"
             yield from _explain_finding(trial, finding)
-    if report.trials:
-        yield ""
+    if not report.trials:
+        return
+    yield ""
     # A trial that has run for a dependency need not say that it does not apply to topics.
     run = {trial.name for trial in report.trials if trial.topic and not trial.reason}
     listed = [
@@ -210,13 +204,9 @@ def report_lines(report: Report, *, is_wide: bool = False) -> Iterator[str]:
     title_width = max((len(trial.title) for trial in listed), default=0)
     width = max((len(trial.about) for trial in listed), default=0)
     for trial in listed:
-        mark = MARKS[_junit_status(trial)]
-        yield (
-            f"{mark} {trial.title:<{title_width}}  {trial.about:<{width}}"
-            f"  {describe_outcome(trial)}"
-        )
-    if report.trials:
-        yield ""
+        mark, outcome = MARKS[_junit_status(trial)], describe_outcome(trial)
+        yield f"{mark} {trial.title:<{title_width}}  {trial.about:<{width}}  {outcome}"
+    yield ""
     yield from describe_coverage(report)
 
 
@@ -226,50 +216,34 @@ def junit_document(report: Report) -> str:
     cases = []
     for trial in report.trials:
         details = [line for finding in trial.findings for line in _explain_finding(trial, finding)]
-        standing = _junit_status(trial)
-        title = f"{trial.title}: {trial.about}"
-        cases.append(
-            junit.JUnitCase(
-                title, standing, [describe_outcome(trial), *details] if standing else []
-            )
-        )
-    has_verdict = report.verdict != "incomplete"
-    details = [
-        conclusion(report),
-        *describe_coverage(report),
-        *(() if has_verdict else _describe_program(report)),
-    ]
-    cases.append(
-        junit.JUnitCase("there is a verdict", "system-out" if has_verdict else "error", details)
-    )
+        status = _junit_status(trial)
+        lines = [describe_outcome(trial), *details] if status else []
+        cases.append(junit.JUnitCase(f"{trial.title}: {trial.about}", status, lines))
+    status, lines = "system-out", [conclusion(report), *describe_coverage(report)]
+    if report.verdict == "incomplete":
+        status, lines = "error", [*lines, *_describe_program(report)]
+    cases.append(junit.JUnitCase("there is a verdict", status, lines))
     return junit.render_suite("test-app", report.seconds, cases)
 
 
 def html_document(report: Report) -> str:
     title = conclusion(report)
+    summary = [*describe_coverage(report), *_describe_program(report)]
+    trial_rows = [
+        (MARKS[_junit_status(trial)], trial.title, trial.about, describe_outcome(trial))
+        for trial in report.trials
+    ]
     body = [
         f'<header class="{STYLES[report.verdict]}"><h1>{escape_text(title)}</h1>',
         f'<p class="soft"><code>{escape_text(shlex.join(report.program))}</code></p>',
-        *(
-            f"<p>{escape_text(line)}</p>"
-            for line in (*describe_coverage(report), *_describe_program(report))
-        ),
+        *(f"<p>{escape_text(line)}</p>" for line in summary),
         "</header><h2>Trials</h2>",
-        *html_page.html_table(
-            ("", "trial", "what happens", "outcome"),
-            [
-                (MARKS[_junit_status(one)], one.title, one.about, describe_outcome(one))
-                for one in report.trials
-            ],
-        ),
+        *html_page.html_table(("", "trial", "what happens", "outcome"), trial_rows),
     ]
     for trial, finding in _sorted_findings(report):
-        body.append(
-            f"<h2>{escape_text(trial.title)}: {escape_text(summarize_finding(finding))}</h2>"
-        )
-        rows = [
-            (label, all_[0] if len(all_) == 1 else all_)
-            for label, all_ in _finding_details(trial, finding)
-        ]
+        heading = f"{escape_text(trial.title)}: {escape_text(summarize_finding(finding))}"
+        body.append(f"<h2>{heading}</h2>")
+        details = _finding_details(trial, finding)
+        rows = [(label, texts[0] if len(texts) == 1 else texts) for label, texts in details]
         body += html_page.html_table(("", ""), rows)
     return html_page.wrap_page(title, body)

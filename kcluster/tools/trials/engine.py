@@ -119,10 +119,8 @@ class TrialRunner(msgspec.Struct):
             tried = TrialResult(trial, replace(report, outcome="inconclusive", reason=str(error)))
         except (NotTriggered, ProgramExited) as error:
             tried = TrialResult(trial, replace(report, outcome="not-provoked", reason=str(error)))
-        outcome = documents.describe_outcome(
-            verdict.make_trial_report(self.setup, self.reference, tried)
-        )
-        self.setup.on_progress(f"{tried.title}: {outcome}")
+        report = verdict.make_trial_report(self.setup, self.reference, tried)
+        self.setup.on_progress(f"{tried.title}: {documents.describe_outcome(report)}")
         return tried
 
     def _divide_input(self, trial: TrialSpec) -> InputPortions:
@@ -133,12 +131,10 @@ class TrialRunner(msgspec.Struct):
         watched, before = trial.watched_outputs(reference), portion(0, FAULT_BEGINS)
         blind = f"would not change {join_with_and(sorted(watched))}, so give it more varied input"
         if trial.surplus:
-            portions = InputPortions(
-                before, portion(ABORTED_FROM, 1), portion(FAULT_BEGINS, ABORTED_FROM)
-            )
-            if not reference.differs(self.fault_free_results(before + portions.after), watched):
+            aborted, after = portion(ABORTED_FROM, 1), portion(FAULT_BEGINS, ABORTED_FROM)
+            if not reference.differs(self.fault_free_results(before + after), watched):
                 raise Inconclusive(f"the aborted records {blind}")
-            return portions
+            return InputPortions(before, aborted, after)
         if not reference.differs(reference.first.early_results, watched):
             raise Inconclusive(f"a loss of all but the first fifth of the records {blind}")
         if not trial.is_single:
@@ -171,12 +167,11 @@ class TrialRunner(msgspec.Struct):
             tried.expected = self.fault_free_results(given)
         if portions.is_single:
             tried.before = self.fault_free_results(portions.before)
-        excused = _run_on_cluster(self, trial, portions, tried, is_second_try=is_second_try)
+        excused = _run_on_cluster(self, portions, tried, is_second_try=is_second_try)
         excused |= dead_letters.match_dead_letters(tried.diverted, self.setup.inputs).inputs
         if excused:
-            tried.demanded = self.fault_free_results(
-                [line for line in given if line not in excused]
-            )
+            required = [line for line in given if line not in excused]
+            tried.demanded = self.fault_free_results(required)
         elif tried.results_under_fault is not None:
             so_far = portions.before + portions.under
             is_all = len(so_far) == self.setup.records
@@ -190,21 +185,16 @@ class TrialRunner(msgspec.Struct):
 
 
 def _run_on_cluster(
-    experiment: TrialRunner,
-    trial: TrialSpec,
-    portions: InputPortions,
-    tried: TrialResult,
-    *,
-    is_second_try: bool,
+    runner: TrialRunner, portions: InputPortions, tried: TrialResult, *, is_second_try: bool
 ) -> set[Line]:
     """Run a trial on a new cluster, and fill in `tried`. Returns the inputs of `--feed` that the
     program has not acknowledged."""
-    setup, reference = experiment.setup, experiment.reference
+    setup, reference, trial = runner.setup, runner.reference, tried.trial
     is_kept = setup.plan.keep
     with open_run(setup, trial.name, tried.title, is_kept=is_kept) as run:
         output = trial.output or reference.main_output
         stage = TrialContext(run, reference, portions, output, is_second_try)
-        trial.provoke(stage)
+        trial.trigger(stage)
         if stage.later_input and not stage.is_rest_sent:
             run.send(stage.later_input, is_last=True)
         ProgramRecovery(stage, tried).finish_and_collect()
@@ -219,10 +209,8 @@ def _run_on_cluster(
         )
         tried.usages = run.usages | reference.first.usages
         tried.had_confirmed_all = {*run.confirmed_at_restarts} == {True} and len(run.instances) == 1
-        tried.diverted, tried.results_under_fault = (
-            stage.dead_letter_records(),
-            stage.results_under_fault,
-        )
+        tried.diverted = stage.dead_letter_records()
+        tried.results_under_fault = stage.results_under_fault
     return run.feeder.refused if isinstance(run.feeder, CommandFeeder) else set()
 
 
@@ -246,9 +234,8 @@ def run_trials(program: Sequence[str], inputs: Mapping[str, str | Path], **optio
 
 def _describe_cluster(plan: TrialPlan, warn: Callable[[str], object]) -> ClusterSpec:
     """Describe the cluster of each run. The inputs replace the file's records of their topics."""
-    _, options = ArgumentChecker(Cluster.__init__, "Cluster", has_self=True).convert_all(
-        (), {**plan.cluster}
-    )
+    checker = ArgumentChecker(Cluster.__init__, "Cluster", has_self=True)
+    _, options = checker.convert_all((), {**plan.cluster})
     options |= {"topics": [*map(parse_topic_option, options.get("topics", ())), *plan.topics]}
     options |= {"name": f"test-app-{os.getpid()}", "directory": None, "warn": warn}
     options.pop("metrics", None)
@@ -279,8 +266,7 @@ def run_test_plan(plan: TrialPlan, on_progress: Callable[[str], object] = bool) 
     for file in (*setup.inputs, *setup.lookups):
         if warning := file_format_warning(file.path, file.records):
             on_progress(f"warning: {warning}")
-    passwords = dependencies.dependency_passwords(setup.dependencies)
-    program = [without_passwords(word, passwords) for word in plan.program]
+    program = [without_passwords(word, setup.passwords) for word in plan.program]
     report = Report(verdict="incomplete", expect=plan.expect, program=program)
     try:
         on_progress("running the program twice without faults")
@@ -293,9 +279,8 @@ def run_test_plan(plan: TrialPlan, on_progress: Callable[[str], object] = bool) 
         if any(verdict.needs_third_reference(reference, one) for one in tried):
             on_progress("some values are new; running the program once more without faults")
             reference = build_baseline(setup, [*runs, run_reference(setup, 2)])
-        report = verdict.with_verdict(
-            verdict.with_baseline(report, setup, reference), setup, reference, tried
-        )
+        report = verdict.with_baseline(report, setup, reference)
+        report = verdict.with_verdict(report, setup, reference, tried)
         # Of two runs of a trial, only the one that is reported keeps its cluster.
         kept = {trial.cluster for trial in report.trials}
         for name in {one.report.cluster for one in tried} - kept - {""}:
@@ -318,14 +303,10 @@ def _max_parallel_runs(setup: SharedSetup, observed: ReferenceRun | None = None)
     """Return how many runs of the program can go on in parallel, given the memory and processor
     time that a run without faults has needed. With `--jobs`, the user says that dependencies
     without the placeholder {run} keep nothing that `--reset` deletes."""
-    plan = setup.plan
-    is_shared = any(
-        dependency.address and not dependency.is_per_run for dependency in setup.dependencies
-    )
+    plan, services = setup.plan, setup.dependencies
+    is_shared = any(service.address and not service.is_per_run for service in services)
     are_apart = setup.has_database_per_run and (plan.jobs or not is_shared)
-    has_fixed_port = plan.cluster.get("port") or any(
-        dependency.port for dependency in setup.dependencies
-    )
+    has_fixed_port = plan.cluster.get("port") or any(service.port for service in services)
     if (plan.reset and not are_apart) or has_fixed_port:
         return 1
     rss_bytes, processor_s = (observed.rss_bytes, observed.processor_s) if observed else (0, 0)

@@ -56,7 +56,9 @@ class TopicFeeder:
         commit a lower one later. Records that the program has written to its own input do not
         count, because they may never end."""
         self.offsets: dict[TopicPartition, set[int]] = {
-            tp: set() for tp in self._input_partitions()
+            TopicPartition(topic, index): set()
+            for topic, count in self._partitions.items()
+            for index in range(count)
         }
         """The offsets that the feeder has used. The program has written all others itself."""
         self.expects_commits = True
@@ -70,20 +72,13 @@ class TopicFeeder:
     def skip_offsets(self) -> None:
         """Advance the input partitions by a few offsets before any input is written. This reveals
         the fields of results that only copy an offset, because they then differ between runs."""
-        partitions = self._input_partitions()
+        partitions = [*self.offsets]
         for tp in partitions * SKIPPED:
             self._cluster.own_producer.send(tp.topic, b"", partition=tp.partition)
         self._cluster.own_producer.flush()
         for tp in partitions:
             self.offsets[tp].update(range(SKIPPED))
         self._cluster.own_admin.delete_records(dict.fromkeys(partitions, SKIPPED))
-
-    def _input_partitions(self) -> list[TopicPartition]:
-        return [
-            TopicPartition(topic, index)
-            for topic, count in self._partitions.items()
-            for index in range(count)
-        ]
 
     def send(self, items: Iterable[Item], *, is_last: bool = False) -> None:
         written = self._write_records(self._cluster.own_producer, items)
@@ -115,11 +110,10 @@ class TopicFeeder:
                     timestamp_ms=at_ms,
                 )  # fmt: skip
                 sent.append(delivery)
-            written = [
-                (result.tp, result.offset) for result in map(producer.wait, sent) if result.tp
-            ]
+            results = [producer.wait(delivery) for delivery in sent]
         except ApiError as error:
             raise UsageError("the input cannot be written", str(error)) from None
+        written = [(result.tp, result.offset) for result in results if result.tp]
         for tp, offset in written:
             self.offsets[tp].add(offset)
         return written
@@ -131,15 +125,12 @@ class TopicFeeder:
         self.groups = [group for group in groups if group.is_active] or groups
         members = [member for group in groups for member in group.members]
         self.has_group |= any(tp in self.offsets for member in members for tp in member.partitions)
-        self.position = {
-            (group.group, tp): min(
-                max(part.committed or -1, self.position.get((group.group, tp), -1)),
-                self._ends.get(tp, sys.maxsize),
-            )
-            for group in self.groups
-            for part in group.partitions
-            for tp in [TopicPartition(part.topic, part.partition)]
-        }
+        before, self.position = self.position, {}
+        for group in self.groups:
+            for part in group.partitions:
+                tp = TopicPartition(part.topic, part.partition)
+                highest = max(part.committed or -1, before.get((group.group, tp), -1))
+                self.position[group.group, tp] = min(highest, self._ends.get(tp, sys.maxsize))
 
     def why_not_ready(self, clients: dict[int, list[ClientConnection]]) -> str:
         """Return why the program does not read all input partitions yet, or "" if it does. A
@@ -187,15 +178,13 @@ class TopicFeeder:
     def is_confirmed(self) -> bool:
         """Whether all input is committed, and so is what the program has written for itself, as to
         a repartition topic or to its own input."""
-        inner = [
-            part.lag
-            for group in self.groups
-            for part in group.partitions
-            if part.committed is not None
-            if (part.log_end or 0)
-            > len(self.offsets.get(TopicPartition(part.topic, part.partition), ()))
-        ]
-        return self._has_committed(self._ends) and not any(inner)
+        for group in self.groups:
+            for part in group.partitions:
+                fed = self.offsets.get(TopicPartition(part.topic, part.partition), ())
+                has_own_records = (part.log_end or 0) > len(fed)
+                if has_own_records and part.committed is not None and part.lag:
+                    return False
+        return self._has_committed(self._ends)
 
     @property
     def has_read_all(self) -> bool:

@@ -62,7 +62,7 @@ class HttpSink(socketserver.ThreadingTCPServer):
         results = [
             ResultRecord(0, None, f"{method} {target} {value}", own | fields | {"method": method})
             for value in _split_body(headers, body.decode(errors="backslashreplace"))
-            for own in [ResultRecord.parse(0, None, value, {}).fields]
+            for own in [ResultRecord.from_value(value).fields]
         ]
         key = headers["Idempotency-Key"]
         with self._lock:
@@ -104,9 +104,8 @@ class _SinkHandler(http.server.BaseHTTPRequestHandler):
     def _respond(self) -> None:
         try:
             self.server.reserve_bytes(REQUEST_BYTES + len(self.path))
-            self.server.store_request(
-                self.command, self.path, self.headers, b"".join(self._read_body())
-            )
+            body = b"".join(self._read_body())
+            self.server.store_request(self.command, self.path, self.headers, body)
         except ValueError:
             self.send_error(HTTPStatus.BAD_REQUEST)
             return

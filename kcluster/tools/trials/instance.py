@@ -30,8 +30,7 @@ BEGINNING_BYTES: Final = 32_000
 class ProgramInstance:
     def __init__(
         self, programs: ProgramRunner, environment: Mapping[str, str], log: Path,
-        directory: Path | None,
-        relayed: Mapping[str, str], passwords: Collection[str],
+        directory: Path | None, relayed: Mapping[str, str], passwords: Collection[str],
     ) -> None:  # fmt: skip
         """Prepare an instance without starting it. Its output goes to the file `log`. With
         `directory`, it shares that of another instance. The variables in `relayed` point to the

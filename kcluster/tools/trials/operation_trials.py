@@ -27,8 +27,7 @@ def deploy_during_write(stage: TrialContext, *, overlaps: bool = True) -> None:
     work at a rebalance or at SIGTERM."""
     stage.begin()
     with stage.fail_output_writes(delay=UNTIL_HEALED_S) as faults:
-        stage.run.send(stage.fault_input)
-        stage.await_write(faults)
+        stage.trigger_write(faults)
         stage.run.log_step(f"its write to {stage.fault_target} waits")
 
         def end_hold(has_ended: bool) -> None:

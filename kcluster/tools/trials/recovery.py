@@ -66,11 +66,9 @@ class TrialResult(msgspec.Struct):
         """Return the output with the results that this trial must have in it."""
         if self.expected is not None:
             output = output.with_results(self.expected.get(output.name, []))
-        return (
-            output
-            if self.before is None
-            else output.after_single_record(self.before.get(output.name, []))
-        )
+        if self.before is not None:
+            output = output.after_single_record(self.before.get(output.name, []))
+        return output
 
 
 class ProgramRecovery(msgspec.Struct):
@@ -85,10 +83,9 @@ class ProgramRecovery(msgspec.Struct):
         needs_last_commit = run.feeder.expects_commits and not self.stage.portions.after
         if self.stage.portions.is_single:
             run.feeder.expects_commits = False  # Some programs never commit their last record.
-        has_differences = self._await_end(2 * QUIET_S) and self._read_and_compare() - {
-            FindingKind.DUPLICATES
-        }
-        if not (has_differences and self._await_end(2 * settle) and self._await_late_results()):
+        if not self._await_end(2 * QUIET_S) or self._read_and_compare() <= {FindingKind.DUPLICATES}:
+            return
+        if not (self._await_end(2 * settle) and self._await_late_results()):
             return
         printed = run.instance.output_tail()
         for instance in run.instances:
@@ -140,14 +137,8 @@ class ProgramRecovery(msgspec.Struct):
 
     def _read_and_compare(self) -> set[FindingKind]:
         """Read the results, and return the ways in which they differ from the references."""
-        tried, outputs = self.tried, self.stage.reference.outputs
-        tried.results = {
-            output.name: self.stage.run.read_results(output.name) for output in outputs
-        }
-        return {
-            difference.kind
-            for output in outputs
-            for difference in compare_results(
-                tried.expected_output(output), tried.results[output.name]
-            )
-        }
+        tried, differences = self.tried, []
+        for output in self.stage.reference.outputs:
+            results = tried.results[output.name] = self.stage.run.read_results(output.name)
+            differences += compare_results(tried.expected_output(output), results)
+        return {difference.kind for difference in differences}

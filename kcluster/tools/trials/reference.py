@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Container, Mapping, Sequence
+from itertools import chain
 from typing import Final
 
 import msgspec
@@ -104,8 +105,7 @@ class Baseline(msgspec.Struct, frozen=True):
         """Whether `results` differ from the fault-free results of the whole input, in one of the
         outputs in `names`."""
         return any(
-            output.signatures(output.with_results(results.get(output.name, [])).results)
-            != output.signatures(output.results)
+            output.compared_signatures(results) != output.signatures(output.results)
             for output in self.outputs
             if output.name in names
         )
@@ -115,10 +115,7 @@ class Baseline(msgspec.Struct, frozen=True):
     ) -> bool:
         """Whether these results are the expected ones, apart from repetitions."""
         for output in self.outputs:
-            actual, wanted = (
-                output.signatures(output.with_results(source.get(output.name, [])).results)
-                for source in (results, expected)
-            )
+            actual, wanted = map(output.compared_signatures, (results, expected))
             if wanted - actual or actual.keys() - wanted.keys():
                 return False
         return True
@@ -227,9 +224,7 @@ def _stalled_error(run: ProgramRun) -> Unhealthy:
         return run.unfinished_input_error()
     if run.setup.is_job:
         return run.failure_error("the job has not exited")
-    return run.failure_error(
-        "the program still writes; --results TOPIC names the topics with results"
-    )
+    return run.failure_error("the program keeps writing; name its result topics with --results")
 
 
 def _written_topics(run: ProgramRun) -> list[str]:
@@ -259,9 +254,7 @@ def build_baseline(setup: SharedSetup, runs: Sequence[ReferenceRun]) -> Baseline
         raise _no_results_error(plan, f" in {min(empty)}")
     if not names:
         raise _no_results_error(plan, "")
-    fields = {
-        field for results in first.results.values() for one in results for field in one.fields
-    }
+    fields = {field for result in chain(*first.results.values()) for field in result.fields}
     ignored = {field for name in plan.ignore for field in _ignored_fields(name, fields)}
     outputs = [
         learn_output(

@@ -52,7 +52,7 @@ class TcpRelay:
         """Listen on `port`, or on a free one, and forward to `address`. Raises OSError if it cannot
         listen."""
         self.address = address
-        self.struck = 0
+        self.hit_count = 0
         """How many connections and requests have met the last failure."""
         self.requests = 0
         """How many requests the program has sent."""
@@ -82,7 +82,7 @@ class TcpRelay:
     ) -> Iterator[None]:
         """Apply a failure during the `with` block. For LOSE_RESPONSE, each response waits until
         `is_due` has said whether it is lost."""
-        self.struck, self._is_due, self._failure = 0, is_due, failure
+        self.hit_count, self._is_due, self._failure = 0, is_due, failure
         try:
             yield
         finally:
@@ -95,9 +95,8 @@ class TcpRelay:
         async def release_requests() -> bool:
             self._failure, others = None, [*self._held][still_held:]
             while self._bound:
-                self._servers.append(
-                    await asyncio.start_server(self._serve_connection, sock=self._bound.pop())
-                )
+                server = await asyncio.start_server(self._serve_connection, sock=self._bound.pop())
+                self._servers.append(server)
             for connection in others:
                 self._held.pop(connection).set()
             return bool(others)
@@ -135,7 +134,7 @@ class TcpRelay:
         self._connections.add(connection)
         try:
             if self._failure is RelayFailure.RESET or len(self._connections) > CONNECTIONS_MAX:
-                self.struck += self._failure is RelayFailure.RESET
+                self.hit_count += self._failure is RelayFailure.RESET
                 raise _ResetConnection
             responses, server = await self._connect()
             sides.append(server)
@@ -177,7 +176,7 @@ class TcpRelay:
             self.requests += 1
             self.is_http |= is_first and bool(_HTTP_REQUEST.match(chunk))
             is_first = False
-            self.struck += self._failure not in (None, RelayFailure.LOSE_RESPONSE)
+            self.hit_count += self._failure not in (None, RelayFailure.LOSE_RESPONSE)
             if self._failure is RelayFailure.HOLD:
                 await self._held.setdefault(connection, asyncio.Event()).wait()
             elif self._failure is RelayFailure.UNAVAILABLE and _HTTP_REQUEST.match(chunk):
@@ -197,11 +196,10 @@ class TcpRelay:
     ) -> None:
         while chunk := await responses.read(CHUNK_BYTES):
             async with self._deciding:
-                if self._failure is RelayFailure.LOSE_RESPONSE and await asyncio.to_thread(
-                    self._is_due
-                ):
+                may_lose = self._failure is RelayFailure.LOSE_RESPONSE
+                if may_lose and await asyncio.to_thread(self._is_due):
                     # The response to the write may be that of another connection.
-                    self._failure, self.struck = None, 1
+                    self._failure, self.hit_count = None, 1
                     for connection in self._connections:
                         connection.cancel()
                     return

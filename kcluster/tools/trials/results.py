@@ -72,15 +72,18 @@ class ResultRecord(msgspec.Struct, frozen=True):
     ) -> ResultRecord:
         fields: dict[str, str] = {}
         for name, text in headers.items():
-            inner = _parse_json_object(text)
-            fields |= (
-                dict(_flatten_json(f"header {name}", inner)) if inner else {f"header {name}": text}
-            )
+            path, inner = f"header {name}", _parse_json_object(text)
+            fields |= dict(_flatten_json(path, inner)) if inner else {path: text}
         try:
             fields |= _flatten_json("value", json.loads(value or "null"))
         except (ValueError, RecursionError):
             fields |= _flatten_json("value", _SEPARATOR.split(value or ""))
         return cls(partition, key, value, fields if key is None else fields | {"key": key})
+
+    @classmethod
+    def from_value(cls, value: str) -> ResultRecord:
+        """Parse a result that has no key, headers or partition, such as a row of a database."""
+        return cls.parse(0, None, value, {})
 
     @property
     def text(self) -> str:
@@ -105,9 +108,8 @@ def _flatten_json(path: str, value: object) -> Iterator[tuple[str, str]]:
         value = _parse_json_object(value) or value
     if isinstance(value, dict) and value:
         for name, inner in value.items():
-            yield from _flatten_json(
-                f"{path}.{name}".encode(errors="backslashreplace").decode(), inner
-            )
+            inner_path = f"{path}.{name}".encode(errors="backslashreplace").decode()
+            yield from _flatten_json(inner_path, inner)
     elif isinstance(value, list) and value:
         for index, inner in enumerate(value):
             yield from _flatten_json(f"{path}[{index}]", inner)
@@ -155,15 +157,12 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
     def is_behind(self, result: ResultRecord, wanted: ResultRecord) -> bool:
         """Whether `result` is an older version of the row `wanted`, which means that some input was
         lost."""
-        steps = (
-            trend * _change_direction(result, wanted, field) for field, trend in self.trends.items()
+        row = self.row_identity(result)
+        return self.signature(result) in self.earlier or any(
+            (row, field, _numeric_field(result, field)) in self.increments
+            or trend * _change_direction(result, wanted, field) > 0
+            for field, trend in self.trends.items()
         )
-        totals = {
-            (self.row_identity(result), field, _numeric_field(result, field))
-            for field in self.trends
-        }
-        is_earlier = self.signature(result) in self.earlier or totals & self.increments
-        return bool(is_earlier) or any(step > 0 for step in steps)
 
     def with_results(self, results: list[ResultRecord]) -> ExpectedOutput:
         """Return this output with the results that a reference run has for another input."""
@@ -192,29 +191,27 @@ class ExpectedOutput(msgspec.Struct, frozen=True):
     def signatures(self, results: Iterable[ResultRecord]) -> Counter[Mark]:
         return Counter(map(self.signature, results))
 
+    def compared_signatures(self, by_output: Mapping[str, list[ResultRecord]]) -> Counter[Mark]:
+        """Return the signatures that are compared of the results that a run has in this output."""
+        return self.signatures(self.with_results(by_output.get(self.name, [])).results)
+
     def sequences_by_key(self, results: Iterable[ResultRecord]) -> dict[str | None, list[Mark]]:
         return {key: [*map(self.signature, own)] for key, own in _group_by_key(results).items()}
 
     def describe_difference(self, one: ResultRecord, word: str, other: ResultRecord) -> str:
         """Describe two results with the same key by the first fields in which they differ."""
-        fields = [*dict.fromkeys([*one.fields, *other.fields])]
-        differing = [
-            field
-            for field in fields
-            if field in self.stable and one.fields.get(field) != other.fields.get(field)
-        ]
+        fields = [field for field in one.fields | other.fields if field in self.stable]
+        differing = [field for field in fields if one.fields.get(field) != other.fields.get(field)]
+        shown = differing[:FIELDS_CONTRASTED]
 
         def format_result(result: ResultRecord) -> str:
-            values = (
-                f"{field}={result.fields.get(field)}" for field in differing[:FIELDS_CONTRASTED]
-            )
+            values = (f"{field}={result.fields.get(field)}" for field in shown)
             return _shorten(", ".join(values) or result.value or "null")
 
         common = (one.fields[field] for field in one.fields if field in self.stable - {*differing})
         name = one.key if one.key is not None else next(common, None)
-        return (
-            "" if name is None else f"{_shorten(name)}: "
-        ) + f"{format_result(one)} {word} {format_result(other)}"
+        contrast = f"{format_result(one)} {word} {format_result(other)}"
+        return contrast if name is None else f"{_shorten(name)}: {contrast}"
 
     @property
     def is_distinct(self) -> bool:
@@ -238,20 +235,22 @@ def learn_output(
     Unhealthy when the references differ so much that nothing is left to compare. The `ignored`
     fields count as varying."""
     ignored = ignored & {field for result in references[0] for field in result.fields}
-    whole = _make_output(name, references, _varying_fields(references) | ignored)
+
+    def make_output(runs: Sequence[list[ResultRecord]], *, with_keys: bool) -> ExpectedOutput:
+        varying = _varying_fields(runs, with_keys=with_keys) | ignored
+        stable = frozenset(field for result in runs[0] for field in result.fields) - varying
+        return ExpectedOutput(name, runs[0], stable, sorted(varying), by_last_value=False)
+
+    whole = make_output(references, with_keys=False)
     if not _runs_agree(whole, references):
         # A counter of the process has the same values in each run, but with other keys.
-        keyed = _make_output(
-            name, references, _varying_fields(references, with_keys=True) | ignored
-        )
+        keyed = make_output(references, with_keys=True)
         whole = keyed if keyed.is_distinct and _runs_agree(keyed, references) else whole
     agree = _runs_agree(whole, references)
     has_keys = all(map(_has_keys, references))
     if has_keys and (by_last_value or not (agree and (whole.is_distinct or not whole.varying))):
         lasts = [_last_values(results) for results in references]
-        last = _make_output(
-            name, lasts, _varying_fields(lasts, with_keys=True) | ignored, by_last_value=True
-        )
+        last = replace(make_output(lasts, with_keys=True), by_last_value=True)
         if _runs_agree(last, lasts) and (by_last_value or _is_aggregation(last, references)):
             return last
     if by_last_value and not has_keys:
@@ -290,11 +289,10 @@ def with_history(output: ExpectedOutput, history: Sequence[list[ResultRecord]]) 
     for result in itertools.chain(*history, output.results):
         values.setdefault(output.row_identity(result), []).append(result)
     pairs = [pair for own in values.values() for pair in itertools.pairwise(own)]
-    trends = {field: sum({_change_direction(*pair, field) for pair in pairs}) for field in changing}
+    directions = {field: {_change_direction(*pair, field) for pair in pairs} for field in changing}
+    trends = {field: sum(directions[field]) for field in changing}
     # A duplicate can bring a number back to an earlier value, but not a text.
-    texts = [
-        field for field in changing if not any(_change_direction(*pair, field) for pair in pairs)
-    ]
+    texts = [field for field in changing if not any(directions[field])]
     earlier = {
         output.signature(result)
         for own in values.values()
@@ -327,15 +325,6 @@ def _is_aggregation(last: ExpectedOutput, references: Sequence[list[ResultRecord
     return has_repetitions or differing >= INTERMEDIATE * (first.total() + second.total())
 
 
-def _make_output(
-    name: str, runs: Sequence[list[ResultRecord]], varying: set[str], *, by_last_value: bool = False
-) -> ExpectedOutput:
-    fields = {field for result in runs[0] for field in result.fields}
-    return ExpectedOutput(
-        name, runs[0], frozenset(fields - varying), sorted(varying), by_last_value
-    )
-
-
 def _runs_agree(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> bool:
     """Whether all runs have the same results in the compared fields. It is False if the values are
     all alike without the fields that vary, because nothing would be left to compare."""
@@ -345,7 +334,7 @@ def _runs_agree(output: ExpectedOutput, runs: Sequence[list[ResultRecord]]) -> b
     return not is_empty and all(output.signatures(results) == marks for results in runs)
 
 
-def _varying_fields(runs: Sequence[list[ResultRecord]], *, with_keys: bool = False) -> set[str]:
+def _varying_fields(runs: Sequence[list[ResultRecord]], *, with_keys: bool) -> set[str]:
     """The fields that do not have the same values in all runs, in any order."""
     first, *others = (
         Counter(
@@ -384,11 +373,8 @@ def compare_results(
     """Return how the results of a trial differ from those without faults. `demanded` has the
     results that must be there, if not all of the references must."""
     examples: dict[FindingKind, list[str]] = {kind: [] for kind in FindingKind}
-    if output.by_last_value:
-        found = _compare_last_values(output, results, demanded)
-    else:
-        found = _compare_records(output, results, demanded)
-    for kind, text in found:
+    compare = _compare_last_values if output.by_last_value else _compare_records
+    for kind, text in compare(output, results, demanded):
         examples[kind].append(text)
     return [
         Difference(kind, output.name, len(texts), texts[:EXAMPLES_MAX])
@@ -444,9 +430,8 @@ def _compare_records(
                 yield FindingKind.LOST, contrast
             elif demanded is None or not output.trends:
                 yield FindingKind.WRONG_TOTALS, contrast
-        elif (
-            output.row_identity(wanted) not in rows
-        ):  # Otherwise, it has input that is not demanded.
+        # A row that exists has input that is not demanded.
+        elif output.row_identity(wanted) not in rows:
             yield FindingKind.LOST, wanted.text
     repeated = [result for result in surplus if output.signature(result) in known]
     for result in [*repeated, *(result for others in new.values() for result in others)]:
@@ -482,13 +467,9 @@ def _compare_order(
     a refused batch, a correct program may write later results first, and then all again. So it is
     enough that the expected results occur in their order, with others between them."""
     rest = map(output.signature, results)
-    late = next(
-        (index for index, result in enumerate(expected) if output.signature(result) not in rest), 0
-    )
-    if late:
-        yield (
-            FindingKind.REORDERED,
-            output.describe_difference(expected[late], "came before", expected[late - 1]),
-        )
+    late = (index for index, result in enumerate(expected) if output.signature(result) not in rest)
+    if index := next(late, 0):
+        contrast = output.describe_difference(expected[index], "came before", expected[index - 1])
+        yield FindingKind.REORDERED, contrast
     elif output.signature(results[-1]) != output.signature(expected[-1]):
         yield FindingKind.STALE, output.describe_difference(results[-1], "came after", expected[-1])

@@ -23,8 +23,9 @@ from kcluster.errors import ApiError, KclusterError, Unhealthy
 from kcluster.processes.datadir.workdir import Workdir
 from kcluster.processes.programs import ProgramRunner
 from kcluster.supervisor_client.find import data_home
+from kcluster.tools.trials.addresses import find_passwords
 from kcluster.tools.trials.causes import ClientUsage
-from kcluster.tools.trials.dependencies import Dependency, DependencyRelays, dependency_passwords
+from kcluster.tools.trials.dependencies import Dependency, DependencyRelays
 from kcluster.tools.trials.feeders import CommandFeeder, Item, TopicFeeder
 from kcluster.tools.trials.instance import ProgramInstance
 from kcluster.tools.trials.plan import InputFile, Line, TrialPlan
@@ -114,14 +115,18 @@ class SharedSetup(msgspec.Struct):
     def has_database_per_run(self) -> bool:
         return any(dependency.is_per_run for dependency in self.dependencies)
 
+    @property
+    def passwords(self) -> set[str]:
+        """The passwords in the addresses of the dependencies, which no output may show."""
+        addresses = [dependency.address for dependency in self.dependencies]
+        return {password for address in addresses for password in find_passwords(address)}
+
     @contextlib.contextmanager
     def reserve_run_number(self) -> Iterator[int]:
         """Reserve the lowest number from 1 that no other run has, so that few databases are
         enough."""
         with _numbering:
-            number = next(
-                candidate for candidate in itertools.count(1) if candidate not in self.run_numbers
-            )
+            number = next(free for free in itertools.count(1) if free not in self.run_numbers)
             self.run_numbers.add(number)
         try:
             yield number
@@ -131,13 +136,11 @@ class SharedSetup(msgspec.Struct):
     def portion(self, begin: float, end: float) -> list[Line]:
         """Return the records between the fractions `begin` and `end` (0 to 1) of each input file,
         as (topic, line number)."""
-        return [
-            (file.topic, record.number)
-            for file in self.inputs
-            for record in file.records[
-                round(begin * len(file.records)) : round(end * len(file.records))
-            ]
-        ]
+        lines: list[Line] = []
+        for file in self.inputs:
+            start, stop = round(begin * len(file.records)), round(end * len(file.records))
+            lines += [(file.topic, record.number) for record in file.records[start:stop]]
+        return lines
 
 
 class ProgramRun:
@@ -146,8 +149,7 @@ class ProgramRun:
 
     def __init__(
         self, setup: SharedSetup, plan: TrialPlan, title: str, cluster: Cluster,
-        programs: ProgramRunner,
-        dependencies: DependencyRelays,
+        programs: ProgramRunner, dependencies: DependencyRelays,
     ) -> None:  # fmt: skip
         """`plan` has the commands of this run, and `title` names the run in progress messages."""
         self.setup, self.plan, self.title = setup, plan, title
@@ -226,13 +228,9 @@ class ProgramRun:
         log = self.cluster.directory / "logs" / f"program-{len(self.instances) + 1}.log"
         is_shared = self.instances and (shares_directory or self.plan.state)
         shared = self.instance.directory if is_shared else None
-        relayed, hidden = (
-            self.dependencies.add_relays(),
-            dependency_passwords(self.setup.dependencies),
-        )
-        self.instances.append(
-            ProgramInstance(self.programs, environment, log, shared, relayed, hidden)
-        )
+        relayed, passwords = self.dependencies.add_relays(), self.setup.passwords
+        instance = ProgramInstance(self.programs, environment, log, shared, relayed, passwords)
+        self.instances.append(instance)
 
     def start(self, or_else: Callable[[], object] = bool) -> str:
         """Start the last instance, and wait until it reads, or until `or_else` is true. Returns
@@ -294,22 +292,17 @@ class ProgramRun:
 
     def failure_error(self, what: str) -> Unhealthy:
         """The error for a program that does not do its work without a fault."""
-        output = (
-            "\n".join(["it printed:", *lines]) if (lines := self.instance.output_tail()) else ""
-        )
+        lines = self.instance.output_tail()
+        output = "\n".join(["it printed:", *lines]) if lines else ""
         if (code := self.instance.exit_code) is not None:
-            error = ProgramExited(
-                f"the program exited with code {code} without a fault", output,
-                EXIT_HINTS.get(code, OTHER_EXIT_HINT),
-            )  # fmt: skip
+            what = f"the program exited with code {code} without a fault"
+            error = ProgramExited(what, output, EXIT_HINTS.get(code, OTHER_EXIT_HINT))
             error.is_success = code == 0
             return error
         if self.feeder.skips_partitions:
             why = "it assigns its partitions itself, and has to read all of them"
             return Unhealthy(what, why, "--topic NAME:1, if it reads only the first partition")
-        hint = (
-            "--timeout 5m if it is slow, or --env NAME if it has another variable for the address"
-        )
+        hint = "--timeout 5m if it is slow, or --env NAME if it reads another address variable"
         if self.feeder.groups and not self.feeder.has_group:
             hint = "check that --input names the topic to which the program subscribes"
         if self.cluster.client_settings().protocol != "PLAINTEXT":
@@ -361,12 +354,8 @@ class ProgramRun:
             exit_code = self.instance.exit_code
             self.refresh()
             has_advanced = self.feeder.position != self._started_at
-            if (
-                self.setup.is_job
-                and exit_code == 0
-                and has_advanced
-                and not self.feeder.is_confirmed
-            ):
+            has_job_exited = self.setup.is_job and exit_code == 0
+            if has_job_exited and has_advanced and not self.feeder.is_confirmed:
                 self._run_again()  # A job may take a limited number of records in each run.
                 continue
             if is_over():
@@ -437,9 +426,7 @@ class ProgramRun:
             self._names |= {connection.client_id for connection in connections}
             self._names |= {group.protocol for group in self.feeder.groups}
             names = [*self._names, *self.plan.program, self.instances[0].output_head()]
-            self.usages |= {
-                ClientUsage.from_connection(connection, names) for connection in connections
-            }
+            self.usages |= {ClientUsage.from_connection(client, names) for client in connections}
 
     def writer_client_ids(self, topic: str) -> set[str]:
         """The client ids with which the program has written to a topic."""
@@ -460,9 +447,8 @@ class ProgramRun:
     def is_done(self, quiet_s: float) -> bool:
         """Whether the program has committed its input, and has been quiet for this time since. A
         service has to be running, and a job has to have exited."""
-        if not self.has_exited_cleanly and (
-            self.setup.is_job or self.instance.exit_code is not None
-        ):
+        is_running_service = not self.setup.is_job and self.instance.exit_code is None
+        if not (is_running_service or self.has_exited_cleanly):
             return False
         if self.feeder.is_confirmed:
             return self.quiet_s >= quiet_s
@@ -478,12 +464,9 @@ class ProgramRun:
         if sink := self.dependencies.sinks.get(output):
             return [*sink.results]
         if output == STATE:
-            text = self.instances[0].run_shell_command(
-                "--state", self.plan.state, timeout_s or self.plan.timeout
-            )
-            return [
-                ResultRecord.parse(0, None, line, {}) for line in text.splitlines() if line.strip()
-            ]
+            timeout_s = timeout_s or self.plan.timeout
+            text = self.instances[0].run_shell_command("--state", self.plan.state, timeout_s)
+            return [ResultRecord.from_value(line) for line in text.splitlines() if line.strip()]
         if not any(tp.topic == output for tp in self.ends):
             return []
         name, given = self.cluster.name, self.feeder.offsets

@@ -48,9 +48,8 @@ class SchemaCodec:
     def _decode_part(self, record: ConsumerRecord, *, is_key: bool) -> str | None:
         content = record.key if is_key else record.value
         with contextlib.suppress(Undecodable):
-            if self._values and (
-                decoded := self._values.decode(content, record.headers, is_key=is_key)
-            ):
+            decoded = self._values and self._values.decode(content, record.headers, is_key=is_key)
+            if decoded:
                 content = decoded.json()
         return _decode_utf8(content)
 

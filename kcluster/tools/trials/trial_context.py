@@ -101,9 +101,8 @@ class TrialContext(msgspec.Struct):
         run.check_first_state()
         run.send(run.encoded_records(self.portions.before))
         # The only record under the fault must also be the only one whose results are on their way.
-        if not run.wait(
-            lambda: run.is_done(run.plan.settle if self.portions.is_single else QUIET_S)
-        ):
+        quiet_s = run.plan.settle if self.portions.is_single else QUIET_S
+        if not run.wait(lambda: run.is_done(quiet_s)):
             raise run.unfinished_input_error()
         run.log_step(f"{run.commit_verb}: {run.feeder.position_text}")
 
@@ -113,20 +112,20 @@ class TrialContext(msgspec.Struct):
         """Return a context manager that injects a fault into the Produce requests for the output's
         busiest partition."""
         partition = None if self.fails_all_partitions else self.partition.partition
-        return self.inject_faults(
-            self._produce_faults([self.output], partition=partition, **effect)
-        )
+        return self._fail_writes([self.output], partition=partition, **effect)
 
     def fail_all_writes(self, **effect: Any) -> Faults:
-        return self.inject_faults(self._produce_faults(self.reference.topics, **effect))
+        return self._fail_writes(self.reference.topics, **effect)
 
-    def _produce_faults(self, topics: Iterable[str], **effect: Any) -> Iterator[dict[str, Any]]:
-        """Yield the arguments of a Produce fault for each topic. If the program writes to its own
-        input, only its own clients get the fault there."""
-        for topic in topics:
-            is_input = topic in self.run.plan.inputs
-            for client_id in self.run.writer_client_ids(topic) if is_input else [None]:
-                yield {"api": "Produce", "topic": topic, "client_id": client_id, **effect}
+    def _fail_writes(self, topics: Iterable[str], **effect: Any) -> Faults:
+        """Return a context manager that injects a Produce fault for each topic. If the program
+        writes to its own input, only its own clients get the fault there."""
+        run = self.run
+        return self.inject_faults(
+            {"api": "Produce", "topic": topic, "client_id": client_id, **effect}
+            for topic in topics
+            for client_id in (run.writer_client_ids(topic) if topic in run.plan.inputs else [None])
+        )
 
     def fail_commits(self, **effect: Any) -> Faults:
         apis = ACKNOWLEDGEMENTS if self.reference.first.is_share_group else COMMITS
@@ -134,10 +133,9 @@ class TrialContext(msgspec.Struct):
 
     @contextlib.contextmanager
     def inject_faults(self, wanted: Iterable[dict[str, Any]]) -> Iterator[list[BegunFault]]:
+        inject = self.run.cluster.fault.request
         with contextlib.ExitStack() as stack:
-            yield [
-                stack.enter_context(self.run.cluster.fault.request(**options)) for options in wanted
-            ]
+            yield [stack.enter_context(inject(**options)) for options in wanted]
 
     @contextlib.contextmanager
     def stall_program(self) -> Iterator[None]:
@@ -146,29 +144,30 @@ class TrialContext(msgspec.Struct):
         topic."""
         hold = self.fail_all_writes if self.has_topic else self.fail_commits
         with hold(delay=UNTIL_HEALED_S) as faults:
-            self.run.send(self.fault_input)
-            self.await_write(faults) if self.has_topic else self.await_commit(faults)
+            self.trigger_write(faults) if self.has_topic else self.trigger_commit(faults)
             self.run.log_step(f"its {'write' if self.has_topic else 'commit'} waits")
             yield
 
     # --- waiting --------------------------------------------------------------------------
 
-    def await_fault(self, is_provoked: Callable[[], object], missing: str) -> None:
+    def await_fault(self, is_triggered: Callable[[], object], missing: str) -> None:
         """Wait until the program has met the fault. Raises NotTriggered if it is done first."""
-        run = self.run
-        run.wait(
-            lambda: is_provoked() or run.is_done(run.plan.settle),
-            what="the program to trigger the fault",
-        )
-        if not is_provoked():
+        run, what = self.run, "the program to trigger the fault"
+        run.wait(lambda: is_triggered() or run.is_done(run.plan.settle), what=what)
+        if not is_triggered():
             raise NotTriggered(missing)
 
-    def await_write(self, faults: list[BegunFault]) -> None:
-        self.await_fault(
-            lambda: count_hits(faults), f"the program wrote nothing to {self.fault_target} in time"
-        )
+    def await_write(self, has_written: Callable[[], object]) -> None:
+        self.await_fault(has_written, f"the program wrote nothing to {self.fault_target} in time")
 
-    def await_commit(self, faults: list[BegunFault]) -> None:
+    def trigger_write(self, faults: list[BegunFault]) -> None:
+        """Send the input that belongs under the faults, and wait until a write triggers one."""
+        self.run.send(self.fault_input)
+        self.await_write(lambda: count_hits(faults))
+
+    def trigger_commit(self, faults: list[BegunFault]) -> None:
+        """Send the input that belongs under the faults, and wait until a commit triggers one."""
+        self.run.send(self.fault_input)
         self.await_fault(lambda: count_hits(faults), "the program did not commit in time")
 
     def await_early_commit(self) -> None:
@@ -194,14 +193,10 @@ class TrialContext(msgspec.Struct):
             hit_count, diverted_count = refused(), sum(self._dead_letter_ends().values())
             if hit_count > old_hits:
                 hit_s = now_s
-            has_letters = diverted_count > old_diverted
-            if (
-                has_letters
-                and dead_letters.match_dead_letters(
-                    self.dead_letter_records(), run.setup.inputs
-                ).inputs
-            ):
-                return True
+            if diverted_count > old_diverted:
+                letters = self.dead_letter_records()
+                if dead_letters.match_dead_letters(letters, run.setup.inputs).inputs:
+                    return True
             # A pause of an exponential backoff is about as long as all earlier ones together.
             has_stopped = now_s - hit_s > hit_s - begun_s + 2 * run.plan.settle
             return has_stopped and (run.feeder.is_confirmed or run.has_exited_cleanly)

@@ -43,7 +43,7 @@ class TrialSpec(msgspec.Struct, frozen=True):
 
     name: str
     about: str
-    provoke: Callable[[TrialContext], None]
+    trigger: Callable[[TrialContext], None]
     finds: FindingKind | None
     """If another trial finds this, the verdict does not need this one. None if it always does."""
     needs: Collection[TrialRequirement] = ()
@@ -149,13 +149,15 @@ RESENT: Final = (
 )
 
 RELAYED: Final = (DependencyAccess.TCP, DependencyAccess.HTTP)
+_CONSUMING_SERVICE: Final = (TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE)
+_GROUP_MEMBER: Final = (*_CONSUMING_SERVICE, TrialRequirement.GROUP)
 
 _HOLD_ONE: Final = TrialSpec(
     "hold-one", "killed while one write waits", classic_trials.kill_during_write, None,
     fails_output=True, can_skip_input=True, has_single_run=True, cause_of_loss=causes.EARLY_COMMIT,
 )  # fmt: skip
 _HOLD_REQUESTS: Final = replace(
-    _HOLD_ONE, provoke=dependency_trials.kill_during_request, routes=RELAYED, losing_acks=(),
+    _HOLD_ONE, trigger=dependency_trials.kill_during_request, routes=RELAYED, losing_acks=(),
     cause_of_loss=causes.COMMIT_BEFORE_RESPONSE, cause_of_stall=causes.NO_RECONNECTION,
 )  # fmt: skip
 # A client may report the first failed write in a way that the program ignores, and raise an error
@@ -166,31 +168,27 @@ _REFUSE: Final = TrialSpec(
     fails_output=True, can_skip_input=True, can_end_before_commit=True, findings_of_resending=(),
 )  # fmt: skip
 _REFUSE_CONNECTIONS: Final = replace(
-    _REFUSE, about="connections are reset and refused", provoke=dependency_trials.fail_requests,
-    needs=(),
-    routes=RELAYED, losing_acks=(), cause_of_loss=causes.IGNORED_FAILURE,
+    _REFUSE, about="connections are reset and refused", trigger=dependency_trials.fail_requests,
+    needs=(), routes=RELAYED, losing_acks=(), cause_of_loss=causes.IGNORED_FAILURE,
     cause_of_stall=causes.NO_RECONNECTION,
 )  # fmt: skip
 _GARBAGE: Final = TrialSpec(
     "garbage", "one record is malformed", classic_trials.send_malformed_record,
-    FindingKind.CRASH_LOOP,
-    [TrialRequirement.INPUT_TOPIC, TrialRequirement.JSON],
+    FindingKind.CRASH_LOOP, [TrialRequirement.INPUT_TOPIC, TrialRequirement.JSON],
     can_skip_input=True, has_single_run=True, has_malformed_record=True, losing_acks=(),
     cause_of_loss=causes.TAKES_OTHERS, cause_of_stall=causes.MALFORMED,
     cause_of_crash_loop=causes.MALFORMED,
 )  # fmt: skip
 _DEPLOY: Final = TrialSpec(
     "deploy", "replaced while one write waits", operation_trials.deploy_during_write,
-    FindingKind.LOST,
-    [TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE, TrialRequirement.GROUP,
-        TrialRequirement.OUTPUT_TOPIC],
+    FindingKind.LOST, [*_GROUP_MEMBER, TrialRequirement.OUTPUT_TOPIC],
     is_optional=True, has_single_run=True, cause_of_loss=causes.COMMIT_AT_SHUTDOWN,
 )  # fmt: skip
 # A rebalance can take from the first instance what it would have committed at SIGTERM.
 _SIGTERM: Final = replace(
     _DEPLOY, about="stopped while one write waits", variant="SIGTERM",
-    provoke=partial(operation_trials.deploy_during_write, overlaps=False),
-    needs=[TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE, TrialRequirement.OUTPUT_TOPIC],
+    trigger=partial(operation_trials.deploy_during_write, overlaps=False),
+    needs=[*_CONSUMING_SERVICE, TrialRequirement.OUTPUT_TOPIC],
     can_skip_input=True, has_single_run=False,
 )  # fmt: skip
 
@@ -199,7 +197,7 @@ ROWS: Final = (
     _HOLD_REQUESTS,
     replace(
         _HOLD_REQUESTS, about="killed while it is broken", routes=[DependencyAccess.COMMANDS],
-        provoke=dependency_trials.kill_while_broken, cause_of_loss=causes.UNSTORED,
+        trigger=dependency_trials.kill_while_broken, cause_of_loss=causes.UNSTORED,
     ),
     TrialSpec(
         "no-commit", "killed between write and commit", classic_trials.kill_before_commit, None,
@@ -209,35 +207,33 @@ ROWS: Final = (
     _REFUSE_CONNECTIONS,
     replace(
         _REFUSE_CONNECTIONS, about="requests get the status 503", variant="503",
-        provoke=partial(dependency_trials.fail_requests, failure=RelayFailure.UNAVAILABLE),
+        trigger=partial(dependency_trials.fail_requests, failure=RelayFailure.UNAVAILABLE),
         routes=[DependencyAccess.HTTP], cause_of_loss=causes.IGNORED_STATUS,
     ),
     replace(
         _REFUSE_CONNECTIONS, about="requests get no response", variant="timeout",
-        provoke=partial(dependency_trials.fail_requests, failure=RelayFailure.HOLD),
+        trigger=partial(dependency_trials.fail_requests, failure=RelayFailure.HOLD),
     ),
     replace(
         _REFUSE_CONNECTIONS, about="broken until the program gives up",
         routes=[DependencyAccess.COMMANDS],
-        provoke=dependency_trials.refuse_while_broken, cause_of_loss=causes.UNSTORED,
+        trigger=dependency_trials.refuse_while_broken, cause_of_loss=causes.UNSTORED,
     ),
     _GARBAGE,
     replace(
-        _GARBAGE, about="one record has no value", provoke=classic_trials.send_tombstone,
+        _GARBAGE, about="one record has no value", trigger=classic_trials.send_tombstone,
         needs=[TrialRequirement.INPUT_TOPIC],
         cause_of_stall=causes.TOMBSTONE, cause_of_crash_loop=causes.TOMBSTONE,
     ),
     TrialSpec(
         "aborted", "the input has an aborted transaction", classic_trials.send_aborted_records,
-        FindingKind.ABORTED,
-        [TrialRequirement.INPUT_TOPIC],
+        FindingKind.ABORTED, [TrialRequirement.INPUT_TOPIC],
         is_safe=lambda usage: usage.isolation_level != "read_uncommitted",
         surplus=FindingKind.ABORTED,
     ),
     TrialSpec(
         "leader", "a leader dies ahead of its follower", classic_trials.kill_leader,
-        FindingKind.LOST,
-        [TrialRequirement.OUTPUT_TOPIC, TrialRequirement.OTHER_TOPIC],
+        FindingKind.LOST, [TrialRequirement.OUTPUT_TOPIC, TrialRequirement.OTHER_TOPIC],
         is_safe=lambda usage: usage.acks in (None, -1),
         fails_output=True, can_skip_input=True, has_single_run=True, losing_acks=(0, 1),
         findings_of_resending=RESENT,
@@ -249,8 +245,7 @@ ROWS: Final = (
     ),
     TrialSpec(
         "lost-answer", "one response is lost", classic_trials.drop_write_response,
-        FindingKind.DUPLICATES,
-        [TrialRequirement.OUTPUT_TOPIC], findings_of_resending=RESENT,
+        FindingKind.DUPLICATES, [TrialRequirement.OUTPUT_TOPIC], findings_of_resending=RESENT,
     ),
     TrialSpec(
         "lost-answer", "one response is lost", dependency_trials.drop_response,
@@ -261,31 +256,28 @@ ROWS: Final = (
     ),
     TrialSpec(
         "zombie", "replaced while it is paused", classic_trials.resume_zombie,
-        FindingKind.DUPLICATES,
-        [TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE, TrialRequirement.GROUP],
+        FindingKind.DUPLICATES, _GROUP_MEMBER,
         needs_later_input=True, cause_of_loss=causes.EARLY_COMMIT,
     ),
     TrialSpec(
         "first-commit", "killed before its first commit", classic_trials.kill_before_first_commit,
-        FindingKind.LOST,
-        [TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE],
+        FindingKind.LOST, _CONSUMING_SERVICE,
         can_skip_input=True, cause_of_loss=causes.LATEST, losing_acks=(),
     ),
     _DEPLOY,
     _SIGTERM,
     replace(
-        _DEPLOY, provoke=dependency_trials.deploy_during_request, routes=RELAYED, losing_acks=(),
-        needs=[TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE, TrialRequirement.GROUP],
+        _DEPLOY, trigger=dependency_trials.deploy_during_request, routes=RELAYED, losing_acks=(),
+        needs=_GROUP_MEMBER,
     ),
     replace(
-        _SIGTERM, provoke=partial(dependency_trials.deploy_during_request, overlaps=False),
-        routes=RELAYED,
-        losing_acks=(), needs=[TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE],
+        _SIGTERM, trigger=partial(dependency_trials.deploy_during_request, overlaps=False),
+        routes=RELAYED, losing_acks=(), needs=_CONSUMING_SERVICE,
     ),
     replace(
-        _SIGTERM, about="stopped while it is broken", provoke=dependency_trials.stop_while_broken,
+        _SIGTERM, about="stopped while it is broken", trigger=dependency_trials.stop_while_broken,
         routes=[DependencyAccess.COMMANDS], losing_acks=(),
-        needs=[TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE],
+        needs=_CONSUMING_SERVICE,
     ),
     TrialSpec(
         "outage", "all brokers stop and return", operation_trials.kill_all_brokers,
@@ -295,7 +287,7 @@ ROWS: Final = (
     ),
     TrialSpec(
         "evict", "removed from its group", operation_trials.evict_from_group, FindingKind.STUCK,
-        [TrialRequirement.INPUT_TOPIC, TrialRequirement.SERVICE, TrialRequirement.GROUP],
+        _GROUP_MEMBER,
         is_optional=True, can_skip_input=True, cause_of_loss=causes.COMMIT_AT_SHUTDOWN,
     ),
 )  # fmt: skip

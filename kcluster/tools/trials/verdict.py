@@ -45,20 +45,16 @@ def _comparable_results(output: ExpectedOutput, tried: TrialResult) -> list[Resu
     known, rows = output.signatures(output.results), {*map(output.row_identity, output.results)}
 
     def is_new(result: ResultRecord) -> bool:
-        return (
-            output.row_identity(result) not in rows
-            if output.trends
-            else output.signature(result) not in known
-        )
+        if output.trends:
+            return output.row_identity(result) not in rows
+        return output.signature(result) not in known
 
     new = next(filter(is_new, results), None)
     return [result for result in results if result is not new]
 
 
-def _output_differences(
-    trial: TrialSpec, output: ExpectedOutput, tried: TrialResult
-) -> Iterator[Difference]:
-    output = tried.expected_output(output)
+def _output_differences(output: ExpectedOutput, tried: TrialResult) -> Iterator[Difference]:
+    trial, output = tried.trial, tried.expected_output(output)
     if not (trial.can_skip_input or trial.is_single):
         output = replace(output, trends={}, earlier=frozenset())
     results = _comparable_results(output, tried)
@@ -67,15 +63,13 @@ def _output_differences(
     if tried.diverted:
         # A dead letter may also be a result that could not be written.
         known = output.signatures(output.results)
-        results = results + [
-            letter for letter in tried.diverted if output.signature(letter) in known
-        ]
-        if lost := _find_losses(output, results, demanded):
-            differences[FindingKind.LOST] = lost[0]
+        unwritten = [letter for letter in tried.diverted if output.signature(letter) in known]
+        if lost := _find_loss(output, results + unwritten, demanded):
+            differences[FindingKind.LOST] = lost
         else:
             differences.pop(FindingKind.LOST, None)
-            missing = _find_losses(output, _comparable_results(output, tried), None)
-            yield from (replace(one, kind=FindingKind.DEAD_LETTERS) for one in missing)
+            if missing := _find_loss(output, results, None):
+                yield replace(missing, kind=FindingKind.DEAD_LETTERS)
     for kind, difference in differences.items():
         # A program that counts records also counts the malformed one.
         if not (trial.has_malformed_record and kind is FindingKind.WRONG_TOTALS):
@@ -83,12 +77,11 @@ def _output_differences(
             yield replace(difference, kind=trial.surplus or kind) if is_surplus else difference
 
 
-def _find_losses(
+def _find_loss(
     output: ExpectedOutput, results: list[ResultRecord], demanded: list[ResultRecord] | None
-) -> list[Difference]:
-    return [
-        one for one in compare_results(output, results, demanded) if one.kind is FindingKind.LOST
-    ]
+) -> Difference | None:
+    differences = compare_results(output, results, demanded)
+    return next((one for one in differences if one.kind is FindingKind.LOST), None)
 
 
 def make_trial_report(setup: SharedSetup, reference: Baseline, tried: TrialResult) -> TrialReport:
@@ -100,37 +93,22 @@ def make_trial_report(setup: SharedSetup, reference: Baseline, tried: TrialResul
     if tried.unfinished is not None:
         report, differences = replace(report, is_compared=False), [tried.unfinished]
     else:
-        differences = [
-            one for out in reference.outputs for one in _output_differences(trial, out, tried)
-        ]
+        differences = [one for out in reference.outputs for one in _output_differences(out, tried)]
         differences += filter(None, [tried.stall])
-    findings = []
+    findings, has_feed = [], bool(setup.plan.feed)
     for difference in differences:
-        is_topic = difference.output in reference.topics
-        cause = diagnose_difference(
-            trial, difference, tried.usages, is_topic, has_feed=bool(setup.plan.feed)
-        )
+        kind, output = difference.kind, difference.output
+        is_topic = output in reference.topics
+        cause = diagnose_difference(trial, difference, tried.usages, is_topic, has_feed=has_feed)
         if cause in (causes.REPLAY, causes.OUTSIDE) and tried.had_confirmed_all:
             cause = causes.WRITTEN_AGAIN
         # Input that is processed again gives a result of its own no other values.
-        if (
-            trial.routes
-            and difference.kind is FindingKind.WRONG_TOTALS
-            and difference.output not in reference.covering
-        ):
+        if trial.routes and kind is FindingKind.WRONG_TOTALS and output not in reference.covering:
             cause = causes.FALLBACK
-        explained = causes.explain_cause(cause, tried.usages, reference.first.is_share_group)
-        fails = setup.plan.fails_at(difference.kind)
-        findings.append(
-            TrialFinding(
-                difference.kind,
-                fails,
-                difference.output,
-                difference.count,
-                difference.examples,
-                *explained,
-            )
-        )
+        why, fix = causes.explain_cause(cause, tried.usages, reference.first.is_share_group)
+        fails = setup.plan.fails_at(kind)
+        finding = TrialFinding(kind, fails, output, difference.count, difference.examples, why, fix)
+        findings.append(finding)
     report = replace(report, outcome="differs" if findings else "same", findings=findings)
     return _apply_dead_letters(setup, reference, tried, report)
 
@@ -159,8 +137,7 @@ def _apply_dead_letters(
 
 def diagnose_difference(
     trial: TrialSpec, difference: Difference, usages: Collection[causes.ClientUsage],
-    is_topic: bool,
-    *, has_feed: bool,
+    is_topic: bool, *, has_feed: bool,
 ) -> causes.FindingCause:  # fmt: skip
     """Return the likely cause of a difference that a trial has found. `is_topic` says whether the
     difference is in a topic."""
@@ -226,14 +203,10 @@ def with_verdict(
     runs: dict[str, list[TrialReport]] = {}
     for result in tried:
         # The single record may be one that needs no request.
-        if not (
-            result.trial.routes
-            and result.trial.is_single
-            and result.report.outcome == "not-provoked"
-        ):
-            runs.setdefault(result.report.title, []).append(
-                make_trial_report(setup, reference, result)
-            )
+        may_need_no_request = result.trial.routes and result.trial.is_single
+        if not (may_need_no_request and result.report.outcome == "not-provoked"):
+            run = make_trial_report(setup, reference, result)
+            runs.setdefault(run.title, []).append(run)
     rows = {one.report.title: one.trial for one in tried}
     trials = [*map(_merge_run_reports, runs.values())]
     findings = [finding for trial in trials for finding in trial.findings]
@@ -250,27 +223,20 @@ def with_verdict(
             return False  # A topic with few results may get none while the fault lasts.
         return row.finds not in {finding.kind for finding in findings}
 
-    def trials_failing(name: str) -> list[str]:
-        passed = [trial for trial in trials if trial.is_compared and not trial.reason]
-        names = [
-            trial.name for trial in passed if rows[trial.title].failing_target(reference) == name
-        ]
+    def trials_failing(target: str) -> list[str]:
+        passed = [rows[trial.title] for trial in trials if trial.is_compared and not trial.reason]
+        names = [row.name for row in passed if row.failing_target(reference) == target]
         return [*dict.fromkeys(names)]
 
     trials = [replace(trial, is_needed=is_needed(trial)) for trial in trials]
+    outputs = [replace(output, failed_in=trials_failing(output.name)) for output in report.outputs]
+    used = [DependencyReport(name, trials_failing(name)) for name in reference.first.dependencies]
+    omitted = [name for name in NAMES if all(trial.name != name for trial in trials)]
     report = replace(
-        report,
-        trials=trials,
-        outputs=[
-            replace(output, failed_in=trials_failing(output.name)) for output in report.outputs
-        ],
-        dependencies=[
-            DependencyReport(name, trials_failing(name)) for name in reference.first.dependencies
-        ],
-        omitted_trials=[name for name in NAMES if all(trial.name != name for trial in trials)],
+        report, trials=trials, outputs=outputs, dependencies=used, omitted_trials=omitted
     )
     if any(finding.fails for finding in findings):
         return replace(report, verdict="broken")
-    is_provoked = any(not trial.reason for trial in trials)
-    is_complete = is_provoked and not any(trial.is_needed for trial in trials)
+    is_triggered = any(not trial.reason for trial in trials)
+    is_complete = is_triggered and not any(trial.is_needed for trial in trials)
     return replace(report, verdict="ok" if is_complete else "incomplete")

@@ -214,9 +214,9 @@ def test_the_single_record_is_the_last_one_that_has_a_result(
     """Equal results need a run with a single record, because a duplicate could hide a loss."""
     app.references, singles = [results([0] * count)] * 3, []
 
-    def run_trial(experiment, trial, portions, tried, **more):
+    def run_trial(experiment, portions, tried, **more):
         singles.extend([portions.under] * portions.is_single)
-        return app.run_trial(experiment, trial, portions, tried, **more)
+        return app.run_trial(experiment, portions, tried, **more)
 
     monkeypatch.setattr(engine, "_run_on_cluster", run_trial)
     assert app.command("--trial", "hold-one")[0] == 0
@@ -228,9 +228,9 @@ def test_few_trials_get_later_input_if_that_could_hide_a_loss(
 ) -> None:
     app.references, followed = [results([0] * COUNT)] * 3, set()
 
-    def run_trial(experiment, trial, portions, tried, **more):
-        followed.update([trial.name] * bool(portions.after))
-        return app.run_trial(experiment, trial, portions, tried, **more)
+    def run_trial(experiment, portions, tried, **more):
+        followed.update([tried.trial.name] * bool(portions.after))
+        return app.run_trial(experiment, portions, tried, **more)
 
     monkeypatch.setattr(engine, "_run_on_cluster", run_trial)
     assert (app.command()[0], followed) == (0, {"zombie", "aborted", "outage"})

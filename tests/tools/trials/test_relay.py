@@ -56,9 +56,9 @@ def bodies(sink: HttpSink) -> list[str]:
 def test_held_requests_are_forwarded_at_the_end_or_dropped(relay, sink, send) -> None:
     with relay.inject_failure(RelayFailure.HOLD):
         first = send("1")
-        wait_until(lambda: relay.struck == 1)
+        wait_until(lambda: relay.hit_count == 1)
         second = send("2")
-        wait_until(lambda: relay.struck == 2)
+        wait_until(lambda: relay.hit_count == 2)
         assert relay.recover(still_held=1)
         assert (status(second), status(send("3"))) == (200, 200)
         relay.reset_connections(only_held=True)
@@ -77,13 +77,13 @@ def test_a_refusal_resets_old_connections_and_then_refuses_new_ones(relay, sink,
         with pytest.raises(OSError, match=r"refused|timed out"):  # macOS does not respond.
             socket.create_connection(("127.0.0.1", relay.port), 1)
     assert status(send("3")) == 200
-    assert (relay.struck, relay.is_http, bodies(sink)) == (1, True, ["1", "3"])
+    assert (relay.hit_count, relay.is_http, bodies(sink)) == (1, True, ["1", "3"])
 
 
 def test_a_large_request_gets_its_503(relay, sink, send) -> None:
     with relay.inject_failure(RelayFailure.UNAVAILABLE):
         assert status(send("1" * 10_000_000)) == 503
-    assert (relay.struck, sink.results) == (1, [])
+    assert (relay.hit_count, sink.results) == (1, [])
 
 
 def test_the_response_that_is_lost_is_the_first_that_is_due(relay, sink, send) -> None:
@@ -92,7 +92,7 @@ def test_the_response_that_is_lost_is_the_first_that_is_due(relay, sink, send) -
         with pytest.raises(ConnectionError):
             status(send("2"))
         assert status(send("2")) == 200
-    assert (relay.struck, bodies(sink)) == (1, ["1", "2", "2"])
+    assert (relay.hit_count, bodies(sink)) == (1, ["1", "2", "2"])
 
 
 def test_a_connection_above_the_limit_is_reset(send, monkeypatch) -> None:
