@@ -171,25 +171,22 @@ class Outage:
     def in_sync_ns(self) -> int:
         """The time at which the last affected broker rejoined its last ISR; 0 if none had left
         one."""
-        return max(
-            (at for victim in self.victims.values() for at in victim.back.values()), default=0
-        )
+        times_ns = [at for victim in self.victims.values() for at in victim.back.values()]
+        return max(times_ns, default=0)
 
     @property
     def slowest_write(self) -> FirstWrite | None:
         """For each partition whose leader changed there is a first committed record; return the
         latest of them. Return None if no event reports one."""
         within_ns = GUESSED_NS if self.written is None else WRITES_NS
-        return max(
-            (
-                FirstWrite(at, tp, victim.led.get(tp, 0), victim.registered)
-                for victim in self.victims.values()
-                for tp, at in victim.writes.items()
-                if at - victim.led.get(tp, 0) < within_ns
-                and (self.written is None or tp in self.written)
-            ),
-            default=None,
-        )
+        writes = [
+            FirstWrite(at, tp, victim.led.get(tp, 0), victim.registered)
+            for victim in self.victims.values()
+            for tp, at in victim.writes.items()
+            if self.written is None or tp in self.written
+        ]
+        timely = [write for write in writes if write.at_ns - write.elected_ns < within_ns]
+        return max(timely, default=None)
 
     def has_effect_after(self, at_ns: int) -> bool:
         """Return whether the outage has an event after `at_ns`, or is a fault that is still
@@ -370,12 +367,8 @@ class OutageTracker:
             if id == COORDINATOR:
                 is_back = bool(victim.served or victim.registered)
             else:  # the quick conditions first: this is called for each event
-                is_back = (
-                    victim.registered > 0
-                    and not victim.out
-                    and id not in self._fenced
-                    and all(victim.led.values())
-                )
+                is_in_sync = victim.registered > 0 and not victim.out
+                is_back = is_in_sync and id not in self._fenced and all(victim.led.values())
             if is_back:
                 self._mark_recovered(outage, id)
 

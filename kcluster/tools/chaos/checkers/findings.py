@@ -16,6 +16,7 @@ import itertools
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -29,7 +30,7 @@ from kcluster.observe.fault_history import can_delay_messages, parse_fault
 from kcluster.observe.leaderships import UNSAFE_SOURCES, Leadership
 from kcluster.observe.process_history import UNKNOWN, Clock
 from kcluster.tools.chaos.checkers.faults import FaultPeriod
-from kcluster.tools.chaos.checkers.verdict import AnomalyRange, CheckResult
+from kcluster.tools.chaos.checkers.verdict import AnomalyRange, CheckResult, format_brokers
 from kcluster.wire.bus.events import ClusterEvent
 
 FINDINGS_MAX: Final = 100
@@ -131,20 +132,15 @@ def explain_anomalies(
         warnings = [event for event in damages if event.text.startswith((f"{tp} ", f"{tp}:"))]
         leaderships = histories[tp].leaderships if tp in histories else []
         elected = [term for term in leaderships if term.at_ms >= begun_ms and term.leader_epoch > 0]
-        causes = _CauseFinder(producer, restores, warnings, elected, begun_ms, faults)
-        for run, cause in _merge_ranges(
-            (run, causes.find_cause(name, brokers, run)) for run in runs
-        ):
+        finder = _CauseFinder(producer, restores, warnings, elected, begun_ms, faults)
+        explained = [(run, finder.find_cause(name, brokers, run)) for run in runs]
+        for run, cause in _merge_ranges(explained):
             if run.first_offset >= 0:  # some anomalies are found twice at the same offset
                 run.records = min(run.records, run.last_offset - run.first_offset + 1)
             text = _describe_anomaly(name, tp, brokers, run)
             chain = [*cause.chain] or ([UNKNOWN] if events else [])
-            findings.append(
-                AnomalyFinding(
-                    name, partition, run.first_offset, run.last_offset, run.records, [*brokers],
-                    text, chain, run.at_ms,
-                )
-            )  # fmt: skip
+            span = partition, run.first_offset, run.last_offset, run.records
+            findings.append(AnomalyFinding(name, *span, [*brokers], text, chain, run.at_ms))
     findings.sort(key=lambda finding: (-finding.records, finding.partition, finding.first_offset))
     return findings
 
@@ -181,18 +177,16 @@ def _merge_ranges(
     for run, cause in explained:
         by_cause.setdefault(cause, []).append(run)
     for cause, runs in by_cause.items():
-        last: AnomalyRange | None = None
-        for run in sorted(runs, key=lambda run: run.first_offset):
-            if last is not None and (cause.is_event or run.first_offset <= last.last_offset + 1):
+        last, *others = map(copy.copy, sorted(runs, key=attrgetter("first_offset")))
+        for run in others:
+            if cause.is_event or run.first_offset <= last.last_offset + 1:
                 last.last_offset = max(last.last_offset, run.last_offset)
                 last.records += run.records
                 last.at_ms = min(last.at_ms, run.at_ms)
-                continue
-            if last is not None:
+            else:
                 yield last, cause
-            last = copy.copy(run)
-        if last is not None:
-            yield last, cause
+                last = run
+        yield last, cause
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,13 +211,9 @@ class _CauseFinder:
         if name in ("diverged-logs", "corrupt-log"):
             return self._reported_damage(brokers)
         if name in MAY_FOLLOW:
-            unsafe = [
-                term
-                for term in self.leaderships
-                if term.source in UNSAFE_SOURCES and term.log_end_offset <= run.first_offset
-            ]
-            if unsafe:
-                return _Cause((_describe_election(unsafe[-1]), *unsafe[-1].causes), is_event=True)
+            for term in reversed(self.leaderships):
+                if term.source in UNSAFE_SOURCES and term.log_end_offset <= run.first_offset:
+                    return _Cause((_describe_election(term), *term.causes), is_event=True)
         return _Cause()
 
     def _cause_of_loss(self, brokers: Sequence[int], run: AnomalyRange) -> _Cause:
@@ -255,11 +245,8 @@ class _CauseFinder:
         elected_ms, old = begun.at_ms - self.begun_ms, begun.leader_before
         for fault in self._active_faults(min(run.at_ms, elected_ms), max(run.last_ms, elected_ms)):
             if part := parse_fault(fault.kind, fault.target):
-                pairs = (begun.leader, old), (old, COORDINATOR)
-                is_cause = any(
-                    can_delay_messages(part, *pair, is_slow_disk=fault.is_slow_disk)
-                    for pair in pairs
-                )
+                delays = partial(can_delay_messages, part, is_slow_disk=fault.is_slow_disk)
+                is_cause = delays(begun.leader, old) or delays(old, COORDINATOR)
             else:
                 is_cause = fault.kind in ("down", "paused") and fault.target == str(begun.leader)
             if is_cause and not any(_format_faults([fault]) in cause for cause in begun.causes):
@@ -277,15 +264,12 @@ class _CauseFinder:
         return None
 
     def _cause_of_duplicate(self, run: AnomalyRange) -> _Cause:
-        why = "the producer is not idempotent"
+        resent = "the producer is not idempotent, and sent them again"
         for begun in self.leaderships:
             if run.first_copy < begun.log_end_offset <= run.first_offset:
-                first = (
-                    f"{why}, and sent them again when broker {begun.leader}"
-                    f" led {_format_epochs(begun)}"
-                )
+                first = f"{resent} when broker {begun.leader} led {_format_epochs(begun)}"
                 return _Cause((first, *begun.causes), is_event=True)
-        late = f"{why}, and sent them again because the first response was late"
+        late = f"{resent} because the first response was late"
         fault = _format_faults(self._active_faults(run.at_ms - RESPONSE_MS, run.at_ms))
         return _Cause((late, fault) if fault else (late,))
 
@@ -311,15 +295,13 @@ def _format_faults(faults: Iterable[FaultPeriod]) -> str:
 
 def _describe_election(begun: Leadership) -> str:
     """Describe an election that removed records from the log."""
-    elected = f"broker {begun.leader} was elected"
+    elected, epochs = f"broker {begun.leader} was elected", _format_epochs(begun)
     match begun.source:
         case "unclean":
-            return f"{elected} without being in sync {_format_epochs(begun)}"
+            return f"{elected} without being in sync {epochs}"
         case "lossy":
-            return f"{elected} {_format_epochs(begun)} after all replicas in sync had lost data"
-    return (
-        f"{elected} {_format_epochs(begun)} with a log that ended at offset {begun.log_end_offset}"
-    )
+            return f"{elected} {epochs} after all replicas in sync had lost data"
+    return f"{elected} {epochs} with a log that ended at offset {begun.log_end_offset}"
 
 
 def _format_epochs(begun: Leadership) -> str:
@@ -333,9 +315,7 @@ def _describe_anomaly(
     word = WORDS.get(name, name)
     if tp.partition < 0:
         return f"{tp.topic}: {pluralize(run.records, 'time')} {word}"
-    where = f" on broker{'s' if len(brokers) > 1 else ''} {', '.join(map(str, brokers))}"
-    if not brokers:
-        where = ""
+    where = f" on {format_brokers(brokers)}" if brokers else ""
     if name == "diverged-logs":
         return f"{tp}: the logs{where} differ from offset {run.first_offset} on"
     if name == "corrupt-log":

@@ -23,6 +23,7 @@ from kcluster.client_core.operations import EARLIEST
 from kcluster.client_core.results import SHARE
 from kcluster.errors import KclusterError
 from kcluster.observe.clients import client_text
+from kcluster.observe.leaderships import UNSAFE_SOURCES
 from kcluster.wire.records.batches import read_records
 
 if TYPE_CHECKING:
@@ -120,15 +121,12 @@ def _iter_hazards(cluster: Cluster, watch: ClientWatch | None) -> Iterator[Hazar
     events = [event for event in cluster.events() if event.monotonic_ns // 1_000_000 >= since_ms]
     # A log that has lost committed records may end before an offset that was right.
     if not any(event.event == "PowerLost" for event in events):
-        cut = {
-            event.topic for event in events if event.fields.get("source") in ("unclean", "lossy")
-        }
+        cut = {event.topic for event in events if event.fields.get("source") in UNSAFE_SOURCES}
         for hazard in _commits_beyond_the_end(admin):
             if hazard.topic not in cut and not (watch and hazard in watch.commits):
                 yield hazard
-    resized = {
-        event.topic for event in events if event.event in ("PartitionsAdded", "TopicDeleted")
-    }
+    resizings = ("PartitionsAdded", "TopicDeleted")
+    resized = {event.topic for event in events if event.event in resizings}
     deadline = clock.monotonic() + KEYS_S
     for topic in sorted(writers.keys() - resized):
         # Stream processors write a changelog to the partition of the task, whatever its keys are.
@@ -146,9 +144,8 @@ def producer_hazards(topic: str, writers: list[tuple[int, ClientConnection]]) ->
             yield Hazard("acks", topic, text)
     if client := next((writer for _, writer in writers if not writer.is_idempotent), None):
         text = f"{client_text(client)} writes to {topic} without idempotence"
-        yield Hazard(
-            "no-idempotence", topic, f"{text}, so a retry can duplicate or reorder records"
-        )
+        risk = "a retry can duplicate or reorder records"
+        yield Hazard("no-idempotence", topic, f"{text}, so {risk}")
     brokers = [broker for broker, writer in writers if writer.is_single_use]
     if len(brokers) >= max(SINGLE_USES, SINGLE_USES_PER_BROKER * len(set(brokers))):
         text = f"{len(brokers):,} connections wrote one record each to {topic}"
@@ -185,9 +182,8 @@ def _key_in_two_partitions(
         for key in _read_keys(admin, tp, begin, begin + RECORDS_MAX // len(partitions), deadline):
             if (home := homes.setdefault(hash(key), tp)) != tp:
                 text = f"the key {key[:60].decode(errors='replace')!r} is in {home} and in {tp}"
-                yield Hazard(
-                    "key-in-two-partitions", topic, f"{text}, so its records have no order"
-                )
+                text += ", so its records have no order"
+                yield Hazard("key-in-two-partitions", topic, text)
                 return
 
 
@@ -203,8 +199,7 @@ def _read_keys(
             return
         for batch in batches:
             if batch.has_records and at < end:
-                records = read_records(batch.data, limit=BATCH_BYTES_MAX)
-                yield from (
-                    record.key for record in records if record.key and at <= record.offset < end
-                )
+                for record in read_records(batch.data, limit=BATCH_BYTES_MAX):
+                    if record.key and at <= record.offset < end:
+                        yield record.key
             at = batch.header.last_offset + 1

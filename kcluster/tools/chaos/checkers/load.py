@@ -23,7 +23,6 @@ from kcluster.observe.fault_history import count_injected_faults
 from kcluster.processes.datadir.journal import read_events
 from kcluster.supervisor_client.find import locate
 from kcluster.tools.chaos.checkers import findings
-from kcluster.tools.chaos.checkers import transactions as transaction_judge
 from kcluster.tools.chaos.checkers.faults import faults_during
 from kcluster.tools.chaos.checkers.findings import FINDINGS_MAX
 from kcluster.tools.chaos.checkers.marks import timeline_marks
@@ -35,7 +34,13 @@ from kcluster.tools.chaos.checkers.replicas import (
     read_from_broker,
     read_from_files,
 )
-from kcluster.tools.chaos.checkers.transactions import ConsumerView, TransactionHistory
+from kcluster.tools.chaos.checkers.transactions import (
+    ConsumerView,
+    TransactionHistory,
+    check_transactions,
+    count_outcomes,
+)
+from kcluster.tools.chaos.checkers.verdict import CheckResult
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.plan import LoadPlan
 from kcluster.tools.chaos.load.send_outcomes import LoadMetrics, SentRecords
@@ -65,10 +70,15 @@ class PartitionEnd:
     log_start_offset: int = -1
     high_watermark: int = -1
 
+    @property
+    def is_in_sync(self) -> bool:
+        """Whether the partition has a leader that has responded, and a full ISR."""
+        return self.leader >= 0 and self.isr == self.replicas and self.high_watermark >= 0
+
 
 @dataclass(frozen=True, slots=True)
 class FinishedLoad:
-    """Everything that a load has sent and received, as the input of the checkers. `begins`, `ends`,
+    """Everything that a load has sent and received, as the input of the checkers. `ends`,
     `seen` and `seen_again` have one entry for each partition."""
 
     plan: LoadPlan
@@ -80,8 +90,6 @@ class FinishedLoad:
     workload: RecordGenerator
     streams: list[SentRecords]
     meter: LoadMetrics
-    begins: list[int]
-    """The log end offsets before the load."""
     ends: list[PartitionEnd]
     seen: list[ConsumedRecords]
     seen_again: list[ConsumedRecords]
@@ -114,12 +122,10 @@ def judge_load(
             ConsumerView("a new consumer", load.seen_again, load.is_read_again),
         ]
         starts = [end.log_start_offset for end in load.ends]
-        transaction_judge.check_transactions(
-            verdict, load.workload, load.histories, readings, starts, judge.flags
-        )
-        transactions = transaction_judge.count_outcomes(load.histories)
+        check_transactions(verdict, load.workload, load.histories, readings, starts, judge.flags)
+        transactions = count_outcomes(load.histories)
         logs = [seen.tokens for seen in load.seen_again]
-    share = _check_share_group(load, judge, logs)
+    share = _check_share_group(load, verdict, logs)
     for name, example in groups.find_anomalies(load.groups, {}):
         verdict.anomalies.add(name, example)
 
@@ -158,8 +164,8 @@ def judge_load(
     )
     if cluster is None:
         return report
-    struck = count_injected_faults(events, begun_ms, last_ms)
-    return with_fault_count(report, struck, plan.min_faults, has_program=has_program)
+    injected = count_injected_faults(events, begun_ms, last_ms)
+    return with_fault_count(report, injected, plan.min_faults, has_program=has_program)
 
 
 def _check_replicas(
@@ -181,16 +187,14 @@ def _check_replicas(
         brokers = end.replicas or [
             broker for broker, path in directories.items() if (path / str(tp)).is_dir()
         ]
-        replicas = [
-            ReplicaToCheck(broker, is_in_sync=broker in end.isr and end.high_watermark >= 0)
-            for broker in brokers
-        ]
+        in_sync = end.isr if end.high_watermark >= 0 else []
+        replicas = [ReplicaToCheck(broker, is_in_sync=broker in in_sync) for broker in brokers]
         for replica in replicas:
             if load.local_cluster:
                 replica.batches = _read_files(directories, tp, end, replica)
             else:
                 replica.batches = _fetch_batches(admin, tp, end, replica)
-        begin, log_start = load.begins[partition], max(end.log_start_offset, 0)
+        begin, log_start = load.seen[partition].begin_offset, max(end.log_start_offset, 0)
         seen = load.seen[partition] if has_seen_all else None
         tokens = judge.check_partition(tp, begin, log_start, replicas, seen, is_drained=is_drained)
         if load.share is not None:
@@ -211,7 +215,7 @@ def _check_replicas(
 
 
 def _check_share_group(
-    load: FinishedLoad, judge: RecordChecker, tokens: list[Sequence[int]]
+    load: FinishedLoad, verdict: CheckResult, tokens: list[Sequence[int]]
 ) -> ShareCounts | None:
     """Check the deliveries of the load's share group, if it has one. `tokens` identifies the
     records that the group had to deliver, by partition."""
@@ -223,9 +227,7 @@ def _check_share_group(
         FinalLog(expected, end.log_start_offset, start)
         for expected, end, start in zip(tokens, load.ends, share.start_offsets, strict=True)
     ]
-    return check_deliveries(
-        judge.verdict, load.plan.topic, share.deliveries, logs, share.delivery_limit
-    )
+    return check_deliveries(verdict, load.plan.topic, share.deliveries, logs, share.delivery_limit)
 
 
 def _fetch_batches(

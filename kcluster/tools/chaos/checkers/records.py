@@ -25,7 +25,7 @@ from typing import Final
 from kcluster.basics.model import TopicPartition
 from kcluster.errors import CorruptLogError
 from kcluster.tools.chaos.checkers.replicas import ReplicaBatch, UnreadableReplica
-from kcluster.tools.chaos.checkers.verdict import AnomalyLocation, CheckResult
+from kcluster.tools.chaos.checkers.verdict import AnomalyLocation, CheckResult, format_brokers
 from kcluster.tools.chaos.load.consumed_records import ConsumedRecords
 from kcluster.tools.chaos.load.send_outcomes import FAIL, OK, SentRecords
 from kcluster.tools.chaos.load.workload import (
@@ -205,7 +205,7 @@ class _PartitionChecker:
                     self._append_record_ids(self.held, batch)
                 elif difference is None and self.headers.differs(number, batch):
                     difference = batch.base_offset, "has another batch there"
-                    held = self.held[: max(batch.base_offset - self.begin, 0)]
+                    held = self._tokens_below(batch.base_offset)
                 if difference is not None:
                     self._append_record_ids(held, batch)
                 number += 1
@@ -221,8 +221,7 @@ class _PartitionChecker:
             self.held, self.headers, self.first_broker = held, headers, replica.broker
         elif difference is None and replica.is_in_sync and number < len(self.headers.base):
             difference = self.headers.base[number], "ends there"
-            assert self.held is not None
-            held = self.held[: max(difference[0] - self.begin, 0)]
+            held = self._tokens_below(difference[0])
         if difference is not None:
             at, how = difference
             text = (
@@ -236,10 +235,14 @@ class _PartitionChecker:
                 self.has_diverged = True
                 self._check_writes(held, [replica.broker])
             return
-        assert self.held is not None
-        replica.records = self._count_records(self.held[: max(replica.end_offset - self.begin, 0)])
+        replica.records = self._count_records(self._tokens_below(replica.end_offset))
         if replica.is_in_sync:
             self.equal.append(replica.broker)
+
+    def _tokens_below(self, end_offset: int) -> array[int]:
+        """Return the ids of the records that the first replica has below this offset."""
+        assert self.held is not None
+        return self.held[: max(end_offset - self.begin, 0)]
 
     def check_equal_replicas(self) -> None:
         if self.held is not None and self.equal:
@@ -271,11 +274,9 @@ class _PartitionChecker:
 
     def _check_writes(self, held: array[int], brokers: list[int]) -> None:
         held = self.expired + held[len(self.expired) :]
-        here = AnomalyLocation(
-            self.tp.partition, brokers=tuple(brokers) if self.has_diverged else ()
-        )
-        plural = "s" if len(brokers) > 1 else ""
-        where = f"{self.tp} on broker{plural} {', '.join(map(str, brokers))}"
+        affected = tuple(brokers) if self.has_diverged else ()
+        here = AnomalyLocation(self.tp.partition, brokers=affected)
+        where = f"{self.tp} on {format_brokers(brokers)}"
         offsets = {stream: array("q", [-1]) * len(sends) for stream, sends in self.streams.items()}
         for offset, token in enumerate(held, self.begin):
             if token >= 0:
@@ -320,9 +321,8 @@ class _PartitionChecker:
             text = f"{where}: record {sequence} of key {key} {what}"
             self.verdict.add(name, text, here.with_offset(offset, sends.settled_ms[sequence]))
 
-        for sequence, (outcome, acked_at, at) in enumerate(
-            zip(sends.outcomes, sends.offsets, offsets, strict=True)
-        ):
+        records = zip(sends.outcomes, sends.offsets, offsets, strict=True)
+        for sequence, (outcome, acked_at, at) in enumerate(records):
             if outcome != OK:
                 if at >= 0 and outcome == FAIL:
                     add_anomaly("phantom-write", at, f"was refused, but is at offset {at}")
@@ -340,9 +340,8 @@ class _PartitionChecker:
                 self.verdict.expired += at < self.log_start and not self.is_counted
                 if at < last:
                     flags[sequence] |= REORDERED
-                    add_anomaly(
-                        "reordering", at, f"at offset {at}, but the one before it at offset {last}"
-                    )
+                    what = f"at offset {at}, but the one before it at offset {last}"
+                    add_anomaly("reordering", at, what)
                 last = max(last, at)
                 # With acks=1, a new leader may give the offset of an acknowledged record to another
                 # one. If a producer is not idempotent, the acknowledgement may have the offset of
@@ -375,9 +374,8 @@ class _PartitionChecker:
             first = max(note.expected, self.begin, self.log_start)
             for offset in range(first, min(note.offset, self.begin + len(held))):
                 if held[offset - self.begin] != EMPTY:
-                    add_anomaly(
-                        "poll-skip", offset, f"{note.reader} did not receive {self.tp}@{offset}"
-                    )
+                    text = f"{note.reader} did not receive {self.tp}@{offset}"
+                    add_anomaly("poll-skip", offset, text)
         skipped = max(self.log_start - self.begin, 0)
         # A replica that is not in sync may end before records that readers received from others.
         end = max(len(held), len(seen.tokens)) if self.equal else len(held)
@@ -388,10 +386,8 @@ class _PartitionChecker:
                 continue
             offset = index + self.begin
             if received != EMPTY:
-                text = (
-                    f"{self.tp}@{offset}: readers received {describe(received)}, but broker"
-                    f" {self.first_broker} has {describe(there)}"
-                )
+                stored = f"broker {self.first_broker} has {describe(there)}"
+                text = f"{self.tp}@{offset}: readers received {describe(received)}, but {stored}"
                 add_anomaly("inconsistent-offsets", offset, text)
             elif is_drained and not seen.is_cut and there >= 0:
                 text = f"{describe(there)} at {self.tp}@{offset} was received by no reader"

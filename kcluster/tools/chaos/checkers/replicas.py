@@ -13,6 +13,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -106,21 +107,9 @@ def read_from_files(directory: Path, end_offset: int | None) -> Iterator[Replica
         span = 0, segment.size("")
         for position, header in checked_batches(segment, str(path), span, base_offset):
             expected = last_offset_of(header) + 1
-
-            def read(
-                segment: _SegmentFile = segment,
-                position: int = position,
-                size: int = size_of(header),
-            ) -> Buffer:
-                return segment.read("", position, size)
-
-            yield ReplicaBatch(
-                header[Field.BASE_OFFSET],
-                expected - 1,
-                header[Field.LEADER_EPOCH],
-                header[Field.CRC],
-                read,
-            )
+            epoch, crc = header[Field.LEADER_EPOCH], header[Field.CRC]
+            read = partial(segment.read, "", position, size_of(header))
+            yield ReplicaBatch(header[Field.BASE_OFFSET], expected - 1, epoch, crc, read)
             # The broker may be writing the next batch at this moment, so it is not read.
             if end_offset is not None and expected >= end_offset:
                 return
@@ -150,10 +139,8 @@ def read_from_broker(
         for batch in fetched.batches:
             header = batch.header
             if not batch.is_intact:
-                raise CorruptLogError(
-                    f"broker {broker} returned a batch with a wrong CRC: {tp}, offset"
-                    f" {header.base_offset}"
-                )
+                where = f"{tp}, offset {header.base_offset}"
+                raise CorruptLogError(f"broker {broker} returned a batch with a wrong CRC: {where}")
             read = batch.data.toreadonly
             yield ReplicaBatch(
                 header.base_offset, header.last_offset, header.leader_epoch, header.crc, read
@@ -168,12 +155,10 @@ def read_from_broker(
         if fetched.batches:
             deadline = time.monotonic() + behind_s
         elif code in REFUSALS:
-            raise UnreadableReplica(
-                f"the broker does not serve this replica to consumers ({code.name})"
-            )
+            why = "the broker does not serve this replica to consumers"
+            raise UnreadableReplica(f"{why} ({code.name})")
         elif time.monotonic() > deadline:
-            raise UnreadableReplica(
-                f"broker {broker} returned {tp} only up to {offset} ({code.name})"
-            )
+            why = f"broker {broker} returned {tp} only up to {offset}"
+            raise UnreadableReplica(f"{why} ({code.name})")
         else:
             time.sleep(AGAIN_S)

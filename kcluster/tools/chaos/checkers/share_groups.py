@@ -62,9 +62,8 @@ def check_deliveries(
     outcomes: Counter[str] = Counter()
 
     def add_anomaly(name: str, partition: int, offset: int) -> None:
-        verdict.add(
-            name, f"{topic}-{partition}@{offset} {WORDS[name]}", AnomalyLocation(partition, offset)
-        )
+        text = f"{topic}-{partition}@{offset} {WORDS[name]}"
+        verdict.add(name, text, AnomalyLocation(partition, offset))
 
     for partition, (delivered, log) in enumerate(zip(deliveries.partitions, logs, strict=True)):
         begin = delivered.begin_offset

@@ -86,11 +86,9 @@ def check_transactions(
                 if log_starts[partition] <= seen.begin_offset and not seen.is_cut
             ]
             lost |= case.find_missing(kept)
-    verdict.lost += sum(
-        not flags[stream_of(token)][sequence_of(token)] & LOST
-        for token in lost
-        if stream_of(token) in flags
-    )
+    for token in lost:
+        if (stream := stream_of(token)) in flags and not flags[stream][sequence_of(token)] & LOST:
+            verdict.lost += 1
 
 
 class _TransactionChecker:
@@ -147,17 +145,14 @@ class _TransactionChecker:
             visible, hidden = bytearray(len(history.outcomes)), bytearray(len(history.outcomes))
             for partition in partitions:
                 stream = self._workload.stream(writer, partition)
-                for sequence, (number, is_received) in enumerate(
-                    zip(history.transactions[partition], self._received[stream], strict=True)
-                ):
+                records = zip(history.transactions[partition], self._received[stream], strict=True)
+                for sequence, (number, is_received) in enumerate(records):
                     (visible if is_received else hidden)[number] = 1
                     if not is_received and history.outcomes[number] == OK:
                         token = token_of(stream, sequence)
                         missing.add(token)
-                        text = (
-                            f"{self._workload.describe(token)} was committed, but"
-                            f" {self._reading.who} did not receive it"
-                        )
+                        record = self._workload.describe(token)
+                        text = f"{record} was committed, but {self._reading.who} did not receive it"
                         self._verdict.add("unseen", text, AnomalyLocation(partition))
             for number, outcome in enumerate(history.outcomes):
                 if outcome != ABORTED and visible[number] and hidden[number]:
@@ -176,10 +171,8 @@ class _TransactionChecker:
             if flags:
                 parts.append(f"{sum(flags)} of {len(flags)} in {self._workload.topic}-{partition}")
         outcome = OUTCOMES[history.outcomes[number]]
-        return (
-            f"transaction {number} of writer-{writer}, which is {outcome}: {self._reading.who}"
-            f" received {', '.join(parts)}"
-        )
+        transaction = f"transaction {number} of writer-{writer}, which is {outcome}"
+        return f"{transaction}: {self._reading.who} received {', '.join(parts)}"
 
 
 def count_outcomes(histories: Sequence[TransactionHistory]) -> TransactionCounts:

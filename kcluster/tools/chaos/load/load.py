@@ -108,7 +108,6 @@ class CheckedLoad:
         )
         self.streams = [SentRecords() for _ in range(self.workload.streams)]
         self.meter = LoadMetrics(partitions)
-        self._begins = begins
         # Twice as many offsets as records, because others may write to the topic as well.
         offsets_max = 2 * SENDS_MAX // partitions
         self._seen = [ConsumedRecords(begin, offsets_max) for begin in begins]
@@ -138,19 +137,11 @@ class CheckedLoad:
             reader.is_ready.wait(READY_S)
         make = TransactionWriter if plan.has_transactions else PlainWriter
         settings = ProducerSettings(acks=plan.acks, enable_idempotence=plan.is_idempotent)
+        common = self._target, self.workload, self.meter, self._stops_writing, self.streams
+        rate = None if plan.rate is None else plan.rate / plan.producers
+        sends_max = SENDS_MAX // plan.producers
         self._writers = [
-            make(
-                number,
-                self._target,
-                self.workload,
-                self.meter,
-                self._stops_writing,
-                self.streams,
-                settings,
-                rate=None if plan.rate is None else plan.rate / plan.producers,
-                sends_max=SENDS_MAX // plan.producers,
-                drain_s=plan.settle_s,
-            )
+            make(number, *common, settings, rate, sends_max, drain_s=plan.settle_s)
             for number in range(plan.producers)
         ]
         self.meter.mark_start()
@@ -242,17 +233,16 @@ class CheckedLoad:
                 self._update_partition_ends(admin)
         if self.plan.has_transactions:
             self._read_with_new_consumer(settle_s)
-        self.notes += [
-            f"the high watermark of {self.plan.topic}-{partition} is not known"
-            for partition, end in enumerate(self._ends)
-            if end.high_watermark < 0
-        ]
+        for partition, end in enumerate(self._ends):
+            if end.high_watermark < 0:
+                self.notes.append(
+                    f"the high watermark of {self.plan.topic}-{partition} is not known"
+                )
 
     def _note_client_errors(self, thread: ClientThread) -> None:
         if thread.breaks:
-            self.notes.append(
-                f"{thread.name} had to open a new client {thread.breaks} times: {thread.problem}"
-            )
+            what = f"{thread.name} had to open a new client {thread.breaks} times"
+            self.notes.append(f"{what}: {thread.problem}")
         if thread.crash:
             self._has_crashed = True
             self.notes.append(f"{thread.name} crashed, which is a bug: {thread.crash}")
@@ -270,9 +260,7 @@ class CheckedLoad:
             if states and not behind:
                 return
             if time.monotonic() > deadline:
-                self.notes += behind or [
-                    "no broker responded to a request for the topic's metadata"
-                ]
+                self.notes += behind or ["no broker responded to a Metadata request"]
                 return
             time.sleep(AGAIN_S)
 
@@ -365,7 +353,6 @@ class CheckedLoad:
             workload=self.workload,
             streams=self.streams,
             meter=self.meter,
-            begins=self._begins,
             ends=self._ends,
             seen=self._seen,
             seen_again=self._seen_again,
@@ -390,11 +377,9 @@ class CheckedLoad:
         """Ask for the log start offsets again. Returns whether one has moved, in which case
         retention has deleted segments while they were read, and their records only seem lost."""
         with self._open_admin(0) as admin:
-            bounds = (
-                self._topic.offset_bounds(admin, self._topic.partition_states(admin))
-                if admin
-                else {}
-            )
+            if admin is None:
+                return False
+            bounds = self._topic.offset_bounds(admin, self._topic.partition_states(admin))
         has_moved = False
         for partition, end in enumerate(self._ends):
             if partition in bounds and bounds[partition][0] > end.log_start_offset >= 0:
@@ -406,10 +391,7 @@ class CheckedLoad:
         """Whether `finish` has seen a leader and a full ISR in each partition, and all readers at
         the end."""
         return (
-            all(
-                end.leader >= 0 and end.isr == end.replicas and end.high_watermark >= 0
-                for end in self._ends
-            )
+            all(end.is_in_sync for end in self._ends)
             and (self._is_drained or not self._readers)
             and (self._is_read_again or not self.plan.has_transactions)
             and not self._has_crashed

@@ -67,22 +67,16 @@ class LoadReader(ClientThread):
             if self.stops.is_set():
                 return
             for number, seen in enumerate(self.seen):
-                consumer.seek(
-                    TopicPartition(topic, number), From(Place.NEAREST, seen.position(self.name))
-                )
+                position = From(Place.NEAREST, seen.position(self.name))
+                consumer.seek(TopicPartition(topic, number), position)
             self.is_ready.set()
             while not self.stops.is_set():
                 self._store_records(consumer.poll(POLL_MS))
                 self._record_positions(consumer)
 
     def _read_as_member(self, group: str) -> None:
-        consumer = Consumer(
-            self.target.connect(),
-            self.workload.topic,
-            self._settings,
-            group=group,
-            auto_commit=False,
-        )
+        transport, topic = self.target.connect(), self.workload.topic
+        consumer = Consumer(transport, topic, self._settings, group=group, auto_commit=False)
         try:
             while not self.stops.is_set():
                 taken = consumer.poll(POLL_MS)
@@ -116,8 +110,6 @@ class LoadReader(ClientThread):
         token = self.workload.token
         for consumed in taken:
             if consumed.tp.partition < len(self.seen):
-                seen = self.seen[consumed.tp.partition]
-                seen.record_received(
-                    self.name, consumed.record.offset, token(consumed.record.value)
-                )
+                seen, record = self.seen[consumed.tp.partition], consumed.record
+                seen.record_received(self.name, record.offset, token(record.value))
         self.meter.count_polled(len(taken), time.monotonic_ns())

@@ -58,12 +58,11 @@ class SentRecords:
         self, first: int, count: int, outcome: int, base_offset: int = -1, at_ms: int = 0
     ) -> None:
         """Set the outcome of `count` records from the sequence number `first` on."""
-        self.outcomes[first : first + count] = bytes([outcome]) * count
-        self.settled_ms[first : first + count] = array("I", [at_ms]) * count
+        end = first + count
+        self.outcomes[first:end] = bytes([outcome]) * count
+        self.settled_ms[first:end] = array("I", [at_ms]) * count
         if base_offset >= 0:
-            self.offsets[first : first + count] = array(
-                "q", range(base_offset, base_offset + count)
-            )
+            self.offsets[first:end] = array("q", range(base_offset, base_offset + count))
 
 
 class LoadMetrics:

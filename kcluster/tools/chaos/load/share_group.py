@@ -11,7 +11,7 @@ from kcluster.basics import clock
 from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin, connect_admin
 from kcluster.client.transport.connect import Target
-from kcluster.client_core import share_operations
+from kcluster.client_core.share_operations import Starts, fetch_start_offsets
 from kcluster.errors import ApiError, ErrorCode, UsageError
 from kcluster.tools.chaos.load.deliveries import DeliveryTracker
 from kcluster.tools.chaos.load.topic import AGAIN_S, BROKER_MS
@@ -63,17 +63,15 @@ class LoadShareGroup:
                     return int(config.value)
         raise ApiError(ErrorCode.INVALID_CONFIG, f"the brokers do not name group.{LIMIT}")
 
-    def _read_start_offsets(self, admin: Admin) -> share_operations.Starts:
+    def _read_start_offsets(self, admin: Admin) -> Starts:
         try:
-            return admin.do(share_operations.fetch_start_offsets(self.name))
+            return admin.do(fetch_start_offsets(self.name))
         except ApiError as error:
             if error.code is not ErrorCode.GROUP_ID_NOT_FOUND:
                 raise
             return {}
 
-    def _has_reached_ends(
-        self, high_watermarks: Sequence[int], starts: share_operations.Starts
-    ) -> bool:
+    def _has_reached_ends(self, high_watermarks: Sequence[int], starts: Starts) -> bool:
         """Update `start_offsets`, and return whether the group's start offset has reached the high
         watermark in every partition."""
         for tp, end in zip(self._tps, high_watermarks, strict=True):
@@ -86,17 +84,14 @@ class LoadShareGroup:
 
     def wait_until_consumed(self, high_watermarks: Sequence[int], timeout_s: float) -> bool:
         """Wait until each record is accepted or archived. Return False on a timeout."""
+
+        def is_consumed() -> bool:
+            return self._has_reached_ends(high_watermarks, self._read_start_offsets(admin))
+
         deadline = time.monotonic() + timeout_s
         while time.monotonic() < deadline:
             with contextlib.suppress(*BROKEN), connect_admin(self._target, BROKER_MS) as admin:
-                left_s = deadline - time.monotonic()
-                return clock.wait_until(
-                    lambda: self._has_reached_ends(
-                        high_watermarks, self._read_start_offsets(admin)
-                    ),
-                    left_s,
-                    AGAIN_S,
-                )
+                return clock.wait_until(is_consumed, deadline - time.monotonic(), AGAIN_S)
             time.sleep(AGAIN_S)
         return False
 

@@ -54,11 +54,9 @@ class ShareReader(LoadReader):
 
         def on_response(acquisitions: list[Acquisition]) -> None:
             self.deliveries.on_fetch_response(checked)
-            for partition, offsets, delivery_count, accepted in acquisitions:
+            for partition, offsets, count, accepted in acquisitions:
                 if partition in checked:
-                    self.deliveries.on_delivery(
-                        partition, offsets, delivery_count, moment, accepted
-                    )
+                    self.deliveries.on_delivery(partition, offsets, count, moment, accepted)
 
         return on_response
 

@@ -13,6 +13,7 @@ import os
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -102,10 +103,7 @@ class LoadPublisher(threading.Thread):
         super().__init__(name="published figures", daemon=True)
         list_loads(cluster)  # removes old files, also where nobody opens a TUI
         self._path = locate(cluster) / "logs" / f"load-{os.getpid()}-{run}.json"
-        self._first = {
-            "pid": os.getpid(), "run": run, "command": command, "topic": topic,
-            "begun_ms": _now_ms(),
-        }  # fmt: skip
+        self._make_status = partial(PublishedLoad, os.getpid(), run, command, topic, _now_ms())
         self._read_figures = read_figures
         self._ends = threading.Event()
 
@@ -119,22 +117,15 @@ class LoadPublisher(threading.Thread):
         TUI shows."""
         self._ends.set()
         self.join()
-        self._write(
-            "over",
-            self._read_figures()[1],
-            msgspec.convert(verdict, PublishedVerdict, from_attributes=True),
-        )
+        _, figures = self._read_figures()
+        shown = msgspec.convert(verdict, PublishedVerdict, from_attributes=True)
+        self._write("over", figures, shown)
 
     def _write(self, phase: str, figures: object, verdict: PublishedVerdict | None = None) -> None:
-        values = {
-            **self._first,
-            "at_ms": _now_ms(),
-            "phase": phase,
-            "figures": msgspec.convert(figures, PublishedFigures, from_attributes=True),
-            "verdict": verdict,
-        }
+        shown = msgspec.convert(figures, PublishedFigures, from_attributes=True)
+        status = self._make_status(_now_ms(), phase, shown, verdict)
         with contextlib.suppress(OSError):  # the cluster is gone, or the disk is full
-            replace_file(self._path, msgspec.json.encode(values))
+            replace_file(self._path, msgspec.json.encode(status))
 
 
 def list_loads(cluster: str) -> list[PublishedLoad]:

@@ -104,9 +104,8 @@ class LoadTopic:
         bounds: dict[int, tuple[int, int]] = {}
         # Each leader gets operations of its own, so that a silent one hides no other.
         for leader in sorted({state.leader for state in states if state.leader >= 0}):
-            tps = [
-                TopicPartition(self.name, state.index) for state in states if state.leader == leader
-            ]
+            led = [state.index for state in states if state.leader == leader]
+            tps = [TopicPartition(self.name, index) for index in led]
             with contextlib.suppress(ApiError):
                 starts = admin.do(ops.offsets(tps, ops.EARLIEST), BROKER_MS)
                 ends = admin.do(ops.offsets(tps), BROKER_MS)

@@ -120,9 +120,8 @@ class TransactionWriter(WriterThread):
 
     def _send(self, producer: Producer, count: int) -> None:
         workload = self.workload
-        partitions = self._chance.sample(
-            range(workload.partitions), self._chance.randint(1, workload.partitions)
-        )
+        partition_count = self._chance.randint(1, workload.partitions)
+        partitions = self._chance.sample(range(workload.partitions), partition_count)
         wall_ms = int(time.time() * 1000)
         self._sent += count
         for number in range(count):
@@ -130,10 +129,8 @@ class TransactionWriter(WriterThread):
             stream = self._first_stream + partition
             value = workload.value(stream, self._streams[partition].add_record())
             self.history.add_record(partition)
-            producer.send(
-                workload.topic, value, workload.key(stream), partition=partition,
-                timestamp_ms=wall_ms,
-            )  # fmt: skip
+            key = workload.key(stream)
+            producer.send(workload.topic, value, key, partition=partition, timestamp_ms=wall_ms)
 
     def _store_outcome(self, first: list[int], outcome: int, error: str, began_ns: int) -> None:
         """Store the outcome of the records of a transaction. `first` has the sequence number of the

@@ -90,14 +90,10 @@ class RecordGenerator:
     def describe(self, token: int) -> str:
         """Return words for the record with this id, such as "record 7 of key K", for use in
         messages."""
-        match token:
-            case _ if token >= 0:
-                return f"record {sequence_of(token)} of key {self.key(stream_of(token)).decode()}"
-            case -1:
-                return "no record"
-            case -2:
-                return "a record of another program"
-        return "a record that was never sent"
+        if token >= 0:
+            return f"record {sequence_of(token)} of key {self.key(stream_of(token)).decode()}"
+        special = {EMPTY: "no record", OTHER: "a record of another program"}
+        return special.get(token, "a record that was never sent")
 
 
 def _partition_keys(name: str, partitions: int) -> list[bytes]:

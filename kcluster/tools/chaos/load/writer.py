@@ -155,9 +155,8 @@ class PlainWriter(WriterThread):
                 waiting[-1] = now_ns, waiting[-1][1] + 1
             else:
                 waiting.append((now_ns, 1))
-            producer.send(
-                topic, value, workload.key(stream), partition=partition, timestamp_ms=wall_ms
-            )
+            key = workload.key(stream)
+            producer.send(topic, value, key, partition=partition, timestamp_ms=wall_ms)
         self._sent += count
         self._in_flight += count
         self.meter.count_sent(count)
@@ -175,9 +174,8 @@ class PlainWriter(WriterThread):
             if isinstance(event, Delivered):
                 partition = event.tp.partition
                 first, count = event.base_offset, event.count
-                runs = self._set_oldest_outcomes(
-                    partition, count, OK, first, self.meter.at_ms(now_ns)
-                )
+                at_ms = self.meter.at_ms(now_ns)
+                runs = self._set_oldest_outcomes(partition, count, OK, first, at_ms)
                 end_offset = first + count if first >= 0 else -1
                 self.meter.count_acknowledged(partition, runs, now_ns, end_offset)
                 continue
@@ -186,9 +184,8 @@ class PlainWriter(WriterThread):
             if event.partition < 0:
                 # The client never found the topic, so it has not sent any record.
                 for partition, waiting in enumerate(self._waiting):
-                    self._set_oldest_outcomes(
-                        partition, sum(count for _, count in waiting), outcome
-                    )
+                    in_flight = sum(count for _, count in waiting)
+                    self._set_oldest_outcomes(partition, in_flight, outcome)
             else:
                 self._set_oldest_outcomes(event.partition, event.count, outcome)
             self.meter.count_unacknowledged(event.count, event.code.name, is_refused=is_refused)

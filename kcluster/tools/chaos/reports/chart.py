@@ -7,10 +7,10 @@ number of shapes has a bound, because all lists of a report have one.
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
+from kcluster.basics.clock import format_time_of_day
 from kcluster.observe.process_history import format_duration_ms
 from kcluster.tools.chaos.checkers.faults import FaultPeriod
 from kcluster.tools.chaos.checkers.marks import ANOMALY
@@ -132,12 +132,10 @@ class _TimelineChart:
         parts, is_drawn = [], False
         for number, value in enumerate(values):
             if value is not None:
-                begin = (
-                    f"V{y(value)}"
-                    if is_drawn
-                    else f"M{self._x_position(number * interval_ms)} {y(value)}"
-                )
-                parts.append(f"{begin}H{self._x_position((number + 1) * interval_ms)}")
+                left = self._x_position(number * interval_ms)
+                right = self._x_position((number + 1) * interval_ms)
+                begin = f"V{y(value)}" if is_drawn else f"M{left} {y(value)}"
+                parts.append(f"{begin}H{right}")
             is_drawn = value is not None
         return "".join(parts)
 
@@ -149,9 +147,8 @@ class _TimelineChart:
         for who, outage in outages(report):
             label = f"{who} waited"
             yield from self._start_row(label)
-            yield from (
-                self._draw_bar("wait", wait.begin_ms, wait.end_ms, label) for wait in outage.waits
-            )
+            for wait in outage.waits:
+                yield self._draw_bar("wait", wait.begin_ms, wait.end_ms, label)
         if any(mark.type == ANOMALY for mark in course.marks):
             yield from self._draw_marks("anomalies", ANOMALY)
         for subject, faults in _group_by_subject(course.faults):
@@ -201,9 +198,8 @@ class _TimelineChart:
         """Yield the shaded areas behind the charts for the times at which any fault was active."""
         spans: list[tuple[int, int]] = []
         for fault in self._course.faults:
-            begin_ms, end_ms = max(fault.begin_ms, 0), fault.end_ms
-            if end_ms is None:
-                end_ms = self._until_ms
+            begin_ms = max(fault.begin_ms, 0)
+            end_ms = self._until_ms if fault.end_ms is None else fault.end_ms
             if spans and begin_ms <= spans[-1][1]:
                 begin_ms, last_ms = spans.pop()
                 end_ms = max(end_ms, last_ms)
@@ -218,13 +214,10 @@ class _TimelineChart:
         step = next((tick for tick in TICKS_MS if self._until_ms <= tick * TICKS), TICKS_MS[-1])
         for at_ms in range(0, self._until_ms + 1, max(step, self._until_ms // 100)):
             x = self._x_position(at_ms)
-            wall = time.localtime((self._course.begun_ms + at_ms) // 1000)
+            wall = format_time_of_day(self._course.begun_ms + at_ms, with_ms=False)
             yield f'<path class="tick" d="M{x} {GAP}V{bottom + 4}"/>'
             yield f'<text class="axis" x="{x}" y="{bottom + 16}">{_format_elapsed(at_ms)}</text>'
-            yield (
-                f'<text class="axis note" x="{x}" y="{bottom + 28}">'
-                f"{time.strftime('%H:%M:%S', wall)}</text>"
-            )
+            yield f'<text class="axis note" x="{x}" y="{bottom + 28}">{wall}</text>'
 
 
 def _group_by_subject(faults: Sequence[FaultPeriod]) -> list[tuple[str, list[FaultPeriod]]]:

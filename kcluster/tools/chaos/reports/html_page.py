@@ -125,8 +125,8 @@ def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]
     yield f'<header class="{escape_text(style)}">'
     if few_faults_warning(report):
         yield f'<p class="warning">Warning: {escape_text(few_faults_warning(report))}.</p>'
-    elif struck := fault_count_sentence(report):
-        yield f"<p>{escape_text(struck)}.</p>"
+    elif faults := fault_count_sentence(report):
+        yield f"<p>{escape_text(faults)}.</p>"
     yield f"<h1>{escape_text(title)}</h1>"
     yield f"<p>{escape_text(sentence[0].upper() + sentence[1:])}.</p>"
     if counts := scope_note(report):
@@ -154,11 +154,9 @@ def _render_summary(report: LoadReport, title: str, style: str) -> Iterator[str]
     for name, count, note in share_outcomes(report.share) if report.share is not None else ():
         yield _render_stat(name, f"{count:,}", note)
     if report.p50_ms is not None and report.p99_ms is not None:
-        yield _render_stat(
-            f"time to {'acknowledge' if report.transactions is None else 'commit'}",
-            format_duration_ms(report.p50_ms),
-            f"99 % within {format_duration_ms(report.p99_ms)}",
-        )
+        name = f"time to {'acknowledge' if report.transactions is None else 'commit'}"
+        note = f"99 % within {format_duration_ms(report.p99_ms)}"
+        yield _render_stat(name, format_duration_ms(report.p50_ms), note)
     for who, outage in outages(report):
         total = format_duration_ms(outage.total_ms) if outage.times else "0 ms"
         note = f"{outage.times:,} times, at most {format_duration_ms(outage.longest_ms)}"
@@ -202,15 +200,10 @@ def _render_timeline(report: LoadReport, course: LoadTimeline) -> Iterator[str]:
     if course.faults:
         count = sum(fault.times for fault in course.faults)
         yield f"<details><summary>{pluralize(count, 'time')} when something was broken</summary>"
-        rows = [
-            (
-                *map(_format_seconds, (fault.begin_ms, fault.end_ms)),
-                fault.subject,
-                fault.text,
-                f"{fault.times:,}",
-            )
-            for fault in course.faults
-        ]
+        rows = []
+        for fault in course.faults:
+            begin, end = _format_seconds(fault.begin_ms), _format_seconds(fault.end_ms)
+            rows.append((begin, end, fault.subject, fault.text, f"{fault.times:,}"))
         yield from html_table(("from", "to", "what", "", "times"), rows)
         yield "</details>"
     reactions = [mark for mark in course.marks if mark.type in REACTIONS]
@@ -218,13 +211,10 @@ def _render_timeline(report: LoadReport, course: LoadTimeline) -> Iterator[str]:
         events = sum(mark.events for mark in reactions)
         yield "<details><summary>"
         yield f"{pluralize(events, 'election')} and changes of in-sync replicas</summary>"
-        yield from html_table(
-            ("at", "what", "similar ones at that time"),
-            [
-                (_format_seconds(mark.at_ms), mark.text, f"{mark.events - 1:,}")
-                for mark in reactions
-            ],
-        )
+        reaction_rows = [
+            (_format_seconds(mark.at_ms), mark.text, f"{mark.events - 1:,}") for mark in reactions
+        ]
+        yield from html_table(("at", "what", "similar ones at that time"), reaction_rows)
         yield "</details>"
 
 

@@ -84,9 +84,9 @@ def render_suite(name: str, seconds: float, cases: list[JUnitCase]) -> str:
 
 
 def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
-    if struck := fault_count_sentence(report):
+    if faults := fault_count_sentence(report):
         outcome = "skipped" if few_faults_warning(report) else "system-out"
-        yield JUnitCase(FAULTS, "failure" if report.lacks_faults else outcome, [struck])
+        yield JUnitCase(FAULTS, "failure" if report.lacks_faults else outcome, [faults])
     cases = CASES if report.share is None else {**CASES, SHARE: OF_SHARE_GROUPS}
     known = {name for names in cases.values() for name in names}
     others = tuple(name for name in report.anomalies if name not in known)
@@ -94,13 +94,10 @@ def _test_cases(report: LoadReport) -> Iterator[JUnitCase]:
         lines = []
         for name in names:
             anomaly = report.anomalies.get(name)
-            if anomaly is not None and (
-                anomaly.is_promised or (name == "lost-write" and report.verdict == "lost")
-            ):
-                lines += [
-                    anomaly_heading(name, anomaly, report),
-                    *anomaly_details(name, anomaly, report),
-                ]
+            decides_verdict = name == "lost-write" and report.verdict == "lost"
+            if anomaly is not None and (anomaly.is_promised or decides_verdict):
+                lines.append(anomaly_heading(name, anomaly, report))
+                lines += anomaly_details(name, anomaly, report)
         yield JUnitCase(title, "failure", lines)
     is_incomplete = report.verdict == "incomplete"
     lines = [conclusion(report), *report.notes] if is_incomplete else []

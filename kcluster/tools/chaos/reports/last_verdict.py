@@ -40,12 +40,8 @@ def load_report(cluster: str | None) -> LoadReport:
         return msgspec.json.decode(path.read_bytes(), type=LoadReport)
     except (FileNotFoundError, NotADirectoryError):
         where = "" if cluster is None else f" about cluster {cluster}"
-        raise NotFound(
-            f"there is no verdict{where}",
-            "kcluster load, kcluster chaos run and kcluster kill-broker --check store their last"
-            " one",
-            "kcluster load",
-        ) from None
+        why = "kcluster load, kcluster chaos run and kcluster kill-broker --check store one"
+        raise NotFound(f"there is no verdict{where}", why, "kcluster load") from None
     except (OSError, msgspec.DecodeError) as error:
         raise UsageError(f"{path} cannot be read", str(error), "kcluster load") from error
 

@@ -11,6 +11,7 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from kcluster.basics.model import pluralize
 from kcluster.check.anomalies import JEPSEN
@@ -210,18 +211,13 @@ class LoadReport(msgspec.Struct, frozen=True):
 
 
 def with_fault_count(
-    report: LoadReport, struck: int, min_faults: int, *, has_program: bool
+    report: LoadReport, count: int, min_faults: int, *, has_program: bool
 ) -> LoadReport:
     """Return the report with the number of triggered faults. With fewer than `min_faults`, an ok
     verdict becomes untested."""
-    is_untested = report.verdict == "ok" and struck < min_faults
-    return msgspec.structs.replace(
-        report,
-        verdict="untested" if is_untested else report.verdict,
-        faults_struck=struck,
-        min_faults=min_faults,
-        has_program=has_program,
-    )
+    if report.verdict == "ok" and count < min_faults:
+        report = replace(report, verdict="untested")
+    return replace(report, faults_struck=count, min_faults=min_faults, has_program=has_program)
 
 
 def make_report(
@@ -248,17 +244,15 @@ def make_report(
     is_acknowledging = load.acks != 0
     has_waits = is_acknowledging and transactions is None
     detected = verdict.anomalies
-    anomalies = {
-        name: AnomalyReport(
-            count,
+    anomalies = {}
+    for name, count in sorted(detected.counts.items()):
+        is_promised = (
             is_ruled_out(name, load.acks, is_idempotent=load.is_idempotent)
             and not (name in MAY_FOLLOW and verdict.partitions(name) <= {*without_promise})
-            and not (name in OF_SHARE_GROUPS and has_lost_share_state),
-            detected.examples[name],
-            JEPSEN.get(name, ""),
+            and not (name in OF_SHARE_GROUPS and has_lost_share_state)
         )
-        for name, count in sorted(detected.counts.items())
-    }
+        examples = detected.examples[name]
+        anomalies[name] = AnomalyReport(count, is_promised, examples, JEPSEN.get(name, ""))
     unread = Counter(replica.problem for replica in replicas if replica.problem)
     notes = [*notes]
     notes += [f"{pluralize(count, 'replica')}: {why}" for why, count in sorted(unread.items())]

@@ -94,10 +94,8 @@ def conclusion(report: LoadReport) -> str:
             return "a guarantee does not hold"
         case "lost":
             return f"missing: {pluralize(report.lost, 'acknowledged record')}"
-    return (
-        "some replicas were not in sync or could not be read; the others lack no acknowledged"
-        " record"
-    )
+    unchecked = "some replicas were not in sync or could not be read"
+    return f"{unchecked}; the others lack no acknowledged record"
 
 
 def share_outcomes(share: ShareCounts) -> Iterator[tuple[str, int, str]]:
@@ -117,14 +115,9 @@ def share_outcomes(share: ShareCounts) -> Iterator[tuple[str, int, str]]:
 def sorted_anomalies(report: LoadReport) -> list[tuple[str, AnomalyReport]]:
     """Return the anomalies with their names: first those that violate a guarantee, and lost records
     before others."""
-    order = [*WORDS]
-    return sorted(
-        report.anomalies.items(),
-        key=lambda item: (
-            not item[1].is_promised,
-            order.index(item[0]) if item[0] in WORDS else len(order),
-        ),
-    )
+    ranks = {name: rank for rank, name in enumerate(WORDS)}
+    by_kind = sorted(report.anomalies.items(), key=lambda item: ranks.get(item[0], len(ranks)))
+    return sorted(by_kind, key=lambda item: not item[1].is_promised)
 
 
 def anomaly_heading(name: str, anomaly: AnomalyReport, report: LoadReport) -> str:
@@ -132,11 +125,9 @@ def anomaly_heading(name: str, anomaly: AnomalyReport, report: LoadReport) -> st
     allows it."""
     published = f" ({anomaly.jepsen} in Jepsen)" if anomaly.jepsen not in ("", name) else ""
     text = f"{name}{published}: {anomaly.count:,}"
-    return (
-        text
-        if anomaly.is_promised
-        else f"{text}, which can happen {_allowed_condition(name, report)}"
-    )
+    if anomaly.is_promised:
+        return text
+    return f"{text}, which can happen {_allowed_condition(name, report)}"
 
 
 def _allowed_condition(name: str, report: LoadReport) -> str:
@@ -167,9 +158,7 @@ def describe_outage(outage: OutageSummary) -> str:
     """Describe the time without service, such as "1,204 ms in 2 parts, the longest 900 ms"."""
     if not outage.times:
         return f"never for {SERVICE_MS} ms or more"
+    total, longest = format_duration_ms(outage.total_ms), format_duration_ms(outage.longest_ms)
     if outage.times == 1:
-        return format_duration_ms(outage.total_ms)
-    return (
-        f"{format_duration_ms(outage.total_ms)} in {outage.times:,} parts, the longest"
-        f" {format_duration_ms(outage.longest_ms)}"
-    )
+        return total
+    return f"{total} in {outage.times:,} parts, the longest {longest}"

@@ -116,13 +116,12 @@ def run_scenario(
         load.start()
         on_progress(ScenarioStarted(scenario.about))
         ends_s = time.monotonic() + duration_ms / 1000
-        end.watch(
-            lambda: (
-                interrupted.is_set()
-                or time.monotonic() >= ends_s
-                or (program is not None and program.poll() is not None)
-            )
-        )
+
+        def is_over() -> bool:
+            has_exited = program is not None and program.poll() is not None
+            return has_exited or interrupted.is_set() or time.monotonic() >= ends_s
+
+        end.watch(is_over)
         steps.run(lambda: end.at_ms is not None)
         has_lasted = time.monotonic() >= ends_s
         code = None if program is None else programs.terminate(program)
@@ -150,9 +149,8 @@ def _open_cluster(
     options: ScenarioOptions, scenario: Scenario, warn: Callable[[str], None]
 ) -> Cluster:
     if options.cluster is not None:
-        require_same_release(
-            recorded_cluster(options.cluster)[1], parse_like_kafka(options.like_kafka)
-        )
+        _, recorded = recorded_cluster(options.cluster)
+        require_same_release(recorded, parse_like_kafka(options.like_kafka))
         return Cluster.attach(options.cluster)
     description = ClusterSpec(
         name=f"chaos-{os.getpid()}", reader="run", warn=warn, brokers=options.brokers,
@@ -245,9 +243,8 @@ def _check_program_topics(
     topics -= {TOPIC, *INTERNAL_TOPICS}
     if not topics:
         return [], []
-    checked = verify_cluster(
-        load_verify_target(cluster.name), lambda *figures: on_progress(VerifyProgress(*figures))
-    )
+    target = load_verify_target(cluster.name)
+    checked = verify_cluster(target, lambda *figures: on_progress(VerifyProgress(*figures)))
     return sorted(topics), [
         f"{damage.topic}-{damage.partition} on broker {damage.broker}: {damage.what}"
         for damage in checked.damage

@@ -18,7 +18,7 @@ import itertools
 import re
 import shlex
 import tomllib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from pathlib import Path
 from random import Random
 from typing import Final
@@ -123,11 +123,8 @@ def scenario_path(name: str) -> Path:
         if path.is_file() and (path == Path(name) or path.stem == plain):
             return path
     names = ", ".join(sorted(file.stem for file in SHIPPED.glob("*.toml")))
-    raise InvalidInput(
-        f"there is no scenario {name!r}",
-        f"it is neither a file nor one of {names}",
-        "kcluster chaos ls",
-    )
+    why = f"it is neither a file nor one of {names}"
+    raise InvalidInput(f"there is no scenario {name!r}", why, "kcluster chaos ls")
 
 
 def read_scenario_text(path: Path) -> str:
@@ -160,27 +157,25 @@ def _validate_scenario(scenario: Scenario) -> None:
     if scenario.load.share and (scenario.load.group is not None or scenario.load.readers < 1):
         raise ValueError("a load with share needs readers, and makes a group of its own")
     for number, step in enumerate(scenario.steps, 1):
-        times = [name for name in _TIMES if getattr(step, name)]
-        if len(times) != 1 and times not in (["at", "every"], ["every", "when"]):
-            raise ValueError(
-                f"step {number} needs one of {', '.join(_TIMES)}, or every with at or when"
-            )
-        for name in times:
-            text = getattr(step, name)
-            if name != "when":
-                pick_duration_ms(text, Random(0))
-            elif not step.waits_for_load:
-                _parse_condition(text)
-        for command in step.commands:
-            if not shlex.split(command):
-                raise ValueError(f"step {number} has an empty command")
-            for role, partition in _ROLE.findall(command):
-                if role not in ROLES:
-                    raise ValueError(
-                        f"step {number} names {{{role}}}; there are {', '.join(ROLES)}"
-                    )
-                if partition and not _PARTITION.fullmatch(partition):
-                    raise ValueError(f"{partition!r} does not name a partition, as orders-0 does")
+        _validate_step(step, f"step {number}")
+
+
+def _validate_step(step: ScenarioStep, title: str) -> None:
+    times = [name for name in _TIMES if getattr(step, name)]
+    if len(times) != 1 and times not in (["at", "every"], ["every", "when"]):
+        raise ValueError(f"{title} needs one of {', '.join(_TIMES)}, or every with at or when")
+    for duration in filter(None, (step.at, step.every, step.after)):
+        pick_duration_ms(duration, Random(0))
+    if step.when and not step.waits_for_load:
+        _parse_condition(step.when)
+    for command in step.commands:
+        if not shlex.split(command):
+            raise ValueError(f"{title} has an empty command")
+        for role, partition in _ROLE.findall(command):
+            if role not in ROLES:
+                raise ValueError(f"{title} names {{{role}}}; there are {', '.join(ROLES)}")
+            if partition and not _PARTITION.fullmatch(partition):
+                raise ValueError(f"{partition!r} does not name a partition, as orders-0 does")
 
 
 def pick_duration_ms(text: str, random: Random) -> int:
@@ -204,8 +199,6 @@ def resolve_placeholders(
         role, partition = found.groups()
         if role == "topic":
             return topic
-        running = [broker.id for broker in state.brokers if broker.state == "running"]
-        candidates: Iterable[int]
         if role in ("leader", "follower"):
             of = partition or f"{topic}-0"
             if (status := _find_partition(of, state)) is None:
@@ -213,12 +206,10 @@ def resolve_placeholders(
             leader, isr = status.leader, status.isr
             candidates = {leader} - {NO_LEADER} if role == "leader" else {*isr} - {leader}
         else:
-            candidates = running
-        ids = sorted(
-            set(candidates)
-            - undetected_dead_brokers(state)
-            - (named if role != "leader" else set())
-        )
+            candidates = {broker.id for broker in state.brokers if broker.state == "running"}
+        if role != "leader":
+            candidates -= named
+        ids = sorted(candidates - undetected_dead_brokers(state))
         if not ids:
             raise UsageError(f"no broker is now {found[0]}", ROLES[role])
         if role != "others":
@@ -242,9 +233,8 @@ def undetected_dead_brokers(state: ClusterSnapshot) -> set[int]:
 
 
 def _find_partition(text: str, state: ClusterSnapshot) -> PartitionStatus | None:
-    return next(
-        (part for part in state.partitions if f"{part.topic}-{part.partition}" == text), None
-    )
+    matches = (part for part in state.partitions if f"{part.topic}-{part.partition}" == text)
+    return next(matches, None)
 
 
 def is_condition_met(condition: str, state: ClusterSnapshot, topic: str) -> bool:
@@ -287,12 +277,7 @@ def missing_target(words: list[str], state: ClusterSnapshot) -> str:
 def _parse_condition(text: str) -> Callable[[ClusterSnapshot], bool]:
     plain = " ".join(text.split())
     if plain.lower() == _ALL_IN_SYNC:
-        return lambda state: (
-            not (
-                undetected_dead_brokers(state)
-                or any(part.is_under_replicated for part in state.partitions)
-            )
-        )
+        return _is_all_in_sync
     if match := _BROKER.fullmatch(plain):
         id, is_down = int(match[1]), match[2].lower() == "down"
         return lambda state: any(
@@ -300,15 +285,20 @@ def _parse_condition(text: str) -> Callable[[ClusterSnapshot], bool]:
         )
     if match := _ISR.fullmatch(plain):
         partition, number = match.groups()
-        wanted = -1
-        if number is not None:
-            wanted = _NUMBERS.get(number.lower(), int(number) if number.isdecimal() else -2)
-        if wanted > -2:
+        wanted = -1 if number is None else _NUMBERS.get(number.lower())
+        if number is not None and number.isdecimal():
+            wanted = int(number)
+        if wanted is not None:
             return lambda state: _has_isr_size(_find_partition(partition, state), wanted)
     raise ValueError(
         f"{text!r} is not a cluster state; states are like 'orders-0 has no leader', 'orders-0"
         f" has one in-sync replica', 'broker 2 is down', '{_ALL_IN_SYNC}' or '{LOAD_IS_WRITING}'"
     )
+
+
+def _is_all_in_sync(state: ClusterSnapshot) -> bool:
+    is_under_replicated = any(part.is_under_replicated for part in state.partitions)
+    return not (is_under_replicated or undetected_dead_brokers(state))
 
 
 def _has_isr_size(partition: PartitionStatus | None, in_sync: int) -> bool:

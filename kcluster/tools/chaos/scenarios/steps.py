@@ -66,11 +66,9 @@ def load_valid_scenario(name: str) -> Scenario:
 def find_command_error(scenario: Scenario) -> UsageError | None:
     """Return the error for the first command of a scenario that the command line would refuse."""
     texts = dict.fromkeys(text for step in scenario.steps for text in step.commands)
-    done = subprocess.run(
-        python_command("kcluster.cli.step", "--check"), env=child_environment(),
-        capture_output=True,
-        input=msgspec.json.encode([with_example_roles(text) for text in texts]), check=False,
-    )  # fmt: skip
+    commands = msgspec.json.encode([with_example_roles(text) for text in texts])
+    checker, env = python_command("kcluster.cli.step", "--check"), child_environment()
+    done = subprocess.run(checker, env=env, input=commands, capture_output=True, check=False)
     return _step_error(done.stdout, done.returncode)
 
 
@@ -151,9 +149,8 @@ class StepRunner:
             return now_s >= due.at_s
         if due.step.waits_for_load:
             return self._is_writing()
-        return bool(due.step.when) and is_condition_met(
-            due.step.when, self._cluster_state(), self._topic
-        )
+        condition = due.step.when
+        return bool(condition) and is_condition_met(condition, self._cluster_state(), self._topic)
 
     def _schedule_next(self, due: PendingStep) -> None:
         now_s = time.monotonic() - self._begun
@@ -188,9 +185,8 @@ class StepRunner:
             if missing_target(words, state):
                 self._without_target[text] = words
         events = [event for event in self._recent_events(started_ms) if event.at_ms >= started_ms]
-        self._note(
-            effect_time_ms(events, started_ms), " ".join(words), failure.what if failure else ""
-        )
+        problem = failure.what if failure else ""
+        self._note(effect_time_ms(events, started_ms), " ".join(words), problem)
         return {e.broker for e in events if isinstance(end := trace_of(e), Died) and end.is_silent}
 
     def _recent_events(self, since_ms: int) -> list[ClusterEvent]:
