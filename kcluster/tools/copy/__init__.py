@@ -15,8 +15,7 @@ The whole copy
 Records
     records       `RecordCopier` copies, translates and compares the records of all topics
     partition     copies one partition; `start_offsets` chooses its first offset, `reading` reads
-                  and
-                  selects records, and `packing` makes the batches for the target
+                  and selects records, and `packing` makes the batches for the target
     checkpoints   the offsets that are saved in the target; `resuming` continues from them
     translation   finds the target's offset for one of the source
     comparison    finds what differs between both sides

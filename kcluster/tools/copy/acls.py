@@ -24,12 +24,6 @@ USERS_MS: Final = 5_000
 """How long to wait for a cluster's list of SCRAM users."""
 
 
-def read_acls(admin: Admin) -> list[Acl]:
-    """Return all ACLs of a cluster. Raises ApiError if it has no authorizer, or denies this
-    user."""
-    return admin.describe_acls()
-
-
 def write_acls(target: Admin, acls: list[Acl]) -> list[str]:
     """Create ACLs. Returns a sentence for each one that is refused."""
     # After the first ACL about the cluster, this user may no longer be allowed to create ACLs.

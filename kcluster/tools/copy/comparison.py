@@ -165,10 +165,9 @@ class PartitionComparison:
                 keys.pop(hash(record.key), None)
         if len(keys) > most:
             raise OperationStopped(
-                f"the target has {pluralize(len(keys), 'key')} that the"
-                " source has deleted, the first"
-                f" at offset {min(keys.values())}; compaction has removed the tombstones before"
-                " they were copied",
+                f"the target has {pluralize(len(keys), 'key')} that the source has deleted, the"
+                f" first at offset {min(keys.values())}; compaction has removed the tombstones"
+                " before they were copied",
                 DELETE_IT,
             )
 
@@ -195,8 +194,6 @@ def _skip_removed_record(source: _RecordCursor, target: _RecordCursor) -> bool:
     elif ours is None:
         text = f"the source lacks the target's records from offset {theirs.offset} on"
     else:
-        text = (
-            f"offset {ours.offset} of the source and offset {theirs.offset} of the target differ in"
-            f" their {_differing_field(ours, theirs)}"
-        )
+        offsets = f"offset {ours.offset} of the source and offset {theirs.offset} of the target"
+        text = f"{offsets} differ in their {_differing_field(ours, theirs)}"
     raise OperationStopped(text, DELETE_IT)

@@ -53,9 +53,7 @@ def read_group_offsets(source: Admin, topics: Container[str]) -> dict[str, Sourc
     has a note.
 
     Raises ApiError when this user may describe none of the listed groups."""
-    listed = [
-        listing for listing in source.groups() if listing.group != GROUP and listing.type != SHARE
-    ]
+    listed = [group for group in source.groups() if group.group != GROUP and group.type != SHARE]
     fetched = source.do(fetch_listed_offsets(listed))
     chosen, denials = {}, []
     for listing in listed:

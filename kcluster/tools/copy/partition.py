@@ -51,6 +51,19 @@ OVERTAKEN: Final = frozenset(
 )
 
 
+def _other_copy_error(saved: CopyFingerprint | None, own: CopyFingerprint) -> OperationStopped:
+    """The error for a target that has records, but no checkpoints of this copy."""
+    hint = f"if they are not needed, {DELETE_IT}"
+    if saved is None or saved.target != own.target:
+        what = f"records, and the group {GROUP} knows of no copy that wrote them"
+    elif saved.source != own.source:
+        what = "records of another source, or of a topic that was deleted there and created again"
+    else:
+        what = "records of a copy with another selection or other masks"
+        hint = f"give the same options as then, or {DELETE_IT}"
+    return OperationStopped(f"the target has {what}", hint)
+
+
 class PartitionCopy:
     def __init__(
         self,
@@ -97,9 +110,8 @@ class PartitionCopy:
     @property
     def is_caught_up(self) -> bool:
         has_all = self.pairs is not None and self.is_certain and self.pairs.source >= self.end
-        return (
-            (has_all or self._keeps_up) and not self._waits_for_transaction
-        ) or self.stopped is not None
+        is_done = (has_all or self._keeps_up) and not self._waits_for_transaction
+        return is_done or self.stopped is not None
 
     @property
     def has_open_transaction(self) -> bool:
@@ -123,9 +135,8 @@ class PartitionCopy:
 
     def read_source(self, start: int, end: int) -> RangeReader:
         assert self.pairs is not None
-        return RangeReader(
-            self.source, self.tp, start, end, RecordFilter.for_task(self.task, self.pairs.since_ms)
-        )
+        selection = RecordFilter.for_task(self.task, self.pairs.since_ms)
+        return RangeReader(self.source, self.tp, start, end, selection)
 
     def read_target(self, start: int, end: int) -> RangeReader:
         return RangeReader(self.target, self.tp, start, end)
@@ -157,13 +168,10 @@ class PartitionCopy:
         yield from self._save_checkpoints()
 
     def _fingerprint(self) -> CopyFingerprint:
-        parts = (
-            self.source.topic_identity(self.tp.topic),
-            self.target.topic_identity(self.tp.topic),
-        )
-        return CopyFingerprint(
-            *map(fingerprint, (*parts, self.task.label.encode(errors="replace")))
-        )
+        source = fingerprint(self.source.topic_identity(self.tp.topic))
+        target = fingerprint(self.target.topic_identity(self.tp.topic))
+        label = fingerprint(self.task.label.encode(errors="replace"))
+        return CopyFingerprint(source, target, label)
 
     def _is_target_empty(self) -> Operation[bool]:
         start = (yield self.target.submit(LIST, self.tp, EARLIEST)).offset
@@ -180,33 +188,14 @@ class PartitionCopy:
                 yield from self._is_target_empty()  # A second copy may have written since.
             yield from self._check_target_not_truncated(saved)
             self.pairs = saved
-        elif is_empty:
-            return
-        elif saved is None or saved.origin.target != origin.target:
-            raise OperationStopped(
-                f"the target has records, and the group {GROUP} knows of no copy that wrote them",
-                f"if they are not needed, {DELETE_IT}",
-            )
-        elif saved.origin.source != origin.source:
-            raise OperationStopped(
-                "the target has records of another source, or of a topic that was deleted there"
-                " and created again",
-                f"if they are not needed, {DELETE_IT}",
-            )
-        else:
-            raise OperationStopped(
-                "the target has records of a copy with another selection or other masks",
-                f"give the same options as then, or {DELETE_IT}",
-            )
+        elif not is_empty:
+            raise _other_copy_error(saved.origin if saved else None, origin)
 
     def _check_target_not_truncated(self, pairs: OffsetCheckpoints) -> Operation[None]:
         if self._target_end < pairs.target:
             yield from self.target.ensure_same_topic(self.tp.topic)
-            raise OperationStopped(
-                f"the target has lost copied records: it ends at offset {self._target_end}, and"
-                f" has acknowledged {pairs.target}",
-                DELETE_IT,
-            )
+            lost = f"it ends at offset {self._target_end}, and has acknowledged {pairs.target}"
+            raise OperationStopped(f"the target has lost copied records: {lost}", DELETE_IT)
 
     # --- copying
 
@@ -253,9 +242,8 @@ class PartitionCopy:
         if self._in_doubt is not None and self._in_doubt[0] == self._target_end:
             self._count_written(*self._in_doubt[1:])
         elif self._target_end - known.target > SAVE_RECORDS:
-            yield from self._load_checkpoints(
-                is_empty=False
-            )  # A second copy may have saved later pairs.
+            # A second copy may have saved later checkpoints.
+            yield from self._load_checkpoints(is_empty=False)
         pairs, self._in_doubt = self.pairs, None
         if self._target_end > pairs.target:
             end = (yield self.source.submit(LIST_COMMITTED, self.tp, LATEST)).offset
@@ -305,10 +293,8 @@ class PartitionCopy:
         for packed in batches:
             batch = packed.with_producer(pairs.producer_id, pairs.sequence)
             response = yield self.target.submit(PRODUCE, self.tp, batch)
-            if response.error_code:
-                self._handle_produce_error(
-                    pairs, packed, response.error_code, response.error_message
-                )
+            if code := response.error_code:
+                self._handle_produce_error(pairs, packed, code, response.error_message)
                 return False
             if response.base_offset != pairs.target:
                 raise foreign_write_error(pairs.target)
@@ -343,11 +329,9 @@ class PartitionCopy:
         if is_late and code == ErrorCode.NETWORK_EXCEPTION:
             message = f"it closes the connection, perhaps because {size:,} bytes are too many"
         if is_late or code not in RETRIABLE | OVERTAKEN:
-            raise OperationStopped(
-                f"the target refuses the records from offset {pairs.source} on with"
-                f" {error_name(code)}{f': {message}' if message else ''}",
-                AGAIN,
-            )
+            why = f"{error_name(code)}: {message}" if message else error_name(code)
+            what = f"the target refuses the records from offset {pairs.source} on with {why}"
+            raise OperationStopped(what, AGAIN)
         self.is_certain = False
         if code in RETRIABLE:
             self._in_doubt = (pairs.target + packed.count, packed.count, size)

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from kcluster.basics.model import TopicPartition
-from kcluster.client_core import fetch_requests
 from kcluster.client_core.admin import Future, Operation, OperationStopped
+from kcluster.client_core.fetch_requests import ResponseBatch, extract_batches
 from kcluster.client_core.fetched_batch import OLD_FORMAT, OLD_FORMAT_TEXT
 from kcluster.client_core.list_offsets import EARLIEST, LATEST
 from kcluster.client_core.partition_apis import FETCH, FETCH_UNCOMMITTED, LIST
@@ -150,9 +150,8 @@ class RangeReader:
                 return
         else:
             end = (yield cluster.submit(LIST, tp, LATEST)).offset
-            raise OperationStopped(
-                f"{cluster.name} has lost records: it ends at {end}, before {self.position}"
-            )
+            lost = f"it ends at {end}, before {self.position}"
+            raise OperationStopped(f"{cluster.name} has lost records: {lost}")
         batches = _parse_batches(cluster, self.position, part)
         fetched = batches[-1].header.last_offset + 1
         self.fetches_left -= 1
@@ -162,9 +161,7 @@ class RangeReader:
             self._ahead = cluster.submit(FETCH, tp, fetched)
         self._batches = self._committed_batches(batches)
 
-    def _committed_batches(
-        self, batches: list[fetch_requests.ResponseBatch]
-    ) -> Iterator[CommittedBatch]:
+    def _committed_batches(self, batches: list[ResponseBatch]) -> Iterator[CommittedBatch]:
         for batch in batches:
             header = batch.header
             start, after = self.position, header.last_offset + 1
@@ -182,9 +179,8 @@ class RangeReader:
             is_inside = start <= header.base_offset and after <= self.end
             is_plain = not removed and not header.attributes & (LOG_APPEND_TIME | DELETE_HORIZON)
             parts = self._decode(header, batch.data, None if is_inside else range(start, self.end))
-            yield CommittedBatch(
-                header, batch.data, is_inside and is_plain and self._takes_all, parts
-            )
+            is_whole = is_inside and is_plain and self._takes_all
+            yield CommittedBatch(header, batch.data, is_whole, parts)
 
     def _decode(
         self, header: BatchHeader, batch: memoryview, wanted: range | None
@@ -197,9 +193,8 @@ class RangeReader:
             raise self._damage_error(header, str(error)) from None
 
     def _damage_error(self, header: BatchHeader, why: str) -> OperationStopped:
-        return OperationStopped(
-            f"the batch at offset {header.base_offset} of {self._cluster.name} is damaged: {why}"
-        )
+        batch = f"the batch at offset {header.base_offset} of {self._cluster.name}"
+        return OperationStopped(f"{batch} is damaged: {why}")
 
 
 def has_committed_records(
@@ -208,10 +203,10 @@ def has_committed_records(
     """Whether there are committed records from `start`, the last stable offset, to before `end`.
     An open transaction holds them back from read_committed readers."""
     producers = set()
-    while (
-        start < end
-        and not (part := (yield cluster.submit(FETCH_UNCOMMITTED, tp, start))).error_code
-    ):
+    while start < end:
+        part = yield cluster.submit(FETCH_UNCOMMITTED, tp, start)
+        if part.error_code:
+            break
         for batch in _parse_batches(cluster, start, part):
             header = batch.header
             start = header.last_offset + 1
@@ -229,11 +224,9 @@ def has_committed_records(
     return start < end
 
 
-def _parse_batches(
-    cluster: SharedRequests, position: int, part: Any
-) -> list[fetch_requests.ResponseBatch]:
+def _parse_batches(cluster: SharedRequests, position: int, part: Any) -> list[ResponseBatch]:
     """Return the batches in a partition's part of a Fetch response. There is at least one."""
-    batches, code = fetch_requests.extract_batches(part)
+    batches, code = extract_batches(part)
     if not batches:
         why = f"have {OLD_FORMAT_TEXT}" if code is OLD_FORMAT else "are damaged"
         raise OperationStopped(f"the records of {cluster.name} from offset {position} on {why}")

@@ -91,15 +91,12 @@ class RecordCopier:
     def missed_offsets(self) -> list[PartitionProblem]:
         """The partitions in which the source deleted records before they were copied, in this run
         or an earlier one."""
-        return [
-            PartitionProblem(
-                tp,
-                f"the source deleted {copy.pairs.overtaken:,} offsets before they were copied",
-                "raise retention.ms and retention.bytes of the topic in the source",
-            )
-            for tp, copy in self._copies.items()
-            if copy.pairs is not None and copy.pairs.overtaken
-        ]
+        problems, hint = [], "raise retention.ms and retention.bytes of the topic in the source"
+        for tp, copy in self._copies.items():
+            if copy.pairs is not None and (count := copy.pairs.overtaken):
+                text = f"the source deleted {count:,} offsets before they were copied"
+                problems.append(PartitionProblem(tp, text, hint))
+        return problems
 
     @property
     def open_transactions(self) -> dict[TopicPartition, int]:
@@ -126,9 +123,8 @@ class RecordCopier:
             for task in self._tasks
             for index in range(self._target.partition_count(task.name))
         ]
-        self._run_until_done(
-            run_concurrently([copy.run_catching_stop(copy.check_target()) for copy in copies])
-        )
+        checks = [copy.run_catching_stop(copy.check_target()) for copy in copies]
+        self._run_until_done(run_concurrently(checks))
         return [copy.stopped for copy in copies if copy.stopped]
 
     def sample(self, on_record: Callable[[str, Record], object]) -> None:
@@ -210,9 +206,8 @@ class RecordCopier:
         for running in started.values():
             while not running.is_done:
                 self._poll_clusters(STEP_MS_MAX)
-                on_progress(
-                    CopyProgress(0, 0, sum(check.done for check in comparisons.values()), total)
-                )
+                done = sum(check.done for check in comparisons.values())
+                on_progress(CopyProgress(0, 0, done, total))
         return [
             PartitionProblem(tp, running.error.text, running.error.hint)
             for tp, running in started.items()
@@ -247,10 +242,8 @@ class RecordCopier:
                 yield from self._add_topic(task)
 
     def _add_topic(self, task: TopicCopyTask) -> Operation[None]:
-        wanted, there = (
-            self._source.partition_count(task.name),
-            self._target.partition_count(task.name),
-        )
+        wanted = self._source.partition_count(task.name)
+        there = self._target.partition_count(task.name)
         known = 0
         while TopicPartition(task.name, known) in self._copies:
             known += 1

@@ -64,10 +64,8 @@ class CopyReport(msgspec.Struct, frozen=True):
             raise UsageError(
                 "the copy was stopped before it had caught up", "the same call resumes it"
             )
-        if self.result is not None and self.result.differences:
-            raise self.result.differences[0].to_error(
-                CheckFailed, "the source and the target differ"
-            )
+        if self.result is not None and (differences := self.result.differences):
+            raise differences[0].to_error(CheckFailed, "the source and the target differ")
 
 
 class CopyWatcher:

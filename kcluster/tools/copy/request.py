@@ -36,12 +36,10 @@ class CopyEndpoint:
         URL; the registry of a local cluster is found without it."""
         client = RegistryClient(registry) if registry else None
         if ":" in name:
-            return CopyEndpoint(
-                name.split(",", maxsplit=1)[0], Target(name, None, security), client, f"-b {name}"
-            )
-        return CopyEndpoint(
-            name, Target(None, name, security), client or local_registry(name), f"-c {name}"
-        )
+            first_address = name.partition(",")[0]
+            return CopyEndpoint(first_address, Target(name, None, security), client, f"-b {name}")
+        client = client or local_registry(name)
+        return CopyEndpoint(name, Target(None, name, security), client, f"-c {name}")
 
     def command_hint(self, command: str) -> str:
         """Return a command such as "topic ls" with the options that select this cluster, or "" if

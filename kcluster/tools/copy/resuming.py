@@ -17,10 +17,8 @@ DELETE_IT = "delete the topic in the target, and copy it again"
 
 
 def foreign_write_error(offset: int) -> OperationStopped:
-    return OperationStopped(
-        f"another program has written to the target, at offset {offset}",
-        f"if these records are not needed, {DELETE_IT}",
-    )
+    what = f"another program has written to the target, at offset {offset}"
+    return OperationStopped(what, f"if these records are not needed, {DELETE_IT}")
 
 
 def unsaved_records(target: RangeReader, pairs: OffsetCheckpoints) -> Operation[Counter[int]]:
@@ -49,10 +47,8 @@ def resume(source: RangeReader, target: RangeReader, pairs: OffsetCheckpoints) -
     else:
         position = yield from _skip_by_count(source, count)
     if unsaved.total() > source.absent or position - pairs.source < count:
-        raise OperationStopped(
-            f"the target's records from offset {pairs.target} on are not those of the source",
-            DELETE_IT,
-        )
+        what = f"the target's records from offset {pairs.target} on are not those of the source"
+        raise OperationStopped(what, DELETE_IT)
     if unsaved.total() == kept:
         pairs.overtaken += max(source.trimmed - count, 0)
     pairs.advance(position, target.end)

@@ -13,6 +13,8 @@ import contextlib
 import difflib
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final, Self
 
@@ -28,7 +30,8 @@ from kcluster.errors import (
     NotFound,
     UsageError,
 )
-from kcluster.tools.copy import acls, groups, transactions
+from kcluster.tools.copy import acls, groups
+from kcluster.tools.copy.groups import SourceGroupOffsets
 from kcluster.tools.copy.masks.masking import MaskWarning, TopicMasker
 from kcluster.tools.copy.records import RecordCopier
 from kcluster.tools.copy.report import CopyPlan, CopyProblem, CopyReport, CopyResult, CopyWatcher
@@ -36,8 +39,9 @@ from kcluster.tools.copy.request import CopyEndpoint, CopyRequest
 from kcluster.tools.copy.resuming import DELETE_IT
 from kcluster.tools.copy.schema_follower import SchemaFollower
 from kcluster.tools.copy.schemas import SchemaCopy
-from kcluster.tools.copy.task import CopyProgress, PartitionProblem, TopicCopyTask
+from kcluster.tools.copy.task import PartitionProblem, TopicCopyTask
 from kcluster.tools.copy.topics import TargetTopics, TopicPlan, final_alter_options, is_internal
+from kcluster.tools.copy.transactions import describe_open_transactions
 from kcluster.wire.acl import Acl
 
 STEP_MS: Final = 200
@@ -75,11 +79,8 @@ def named_topics(source: CopyEndpoint, names: Sequence[str], here: list[Topic]) 
     for name in names:
         if name not in known:
             near = ", ".join(difflib.get_close_matches(name, known))
-            raise NotFound(
-                printable(f"{source.name} has no topic {name} that this user may read"),
-                f"similar names: {near}" if near else "",
-                source.command_hint("topic ls"),
-            )
+            what = printable(f"{source.name} has no topic {name} that this user may read")
+            raise NotFound(what, near and f"similar names: {near}", source.command_hint("topic ls"))
         if known[name].is_internal or name == "_schemas":
             why = "each cluster writes its own; groups and schemas are copied without it"
             raise InvalidInput(f"topic {name} cannot be copied", why)
@@ -102,13 +103,13 @@ class ClusterCopy:
         self._held_back: set[tuple[TopicPartition, int]] = set()
         """The open transactions that a copy with `follow` has already reported."""
         self._acls: list[Acl] = []
-        self._masks = (
-            None if request.mask is None else TopicMasker(Path(request.mask), source.registry)
-        )
+        rule_file = request.mask
+        self._masks = None if rule_file is None else TopicMasker(Path(rule_file), source.registry)
         with contextlib.ExitStack() as stack, _as_usage_error("the copy cannot be planned"):
             self._source = stack.enter_context(connect_admin(source.brokers))
             self._target = stack.enter_context(connect_admin(target.brokers))
             self._topics = TargetTopics(self._source, self._target, request)
+            self._describe_transactions = partial(describe_open_transactions, self._source, source)
             self._make_plan()
             self._stack = stack.pop_all()
 
@@ -120,28 +121,32 @@ class ClusterCopy:
 
     # --- the plan
 
+    @property
+    def _topic_names(self) -> list[str]:
+        return [topic.name for topic in self.plan.topics]
+
+    def _add_plan_note(self, subject: str, text: str) -> None:
+        self.plan.notes.append(CopyProblem(subject, text))
+
     def _make_plan(self) -> None:
         plan, here = self.plan, self._source.topics(internal=True)
         there = {topic.name: topic for topic in self._target.topics()}
         self._refuse_same_cluster(here, there)
         plan.topics, plan.refusals = self._plan_topics(self._choose_topics(here), there, plan.notes)
         if not plan.topics:
-            plan.notes.append(
-                CopyProblem("topics", "the source has none that this user may describe")
-            )
+            self._add_plan_note("topics", "the source has none that this user may describe")
         self._schemas = self._plan_schemas()
         if self._schemas is not None:
             plan.schemas = self._schemas.plan_lines()
             plan.refusals += [CopyProblem("schemas", text) for text in self._schemas.conflicts]
         if self._masks is not None:
             plan.masks = self._masks.plan_lines()
-            names = [topic.name for topic in here], [topic.name for topic in plan.topics]
-            self._classify_warnings(
-                self._masks.check_unused_tables(*names), plan.refusals, plan.notes
-            )
+            in_source = [topic.name for topic in here]
+            unused = self._masks.check_unused_tables(in_source, self._topic_names)
+            self._classify_warnings(unused, plan.refusals, plan.notes)
         if self._request.is_partial:
             text = "not copied with a part of the records, so programs can read all of that part"
-            plan.notes.append(CopyProblem("groups", text))
+            self._add_plan_note("groups", text)
         else:
             self._plan_groups()
             self._note_share_groups()
@@ -154,21 +159,16 @@ class ClusterCopy:
         shares_broker = not set(one.brokers).isdisjoint(other.brokers)
         shares_topic = not {topic.id for topic in here}.isdisjoint(x.id for x in there.values())
         if one.id == other.id and (shares_broker or shares_topic):
-            raise InvalidInput(
-                "the source and the target are the same cluster",
-                f"{self._from.name} and {self._to.name} both have the cluster id {one.id}",
-                "kcluster ls",
-            )
+            why = f"{self._from.name} and {self._to.name} both have the cluster id {one.id}"
+            raise InvalidInput("the source and the target are the same cluster", why, "kcluster ls")
 
     def _choose_topics(self, here: list[Topic]) -> list[Topic]:
-        if not self._request.topics:
-            if left := [
-                topic.name for topic in here if is_internal(topic) and topic.name[0] != "_"
-            ]:
-                text = f"left out as internal, unless they are named: {', '.join(left)}"
-                self.plan.notes.append(CopyProblem("topics", text))
-            return [topic for topic in here if not is_internal(topic)]
-        return named_topics(self._from, self._request.topics, here)
+        if self._request.topics:
+            return named_topics(self._from, self._request.topics, here)
+        if left := [topic.name for topic in here if is_internal(topic) and topic.name[0] != "_"]:
+            text = f"left out as internal, unless they are named: {', '.join(left)}"
+            self._add_plan_note("topics", text)
+        return [topic for topic in here if not is_internal(topic)]
 
     def _plan_topics(
         self, topics: list[Topic], there: dict[str, Topic], warnings: list[CopyProblem]
@@ -189,11 +189,9 @@ class ClusterCopy:
         if self._masks is not None:
             names = [plan.name for plan in plans if not plan.refusal]
             self._classify_warnings(self._masks.check_rules(names), refusals, warnings)
-            warnings += [
-                CopyProblem(name, text)
-                for name in names
-                if (text := self._masks.lookalike_warning(name))
-            ]
+            for name in names:
+                if text := self._masks.lookalike_warning(name):
+                    warnings.append(CopyProblem(name, text))
         return plans, refusals
 
     def _classify_warnings(
@@ -203,62 +201,54 @@ class ClusterCopy:
         warnings: list[CopyProblem],
     ) -> None:
         for doubt in doubts:
-            refuses = doubt.is_mistake or self._request.strict
-            (refusals if refuses else warnings).append(
-                CopyProblem(doubt.topic, doubt.text, doubt.hint)
-            )
+            problems = refusals if doubt.is_mistake or self._request.strict else warnings
+            problems.append(CopyProblem(doubt.topic, doubt.text, doubt.hint))
 
     def _plan_schemas(self) -> SchemaCopy | None:
         one, other = self._from.registry, self._to.registry
         if not self._request.schemas:
-            self.plan.notes.append(CopyProblem("schemas", "not copied, as --no-schemas says"))
+            self._add_plan_note("schemas", "not copied, as --no-schemas says")
             return None
         if one is not None and other is not None and one.url != other.url:
             return SchemaCopy(one, other, self._request.topics or None)
         if one is not None and other is None:
             text = "not copied, since the target has no registry; --to-registry URL names one"
-            self.plan.notes.append(CopyProblem("schemas", text))
+            self._add_plan_note("schemas", text)
         elif one is None and other is not None:
             text = "not copied, since the source has no registry; --from-registry URL names one"
-            self.plan.notes.append(CopyProblem("schemas", text))
+            self._add_plan_note("schemas", text)
         return None
 
     def _plan_acls(self) -> None:
         side = "source"
         try:
-            self._acls = acls.read_acls(self._source)
+            self._acls = self._source.describe_acls()
             side = "target"
-            acls.read_acls(self._target)
+            self._target.describe_acls()
             self.plan.acls = len(self._acls)
         except ApiError as error:
             why = {
                 ErrorCode.SECURITY_DISABLED: f"the {side} has no authorizer",
                 ErrorCode.CLUSTER_AUTHORIZATION_FAILED: f"the {side} hides them from this user",
             }.get(error.code, f"the {side} does not show them: {error}")
-            self.plan.notes.append(CopyProblem("ACLs", f"not copied, since {why}"))
+            self._add_plan_note("ACLs", f"not copied, since {why}")
         self.plan.users_to_create = acls.missing_users(self._source, self._target, self._acls)
 
     def _plan_groups(self) -> None:
         plan = self.plan
         by_group = self._read_groups(plan.notes.append)
         plan.groups = [name for name, group in by_group.items() if group.offsets]
-        plan.notes += [
-            CopyProblem(f"group {name}", x.note) for name, x in by_group.items() if x.note
-        ]
+        for name, group in by_group.items():
+            if group.note:
+                self._add_plan_note(f"group {name}", group.note)
         names = [name for name, group in by_group.items() if any(group.metadata.values())]
         if names and self._masks is not None:
-            text = (
-                f"the metadata of offsets is copied unmasked: {join_first_names(names, NAMED_MAX)}"
-            )
-            plan.notes.append(CopyProblem("masks", text))
+            listed = join_first_names(names, NAMED_MAX)
+            self._add_plan_note("masks", f"the metadata of offsets is copied unmasked: {listed}")
 
-    def _read_groups(
-        self, note: Callable[[CopyProblem], None]
-    ) -> dict[str, groups.SourceGroupOffsets]:
+    def _read_groups(self, note: Callable[[CopyProblem], None]) -> dict[str, SourceGroupOffsets]:
         try:
-            return groups.read_group_offsets(
-                self._source, {topic.name for topic in self.plan.topics}
-            )
+            return groups.read_group_offsets(self._source, set(self._topic_names))
         except ApiError as error:
             if error.code not in DENIALS:
                 raise
@@ -268,27 +258,20 @@ class ClusterCopy:
     def _note_share_groups(self) -> None:
         if any(note.subject == "groups" for note in self.plan.notes):
             return  # This user may not read groups.
-        if names := groups.find_share_groups(
-            self._source, {topic.name for topic in self.plan.topics}
-        ):
+        if names := groups.find_share_groups(self._source, set(self._topic_names)):
             text = (
-                f"not copied: {join_first_names(names, NAMED_MAX)}. In the"
-                " target they begin at the end,"
-                " unless `kcluster group reset --share` gives them a start"
+                f"not copied: {join_first_names(names, NAMED_MAX)}. In the target they begin at the"
+                " end, unless `kcluster group reset --share` gives them a start"
             )
-            self.plan.notes.append(CopyProblem("share groups", text))
+            self._add_plan_note("share groups", text)
 
     def _record_copier(self, plans: Sequence[TopicPlan], *, follows: bool = False) -> RecordCopier:
         masks, request = self._masks, self._request
-        tasks = [
-            TopicCopyTask(
-                plan.name,
-                request.selection,
-                masks.mask_function(plan.name) if masks else None,
-                f"{request.label} {masks.rules_fingerprint(plan.name) if masks else ''}".strip(),
-            )
-            for plan in plans
-        ]
+        tasks = []
+        for plan in plans:
+            mask = masks.mask_function(plan.name) if masks else None
+            label = f"{request.label} {masks.rules_fingerprint(plan.name) if masks else ''}"
+            tasks.append(TopicCopyTask(plan.name, request.selection, mask, label.strip()))
         return RecordCopier(self._from.brokers, self._to.brokers, tasks, follows=follows)
 
     # --- the copy
@@ -306,7 +289,7 @@ class ClusterCopy:
             if not self._request.follow or self._follow_source():
                 self._finish_copy()
         if self._masks is not None:
-            notes = self._masks.result_notes([topic.name for topic in self.plan.topics])
+            notes = self._masks.result_notes(self._topic_names)
             self._result.notes += [CopyProblem(name, text) for name, text in notes]
         return self._result
 
@@ -339,10 +322,8 @@ class ClusterCopy:
         held_back = records.held_back
         if new := {tp: at for tp, at in held_back.items() if (tp, at) not in self._held_back}:
             self._held_back.update(new.items())
-            for finding in transactions.describe_open_transactions(
-                self._source, self._from, new, is_held_back=True
-            ):
-                self._notify(self._to_problem(finding))
+            for problem in self._describe_transactions(new, is_held_back=True):
+                self._notify(problem)
         if not held_back:
             copied = "those of the other partitions" if records.stopped else "all"
             self._notify(CopyProblem("records", f"{copied} are copied, and new ones follow"))
@@ -370,9 +351,8 @@ class ClusterCopy:
             plan = planned.get(topic.name)
             if plan is not None and plan.id == topic.id and len(topic.partitions) > plan.partitions:
                 self._topics.grow_topic(plan, len(topic.partitions))
-                self._notify(
-                    CopyProblem(plan.name, f"it has {pluralize(plan.partitions, 'partition')}")
-                )
+                text = f"it has {pluralize(plan.partitions, 'partition')}"
+                self._notify(CopyProblem(plan.name, text))
             elif plan is None and not (self._request.topics or is_internal(topic)):
                 self._add_topic(topic)
 
@@ -382,16 +362,15 @@ class ClusterCopy:
         [plan], refusals = self._plan_topics([topic], there, warnings)
         self._refused_topics[topic.name] = refusals
         for problem in refusals:
-            self._notify(
-                CopyProblem(problem.subject, f"this new topic is not copied: {problem.text}")
-            )
+            text = f"this new topic is not copied: {problem.text}"
+            self._notify(CopyProblem(problem.subject, text))
         if not refusals:
             unmasked = ", unmasked" if self._masks and not self._masks.has_masks(plan.name) else ""
             self._topics.prepare_topic(plan)
             self.plan.topics.append(plan)
             texts = (f"this new topic is copied, too{unmasked}", *plan.notes)
-            for each in (*(CopyProblem(plan.name, text) for text in texts), *warnings):
-                self._notify(each)
+            for note in (*(CopyProblem(plan.name, text) for text in texts), *warnings):
+                self._notify(note)
 
     def _finish_copy(self) -> None:
         """Copy up to the current end offsets, compare both clusters, and then copy the group
@@ -411,34 +390,23 @@ class ClusterCopy:
             result.differences += self._write_schemas()
             result.notes += self._schema_notes()
             differences = records.compare(self._watcher.on_compare_progress)
-            result.differences += map(
-                self._to_problem, (*records.stopped, *records.missed_offsets, *differences)
-            )
+            problems = [*records.stopped, *records.missed_offsets, *differences]
+            result.differences += map(self._to_problem, problems)
             self._report_transactions(records)
             self._write_groups(records)
-        result.differences += [
-            CopyProblem(f"group {group.name}", group.note)
-            for group in result.groups
-            if group.is_missing
-        ]
+        missing = [group for group in result.groups if group.is_missing]
+        result.differences += [CopyProblem(f"group {group.name}", group.note) for group in missing]
         self._finalize_topics()
         self._write_acls()
-        result.differences += [
-            problem for some in self._refused_topics.values() for problem in some
-        ]
+        for refusals in self._refused_topics.values():
+            result.differences += refusals
         result.is_complete = True
 
     def _report_transactions(self, records: RecordCopier) -> None:
         held_back = records.held_back
         others = {tp: at for tp, at in records.open_transactions.items() if tp not in held_back}
-        findings = transactions.describe_open_transactions(
-            self._source, self._from, held_back, is_held_back=True
-        )
-        self._result.differences += map(self._to_problem, findings)
-        findings = transactions.describe_open_transactions(
-            self._source, self._from, others, is_held_back=False
-        )
-        self._result.notes += map(self._to_problem, findings)
+        self._result.differences += self._describe_transactions(held_back, is_held_back=True)
+        self._result.notes += self._describe_transactions(others, is_held_back=False)
 
     def _copy_in_steps(self, records: RecordCopier) -> Iterator[None]:
         result = self._result
@@ -446,9 +414,7 @@ class ClusterCopy:
         while True:
             now = records.step(STEP_MS)
             result.records, result.bytes = before[0] + now.records, before[1] + now.bytes
-            self._watcher.on_copy_progress(
-                CopyProgress(result.records, result.bytes, now.offsets_done, now.offsets_total)
-            )
+            self._watcher.on_copy_progress(replace(now, records=result.records, bytes=result.bytes))
             for finding in (*records.stopped, *records.missed_offsets):
                 self._notify(self._to_problem(finding))
             yield

@@ -153,11 +153,8 @@ class SchemaCopy:
             return list(names)
         chosen, without = [], []
         for topic in self._topics:
-            own = [
-                name
-                for name in names
-                if name.startswith(f"{topic}-") and _RECORD_NAME.fullmatch(name, len(topic) + 1)
-            ]
+            prefixed = [name for name in names if name.startswith(f"{topic}-")]
+            own = [name for name in prefixed if _RECORD_NAME.fullmatch(name, len(topic) + 1)]
             chosen += own
             if set(own) <= {f"{topic}-key"}:
                 without.append(topic)
@@ -197,9 +194,8 @@ class SchemaCopy:
             if is_full or not self._is_copied(name, listed if is_whole else {}):
                 subjects[name] = self._read_source_subject(name, listed)
             for number in (subjects.get(name) or self._done[name]).versions:
-                names += [
-                    reference.subject for reference in self._entries[name, number].references or ()
-                ]
+                references = self._entries[name, number].references or ()
+                names += [reference.subject for reference in references]
         if empty := {name for name, subject in subjects.items() if not subject.versions}:
             # A subject may just have been deleted for good. Or a proxy responds with 404 for a `/`
             # in it.
@@ -217,17 +213,15 @@ class SchemaCopy:
         ids = {number: self._entries[name, number].id for number in self._done[name].versions}
         if any(ids.get(number) != entry.id for number, entry in listed.items()):
             return False
-        return (
-            listed.keys() == ids.keys() or self._version_numbers(self._source, name) == ids.keys()
-        )
+        copied = ids.keys()
+        return listed.keys() == copied or self._version_numbers(self._source, name) == copied
 
     def _read_source_subject(self, name: str, listed: dict[int, SchemaEntry]) -> _SubjectState:
         """Read a subject of the source, and put its versions into `_entries`."""
         subject, done = self._fetch_subject(self._source, name, listed), self._done.pop(name, None)
         for number in sorted(done.versions - subject.versions) if done else ():
-            self._add_note(
-                f"The source no longer has version {number} of {name}. The target keeps it."
-            )
+            version = f"version {number} of {name}"
+            self._add_note(f"The source no longer has {version}. The target keeps it.")
         for number in subject.versions:
             self._raise_if_cancelled()
             # A subject that was deleted for good uses its numbers again, with other ids.
@@ -254,10 +248,8 @@ class SchemaCopy:
         path = f"{subject_path(subject)}/versions/{number}?deleted=true"
         response = self._source.request("GET", path)
         try:
-            entry, rest = (
-                msgspec.convert(response, SchemaEntry),
-                msgspec.convert(response, _VersionDetails),
-            )
+            entry = msgspec.convert(response, SchemaEntry)
+            rest = msgspec.convert(response, _VersionDetails)
         except msgspec.ValidationError as error:
             what = f"{self._source.url} does not respond like a schema registry"
             raise UsageError(what, printable(str(error))) from None
@@ -283,9 +275,9 @@ class SchemaCopy:
     ) -> frozenset[int]:
         path = f"{subject_path(name)}/versions?deleted={str(deleted).lower()}"
         numbers = registry.request_or_none(list[int], "GET", path) or []
-        return frozenset(
-            registry.fetch_all_pages(list[int], path)[0] if numbers and is_paged else numbers
-        )
+        if numbers and is_paged:
+            numbers, _ = registry.fetch_all_pages(list[int], path)
+        return frozenset(numbers)
 
     def _read_setting(
         self, registry: RegistryClient, route: str, subject: str | None
@@ -293,15 +285,13 @@ class SchemaCopy:
         """Return a subject's own compatibility level (route "config") or mode (route "mode"), or
         the registry's if `subject` is None. The result is empty if this user may not read it."""
         try:
-            found = (
-                registry.request_or_none(dict[str, Any], "GET", subject_path(subject, route)) or {}
-            )
+            found = registry.request_or_none(dict[str, Any], "GET", subject_path(subject, route))
         except RegistryRefused as refusal:
             if refusal.status != 403:
                 raise
             self._add_note(f"{registry.url} does not let this user read some settings in /{route}.")
             return ""
-        return found.get("mode" if route == "mode" else "compatibilityLevel")
+        return (found or {}).get("mode" if route == "mode" else "compatibilityLevel")
 
     def _add_note(self, text: str) -> None:
         self._notes[text] = None
@@ -383,12 +373,9 @@ class SchemaCopy:
             self._raise_if_cancelled()
             ours, where = self._entries[name, number], f"version {number} of {name}"
             there = self._there.get(name, {}).get(number)
-            is_listed = there is not None and there.id == ours.id
-            theirs = (
-                there
-                if is_listed
-                else target.request_or_none(SchemaEntry, "GET", f"/schemas/ids/{ours.id}")
-            )
+            theirs = there
+            if there is None or there.id != ours.id:
+                theirs = target.request_or_none(SchemaEntry, "GET", f"/schemas/ids/{ours.id}")
             if theirs and not self._is_same_schema(ours, theirs):
                 texts.append(
                     f"The id {ours.id} of {where} belongs to another schema in the target."
@@ -402,10 +389,8 @@ class SchemaCopy:
                 texts.append(f"The source has the id {ours.id} for {where}, the target has {id}.")
             for ref in ours.references or ():
                 if (ref.subject, ref.version) not in self._entries:
-                    texts.append(
-                        f"The source lacks version {ref.version} of {ref.subject}, to which"
-                        f" {where} refers."
-                    )
+                    lacking = f"version {ref.version} of {ref.subject}"
+                    texts.append(f"The source lacks {lacking}, to which {where} refers.")
         return texts
 
     def _is_same_schema(self, ours: SchemaEntry, theirs: SchemaEntry) -> bool:
@@ -414,10 +399,8 @@ class SchemaCopy:
         if (ours.type, set(ours.references or ())) != (theirs.type, set(theirs.references or ())):
             return False
         try:  # Each registry formats the text in its own way.
-            one, other = (
-                self._source.parse_with_references(ours)[0],
-                self._target.parse_with_references(theirs)[0],
-            )
+            one = self._source.parse_with_references(ours)[0]
+            other = self._target.parse_with_references(theirs)[0]
         except InvalidSchema:
             return False
         return one.text == other.text or one.normalized() == other.normalized()
@@ -457,9 +440,8 @@ class SchemaCopy:
         # A registry may respond with the id of a schema that it has, and add no version.
         for subject in importing:
             self._raise_if_cancelled()
-            self._found[subject] = self._fetch_subject(
-                self._target, subject, self._wanted[subject].versions
-            )
+            versions = self._wanted[subject].versions
+            self._found[subject] = self._fetch_subject(self._target, subject, versions)
         for subject, number in filter(self._is_missing, self._missing):
             what = printable(f"version {number} of {subject} cannot be copied")
             raise UsageError(what, "the target has accepted it, but does not list this version")
@@ -468,30 +450,35 @@ class SchemaCopy:
         path = f"{subject_path(subject)}/versions/{number}"
         try:
             # The first attempt of a request that was repeated may have deleted it.
-            _request_ignoring(self._target, "DELETE", path, None, Code.VERSION_SOFT_DELETED)
+            self._write_ignoring("DELETE", path, None, Code.VERSION_SOFT_DELETED)
         except RegistryRefused as refusal:
             if refusal.code != Code.STILL_REFERENCED:
                 raise
-            self._add_note(
-                f"Version {number} of {subject} is not deleted in the target, since a schema there"
-                " refers to it."
-            )
+            what = f"Version {number} of {subject} is not deleted in the target"
+            self._add_note(f"{what}, since a schema there refers to it.")
 
     def _begin_import(self, subject: str) -> None:
         # Redpanda before 25.3 lacks the mode, and takes ids without it (redpanda#9691).
         path = f"{subject_path(subject, 'mode')}?force=true"
-        _request_ignoring(
-            self._target, "PUT", path, {"mode": "IMPORT"}, Code.INVALID_MODE, 404, 405
-        )
+        self._write_ignoring("PUT", path, {"mode": "IMPORT"}, Code.INVALID_MODE, 404, 405)
 
     def _end_import(self, subject: str, earlier: str | None) -> None:
         """Restore the subject's earlier mode. If that was IMPORT, a killed copy left it so, and the
         mode is removed."""
         path = subject_path(subject, "mode")
         if not earlier or earlier == "IMPORT":
-            _request_ignoring(self._target, "DELETE", path, None, 404, 405)
+            self._write_ignoring("DELETE", path, None, 404, 405)
         else:
             self._target.request("PUT", path, {"mode": earlier})
+
+    def _write_ignoring(self, method: str, path: str, body: object, *harmless: int) -> None:
+        """Send a request to the target, and ignore a refusal with one of these error codes or HTTP
+        statuses."""
+        try:
+            self._target.request(method, path, body)
+        except RegistryRefused as refusal:
+            if refusal.code not in harmless and refusal.status not in harmless:
+                raise
 
     def _import_version(self, entry: SchemaEntry) -> None:
         assert entry.subject is not None
@@ -507,14 +494,3 @@ class SchemaCopy:
 
 def _schema_content(entry: SchemaEntry) -> SchemaEntry:
     return SchemaEntry(entry.schema, entry.type, entry.references or None)
-
-
-def _request_ignoring(
-    registry: RegistryClient, method: str, path: str, body: object, *harmless: int
-) -> None:
-    """Send a request, and ignore a refusal with one of these codes or HTTP statuses."""
-    try:
-        registry.request(method, path, body)
-    except RegistryRefused as refusal:
-        if refusal.code not in harmless and refusal.status not in harmless:
-            raise

@@ -82,9 +82,8 @@ def settings_during_copy(last: Values, present: Mapping[str, str], given: Values
     # Old records may be larger than the source allows today.
     if MAX_BYTES not in given and int_setting(values, MAX_BYTES) < int_setting(present, MAX_BYTES):
         values.pop(MAX_BYTES, None)
-    return values | {
-        name: value for name, value in OPEN.items() if _target_value(present, name) != value
-    }
+    opening = {name: value for name, value in OPEN.items() if _target_value(present, name) != value}
+    return values | opening
 
 
 def _target_value(values: Mapping[str, str], name: str) -> str | None:

@@ -85,13 +85,11 @@ def _offsets_of_last_records(
     """Return a start offset for each partition, so that together they have the newest `count`
     selected records. The search goes back from their ends, each time in the partition whose record
     is the newest."""
-    if count >= sum(copy.end - start for copy, start in zip(copies, starts, strict=True)):
+    partitions = list(zip(copies, starts, strict=True))
+    if count >= sum(copy.end - start for copy, start in partitions):
         return starts
     size = max(min(2 * count, CANDIDATES_MAX) // len(copies), 16)
-    logs = [
-        _BackwardScanner(copy, start, rule, size)
-        for copy, start in zip(copies, starts, strict=True)
-    ]
+    logs = [_BackwardScanner(copy, start, rule, size) for copy, start in partitions]
     turns = copies[0].turns
     yield from run_concurrently([turns.run(log.read_earlier()) for log in logs])
     chosen = [copy.end for copy in copies]

@@ -85,14 +85,13 @@ class TargetTopics:
         """Plan the copy of a source topic. `there` is the topic with the same name in the target,
         if it exists."""
         count, before = len(topic.partitions), len(there.partitions) if there else 0
-        plan = TopicPlan(
-            topic.name, topic.id, count, there.replication_factor if there else 0, before
-        )
+        replicas = there.replication_factor if there else 0
+        plan = TopicPlan(topic.name, topic.id, count, replicas, before)
         if before > count:
             plan.refusal = (
-                f"it has {pluralize(before, 'partition')} in the target"
-                f" and {count:,} in the source,"
-                " so programs would write a key to another partition than its copied records"
+                f"it has {pluralize(before, 'partition')} in the target and {count:,} in the"
+                " source, so programs would write a key to another partition than its copied"
+                " records"
             )
         elif 0 < before < count:
             plan.notes.append(f"the target gets {count:,} partitions in place of {before:,}")
@@ -110,10 +109,8 @@ class TargetTopics:
         wanted = self._request.replicas or topic.replication_factor
         plan.replicas = min(wanted, self._brokers)
         if plan.replicas < wanted:
-            replicas, brokers = (
-                pluralize(plan.replicas, "replica"),
-                pluralize(self._brokers, "broker"),
-            )
+            replicas = pluralize(plan.replicas, "replica")
+            brokers = pluralize(self._brokers, "broker")
             plan.notes.append(f"{replicas} in place of {wanted}, since the target has {brokers}")
         elif plan.replicas == 1 < self._brokers and not self._request.replicas:
             more = min(3, self._brokers)
@@ -180,10 +177,9 @@ class TargetTopics:
         reset = {name: defaults.get(name, UNKNOWN) for name in plan.settings_reset}
         after = during | reset | plan.settings
         known = {name: value for name, value in after.items() if value != UNKNOWN}
-        if names := [
-            name for name in settings.risky_differences(refused, known) if name in refused
-        ]:
-            plan.settings_unprotected = {name: refused[name] for name in names}
+        risky = settings.risky_differences(refused, known)
+        plan.settings_unprotected = {name: refused[name] for name in risky if name in refused}
+        if plan.settings_unprotected:
             plan.notes.append(_data_loss_warning(plan.settings_unprotected, "refuses"))
             after |= {name: during[name] for name in (POLICY, *RETENTION) if name in during}
         plan.notes += [
@@ -222,11 +218,9 @@ class TargetTopics:
         if age_ms < 0 or not plan.offsets:
             return
         try:
-            selected = (
-                plan.offsets
-                if chosen.since_ms is None
-                else count_offsets_since(max(0, chosen.since_ms))
-            )
+            selected = plan.offsets
+            if chosen.since_ms is not None:
+                selected = count_offsets_since(max(0, chosen.since_ms))
             selected = min(selected, chosen.last or selected)
             old = selected - count_offsets_since(max(0, int(time.time() * 1000) - age_ms))
         except ApiError as error:
@@ -234,15 +228,11 @@ class TargetTopics:
                 raise
             plan.notes.append("its message format is that of Kafka before 0.11, and is not copied")
             return
-        retention, keep = (
-            f"the retention of {format_duration(age_ms)}",
-            "-X retention.ms=-1 keeps them",
-        )
+        retention = f"the retention of {format_duration(age_ms)}"
+        keep = "-X retention.ms=-1 keeps them"
         if old > 0:
-            plan.notes.append(
-                f"up to {pluralize(old, 'record')} will be deleted right after the copy, as older"
-                f" than {retention}; {keep}"
-            )
+            loss = f"up to {pluralize(old, 'record')} will be deleted right after the copy"
+            plan.notes.append(f"{loss}, as older than {retention}; {keep}")
         elif self._request.is_partial:
             plan.notes.append(f"{retention} counts from the timestamps of the records; {keep}")
 
@@ -318,10 +308,8 @@ class TargetTopics:
         def wait_until_visible() -> Operation[None]:
             nonlocal lacking
             while True:
-                actual = {
-                    config.name: config.value or ""
-                    for config in (yield from ops.configs(plan.name))
-                }
+                configs = yield from ops.configs(plan.name)
+                actual = {config.name: config.value or "" for config in configs}
                 names = settings.risky_differences(final, actual)
                 lacking = {name: wanted[name] for name in names if name in wanted}
                 if all(name in refused for name in lacking):
@@ -339,10 +327,8 @@ class TargetTopics:
 
 def _data_loss_warning(values: Values, verb: str) -> str:
     listed = " ".join(f"{name}={value}" for name, value in values.items())
-    return (
-        f"the target {verb} {listed}, and may lose records without that; the copy switches on no"
-        " retention there"
-    )
+    risk = f"the target {verb} {listed}, and may lose records without that"
+    return f"{risk}; the copy switches on no retention there"
 
 
 def _raise_if_temporary(error: ApiError) -> None:

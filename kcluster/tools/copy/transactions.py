@@ -11,8 +11,8 @@ from kcluster.basics.model import TopicPartition
 from kcluster.client.admin import Admin
 from kcluster.client_core.transaction_operations import open_transactions
 from kcluster.errors import ApiError
+from kcluster.tools.copy.report import CopyProblem
 from kcluster.tools.copy.request import CopyEndpoint
-from kcluster.tools.copy.task import PartitionProblem
 
 NAMES_MS: Final = 5_000
 """How long the source has to tell whose transactions these are."""
@@ -24,7 +24,7 @@ def describe_open_transactions(
     first_offsets: Mapping[TopicPartition, int],
     *,
     is_held_back: bool,
-) -> Iterator[PartitionProblem]:
+) -> Iterator[CopyProblem]:
     """Yield a problem for each partition whose copy ends at an open transaction, which it names.
     `first_offsets` has the first offsets of the transactions. `is_held_back` says that committed
     records follow them."""
@@ -45,4 +45,4 @@ def describe_open_transactions(
             text += "; committed records behind it are not copied"
             command = side.command_hint(f"transaction describe {shell_quote(argument)}")
             hint += f"; {command} says how to end it" if command else ""
-        yield PartitionProblem(tp, text, hint)
+        yield CopyProblem(str(tp), text, hint)

@@ -33,9 +33,8 @@ def translate_offset(copy: PartitionCopy, offset: int) -> Operation[int | None]:
     if offset == source or target == target_end:
         return target
     # Several records, because the target may have removed the first ones.
-    wanted = list(
-        map(record_hash, (yield from copy.read_source(offset, source_end).next_records()))
-    )
+    following = yield from copy.read_source(offset, source_end).next_records()
+    wanted = [record_hash(record) for record in following]
     if not wanted:
         return target_end
     before = copy.read_source(source, offset)

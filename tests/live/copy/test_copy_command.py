@@ -21,7 +21,7 @@ from kcluster.client.transport.connect import Target
 from kcluster.errors import ArgumentError, CheckFailed, UsageError
 from kcluster.registry.client import SchemaEntry, local_registry
 from kcluster.supervisor_client.find import saved_cluster_file
-from kcluster.tools.copy import acls, partition, run
+from kcluster.tools.copy import partition, run
 from kcluster.tools.copy.report import CopyProblem, CopyResult, CopyWatcher
 from kcluster.tools.copy.request import CopyEndpoint, CopyRequest
 from kcluster.tools.copy.run import ClusterCopy
@@ -97,7 +97,7 @@ def state(admin: Admin) -> object:
     topics = admin.topics(internal=True)
     partitions = [TopicPartition(x.name, each.index) for x in topics for each in x.partitions]
     settings = [own_settings(admin, each.name) for each in topics]
-    return topics, settings, admin.offsets(partitions), acls.read_acls(admin)
+    return topics, settings, admin.offsets(partitions), admin.describe_acls()
 
 
 class Script(CopyWatcher):
@@ -176,7 +176,7 @@ def test_a_smaller_target_gets_records_groups_rights_and_at_last_the_settings(
     assert "bob" in found["plan"]["users_to_create"]
     assert records(LAPTOP, name) == records(PROD, name)
     assert laptop.committed("billing") == {tp: 1}
-    assert all(each in acls.read_acls(laptop) for each in acls.read_acls(prod))
+    assert all(each in laptop.describe_acls() for each in prod.describe_acls())
     lowered = {"min.insync.replicas": "1", "max.message.bytes": "1048588"}
     assert own_settings(laptop, name) == own_settings(prod, name) | lowered
 

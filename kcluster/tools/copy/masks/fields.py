@@ -131,9 +131,8 @@ class FieldMasker:
     ) -> dict[str, Any]:
         if not searches:
             return {x: self.mask_value(fields[x], searches, (*place, x), rule) for x in fields}
-        if fields.keys() == {"@type", "@bytes"} and not searches_for_field(
-            searches, "@bytes", fields
-        ):
+        is_opaque_any = fields.keys() == {"@type", "@bytes"}
+        if is_opaque_any and not searches_for_field(searches, "@bytes", fields):
             for search in searches:
                 if search.way is not MatchKind.ELSEWHERE and not search.rule.keeps_value:
                     why = f"{search.rule} leads into an Any whose type the schema does not import"
@@ -166,12 +165,9 @@ class FieldMasker:
             is_expected = search.is_named and search.way is not MatchKind.ELSEWHERE
             if not search.rule.keeps_value and (is_expected or is_inside):
                 name, kind = path_text(place), "text" if isinstance(value, str) else "number"
-                why = (
-                    f"{name} is a {kind} that may hold the field of {search.rule} in another shape"
-                )
-                raise MaskingError(
-                    why, f'a rule for {name}, such as "text", or "keep" if it does not'
-                )
+                risk = f"may hold the field of {search.rule} in another shape"
+                hint = f'a rule for {name}, such as "text", or "keep" if it does not'
+                raise MaskingError(f"{name} is a {kind} that {risk}", hint)
         # A rule that keeps the whole key or value has not decided about its single fields.
         if self._lists_fields and not isinstance(value, bool) and not (keep and keep.path[1:]):
             self.note_unmasked(place, value)

@@ -134,9 +134,8 @@ class TopicMasker:
         if name not in self._topics:
             # If a field has several rules with the same spelling, the last one counts.
             rules = {rule.spelling: rule for rule in self._rules if fnmatchcase(name, rule.topics)}
-            self._topics[name] = _TopicMaskState(
-                name, {rule: _RuleUsage() for rule in rules.values()}
-            )
+            uses = {rule: _RuleUsage() for rule in rules.values()}
+            self._topics[name] = _TopicMaskState(name, uses)
         return self._topics[name]
 
     # --- the plan
@@ -178,9 +177,7 @@ class TopicMasker:
         """Return the warnings about the rules again, after further records. This sends no request
         to the registry."""
         topics = map(self._topic_state, names)
-        return [
-            doubt for topic in topics for doubt in (*topic.doubts, *self._check_topic_rules(topic))
-        ]
+        return [warning for topic in topics for warning in self._check_topic_rules(topic)]
 
     def check_unused_tables(
         self, in_source: Collection[str], copied: Collection[str]
@@ -211,6 +208,7 @@ class TopicMasker:
 
     def _check_topic_rules(self, topic: _TopicMaskState) -> Iterator[MaskWarning]:
         name = topic.name
+        yield from topic.doubts
         if not topic.uses:
             hint = f'rules under ["{name}"], or value = "keep" there if it has no personal data'
             yield MaskWarning(name, "it has no rule, so it is copied unmasked", hint)
@@ -221,17 +219,14 @@ class TopicMasker:
                 text = f"where {rule} finds nothing, records have {path_text(near)}, without a rule"
                 yield MaskWarning(name, text, _suggest_rule(near, rule))
             elif near:
-                yield MaskWarning(
-                    name, _typo_message(rule, near), _suggest_rule(near, rule), is_mistake=True
-                )
+                text = _typo_message(rule, near)
+                yield MaskWarning(name, text, _suggest_rule(near, rule), is_mistake=True)
             elif topic.is_tried and not is_found:
-                yield MaskWarning(
-                    name, f"{rule} names no field of its schemas or of the sampled records"
-                )
+                text = f"{rule} names no field of its schemas or of the sampled records"
+                yield MaskWarning(name, text)
             elif not is_found and rule.path[1:]:
-                yield MaskWarning(
-                    name, f"{rule} cannot be checked, as there is no record and no schema"
-                )
+                text = f"{rule} cannot be checked, as there is no record and no schema"
+                yield MaskWarning(name, text)
 
     # --- the copy
 
@@ -239,12 +234,9 @@ class TopicMasker:
         """Yield a topic and a sentence for each note about masking in the result, such as a rule
         that matched nothing."""
         for topic in map(self._topic_state, names):
-            applied = [
-                rule
-                for rule, use in topic.uses.items()
-                if not rule.keeps_value and (use.is_found or use.elsewhere)
-            ]
-            if not topic.has_masks or (topic.is_tried and not applied):
+            masking = [use for rule, use in topic.uses.items() if not rule.keeps_value]
+            has_masked = any(use.is_found or use.elsewhere for use in masking)
+            if not masking or (topic.is_tried and not has_masked):
                 yield topic.name, "copied unmasked"
             for rule, use in topic.uses.items():
                 if use.elsewhere:
@@ -310,35 +302,27 @@ class TopicMasker:
     def _try_versions(
         self, topic: _TopicMaskState, part: str, versions: Iterator[VersionFields]
     ) -> None:
-        tried = []
+        tried, searches = [], initial_searches(part, list(topic.uses))
         for version in versions:
             topic.schema_ids.add((part, version.id))
             if version.flaw:
                 topic.doubts[_unread_schema_warning(topic.name, version.name, version.flaw)] = None
                 continue
             masker = FieldMasker(self._pseudonyms, lists_fields=True)
-            masker.mask_value(
-                version.example_value((part,)), initial_searches(part, list(topic.uses)), (part,)
-            )
+            masker.mask_value(version.example_value((part,)), searches, (part,))
             self._record_matches(topic, masker, is_sample=True)
             tried.append((version, masker))
         for rule, text, new in find_renamed_fields(tried):
-            topic.doubts[
-                MaskWarning(topic.name, text, _suggest_rule(new, rule), is_mistake=True)
-            ] = None
+            warning = MaskWarning(topic.name, text, _suggest_rule(new, rule), is_mistake=True)
+            topic.doubts[warning] = None
 
 
 def _lookalike_fields(masker: FieldMasker) -> list[FieldPath]:
     names = {rule.path[-1] for rule in masker.masked.values()}
-    texts = (
-        x
-        for x, text in masker.clear_texts
-        if text[TWIN_LENGTH_MIN - 1 :] and text in masker.replaced
-    )
-    return [
-        *texts,
-        *(path for path in masker.clear if normalize_name(path[-1]) in names and path[1:]),
-    ]
+    values = {text for text in masker.replaced if len(text) >= TWIN_LENGTH_MIN}
+    same_value = [path for path, text in masker.clear_texts if text in values]
+    same_name = [path for path in masker.clear if normalize_name(path[-1]) in names and path[1:]]
+    return same_value + same_name
 
 
 def _unread_schema_warning(topic: str, what: str, why: str) -> MaskWarning:

@@ -63,11 +63,8 @@ class RecordMasker(FieldMasker):
 
         headers, named, searches = [], dict(record.headers), initial_searches("header", rules)
         for name, content in record.headers:
-            own = (
-                []
-                if name in (KEY_HEADER, VALUE_HEADER)
-                else searches_for_field(searches, name, named)
-            )
+            names_schema = name in (KEY_HEADER, VALUE_HEADER)
+            own = [] if names_schema else searches_for_field(searches, name, named)
             # The header `user` has nothing to do with a rule for the header `user.id`.
             own = [
                 search for search in own if search.way is MatchKind.AS_WRITTEN or not search.rest
@@ -100,9 +97,8 @@ class RecordMasker(FieldMasker):
             number = self.mask_scalar(int.from_bytes(content, signed=True), whole)
             # The pseudonym of the lowest number can lie outside the range.
             return int(number % 256 ** len(content)).to_bytes(len(content))
-        if len(place) == 1 and (
-            decoded := self._decode_with_schema(content, headers, place == ("key",))
-        ):
+        is_key = place == ("key",)
+        if len(place) == 1 and (decoded := self._decode_with_schema(content, headers, is_key)):
             self.schema_ids[place[0]] = decoded.id
             return self._mask_and_encode(decoded, searches, place)
         try:

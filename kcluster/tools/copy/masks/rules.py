@@ -68,17 +68,15 @@ def read_rules(file: Path) -> list[MaskRule]:
     rules = []
     for topics, table in read_toml(file).items():
         if not isinstance(table, dict):
-            raise rule_error(
-                f"{topics} belongs to no topic", "rules follow a line such as [orders]"
-            )
+            why = "rules follow a line such as [orders]"
+            raise rule_error(f"{topics} belongs to no topic", why)
         for keys, kind in _flatten_table(table):
             part, *fields = (*keys[0].split("."), *keys[1:])
             name = ".".join(keys)
             if part not in ("key", "value", "header") or (part == "header" and not fields):
                 why = "a rule begins with key, value or header.NAME; a topic with dots needs quotes"
-                raise rule_error(
-                    f"[{topics}] has the unknown key {name}", f'{why}: ["shop.orders"]'
-                )
+                why += ': ["shop.orders"]'
+                raise rule_error(f"[{topics}] has the unknown key {name}", why)
             if not (kind in _ALL_KINDS or (isinstance(kind, str) and kind.startswith(CONSTANT))):
                 why = f"the kinds are {', '.join(_ALL_KINDS)}"
                 raise rule_error(f"{name} of [{topics}] has the unknown kind {kind!r}", why)
@@ -87,9 +85,8 @@ def read_rules(file: Path) -> list[MaskRule]:
                 raise rule_error(f"{name} of [{topics}] has brackets", why)
             rules.append(MaskRule(topics, (part, *fields), kind))
     if not rules:
-        raise rule_error(
-            "it has no rule", 'a rule is value.email = "email", after a line like [orders]'
-        )
+        why = 'a rule is value.email = "email", after a line like [orders]'
+        raise rule_error("it has no rule", why)
     return sorted(rules, key=lambda rule: ("*" not in rule.topics, "*" not in rule.path))
 
 

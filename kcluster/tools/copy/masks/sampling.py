@@ -46,9 +46,8 @@ def sample_records(
                 for record in part:
                     on_record(task.name, record)
 
-    partitions = [
-        TopicPartition(task.name, index) for index in range(source.partition_count(task.name))
-    ]
+    indexes = range(source.partition_count(task.name))
+    partitions = [TopicPartition(task.name, index) for index in indexes]
     spans = yield from run_concurrently(map(offset_range, partitions))
     filled = [(tp, span) for tp, span in zip(partitions, spans, strict=True) if span]
     chosen = sorted(filled, key=lambda entry: -len(entry[1]))[:PARTITIONS_MAX]

@@ -115,10 +115,8 @@ def text_has_field(search: FieldSearch, text: str) -> bool:
     if text.startswith(("eyJ", "W3si")):  # JSON that begins with {" or [{" in base64
         with contextlib.suppress(ValueError):
             text = base64.urlsafe_b64decode(text + "==").decode(errors="replace")
-    names, text = (
-        [name for name in _split_flat_names(search.rest) if name != "*"],
-        normalize_name(text),
-    )
+    names = [name for name in _split_flat_names(search.rest) if name != "*"]
+    text = normalize_name(text)
     if not names or not all(name in text for name in names):
         return False
     name = re.escape(names[-1])
@@ -197,20 +195,14 @@ def _yields_to_exact_rule(
     index = len(rule.path) - len(search.rest) - 1
     if rule.spelling[index] == name:
         return False
-    twins = [
-        other.rule
-        for other in searches
-        if other.way is MatchKind.AS_WRITTEN
-        and other.rule is not rule
-        and other.rule.path == rule.path
-    ]
+    written = [other.rule for other in searches if other.way is MatchKind.AS_WRITTEN]
+    twins = [other for other in written if other is not rule and other.path == rule.path]
     exact = [twin for twin in twins if twin.spelling[index] == name]
     if rule.spelling[index] in fields:
         return rule.keeps_value or bool(exact)
     if rule.keeps_value:
-        return bool(exact) or any(
-            twin.topics == rule.topics and not twin.keeps_value for twin in twins
-        )
+        is_masked = any(twin.topics == rule.topics and not twin.keeps_value for twin in twins)
+        return bool(exact) or is_masked
     return any(twin.topics == rule.topics for twin in exact)
 
 

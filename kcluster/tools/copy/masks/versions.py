@@ -55,18 +55,16 @@ class VersionFields:
             yield from ((*place, name) for name in sorted(names))
 
 
-Tried = tuple[VersionFields, FieldMasker]
+MaskedVersion = tuple[VersionFields, FieldMasker]
 """A version, and what the rules have found in its example."""
 
 
-def find_renamed_fields(versions: list[Tried]) -> Iterator[tuple[MaskRule, str, FieldPath]]:
+def find_renamed_fields(versions: list[MaskedVersion]) -> Iterator[tuple[MaskRule, str, FieldPath]]:
     """Find the fields that are masked in one schema version, and stay unmasked under another name
     in another version. Yield the rule, a warning, and the path that lacks a rule."""
     reported = set()
-    for rule, one, path, other, new in (
-        *_renames_by_identity(versions),
-        *_renames_by_name(versions),
-    ):
+    renames = [*_renames_by_identity(versions), *_renames_by_name(versions)]
+    for rule, one, path, other, new in renames:
         if not any(new[:end] in reported for end in range(len(new) + 1)):
             reported.add(new)
             text = f"{path_text(path)} of {one.name} may be {path_text(new)} in {other.name}"
@@ -76,7 +74,7 @@ def find_renamed_fields(versions: list[Tried]) -> Iterator[tuple[MaskRule, str, 
 _Renaming = tuple[MaskRule, VersionFields, FieldPath, VersionFields, FieldPath]
 
 
-def _renames_by_identity(versions: list[Tried]) -> Iterator[_Renaming]:
+def _renames_by_identity(versions: list[MaskedVersion]) -> Iterator[_Renaming]:
     """Yield the masked fields that an adjacent schema version has under another name, without a
     rule."""
     pairs = (*itertools.pairwise(versions), *itertools.pairwise(reversed(versions)))
@@ -87,14 +85,13 @@ def _renames_by_identity(versions: list[Tried]) -> Iterator[_Renaming]:
                     yield rule, one, path, other, new
 
 
-def _renames_by_name(versions: list[Tried]) -> Iterator[_Renaming]:
+def _renames_by_name(versions: list[MaskedVersion]) -> Iterator[_Renaming]:
     """Yield the unmasked fields whose names resemble a masked one, in the schema versions that lack
     that field. A field is often renamed in two steps, so that a version between has both names."""
     paths = {rule: (one, path) for one, ours in versions for path, rule in ours.masked.items()}
     for rule, (one, path) in paths.items():
-        beside = set.intersection(
-            *(set(masker.clear) for _, masker in versions if rule in masker.found)
-        )
+        unmasked = [set(masker.clear) for _, masker in versions if rule in masker.found]
+        beside = set.intersection(*unmasked)
         for other, theirs in versions:
             if rule not in theirs.found and rule not in theirs.elsewhere:
                 others = [clear for clear in theirs.clear if clear not in beside]
@@ -116,9 +113,5 @@ def versions_of(registry: RegistryClient, subject: str, part: str) -> Iterator[V
     path = f"{subject_path(subject)}/versions?deleted=true"
     for number in sorted(registry.request_or_none(list[int], "GET", path) or ()):
         entry = registry.version(subject, number, deleted=True)
-        yield VersionFields(
-            f"version {number} of {subject}",
-            entry.id or 0,
-            part,
-            registry.parse_with_references(entry)[0],
-        )
+        schema = registry.parse_with_references(entry)[0]
+        yield VersionFields(f"version {number} of {subject}", entry.id or 0, part, schema)
