@@ -78,8 +78,8 @@ def relative_spread(values: list[float]) -> float:
     return (max(values) - min(values)) / median if median else 0.0
 
 
-def mb_per_s(each: RoundResult) -> float:
-    return each.mb_per_s
+def mb_per_s(result: RoundResult) -> float:
+    return result.mb_per_s
 
 
 def run_benchmark(

@@ -67,12 +67,8 @@ class FetchBenchmark:
     def _fetch(self, offset: int) -> memoryview:
         """Fetch the records from `offset` on, and return the response without its length prefix."""
         partition = FetchPartition(fetch_offset=offset, partition_max_bytes=FETCH_BYTES)
-        request = FetchRequest(
-            max_wait_ms=0,
-            min_bytes=0,
-            max_bytes=FETCH_BYTES,
-            topics=[FetchTopic(topic=self._topic, partitions=[partition])],
-        )
+        topics = [FetchTopic(topic=self._topic, partitions=[partition])]
+        request = FetchRequest(max_wait_ms=0, min_bytes=0, max_bytes=FETCH_BYTES, topics=topics)
         self._socket.sendall(b"".join(request_frame(request, VERSION, 0, CLIENT_ID)))
         size = int.from_bytes(self._receive(4), "big")
         if not self._records_at <= size <= len(self._buffer):

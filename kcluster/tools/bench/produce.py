@@ -142,9 +142,8 @@ class _ProduceConnection:
         view = memoryview(self.buffer)
         got = self.socket.recv_into(view[self.held :])
         if got == 0:
-            raise UsageError(
-                "the broker closed the connection", f"partition {self.partition}", "kcluster logs"
-            )
+            what = "the broker closed the connection"
+            raise UsageError(what, f"partition {self.partition}", "kcluster logs")
         end = self.held + got
         position = count = 0
         now = time.perf_counter()
@@ -155,9 +154,8 @@ class _ProduceConnection:
             at = position + 4 + self.error_at
             code = int.from_bytes(self.buffer[at : at + 2], "big", signed=True)
             if code or size != self.response_bytes:
-                raise ApiError(
-                    ErrorCode(code), f"partition {self.partition} refused: {ErrorCode(code).name}"
-                )
+                error = ErrorCode(code)
+                raise ApiError(error, f"partition {self.partition} refused: {error.name}")
             latencies.append(now - self.sent_at.popleft())
             position += size
             count += 1
@@ -184,10 +182,8 @@ class ProduceBenchmark:
         self._connections: dict[int, _ProduceConnection] = {}
         self._poll = select.poll()
         for partition in range(load.partitions):
-            frames = [
-                (encode_produce_head(topic, partition, load.acks, batch), batch)
-                for batch in batches
-            ]
+            heads = [encode_produce_head(topic, partition, load.acks, batch) for batch in batches]
+            frames = list(zip(heads, batches, strict=True))
             for _ in range(load.connections):
                 connection = _ProduceConnection(
                     open_connection(leaders[partition], security, STUCK_S),
@@ -208,21 +204,19 @@ class ProduceBenchmark:
         """Measure one round: send batches for `seconds` (by default `round_s`) or until
         `round_bytes` are sent, and then wait for all responses."""
         seconds = seconds or self.load.round_s
-        batches_left = max(1, int(self.load.round_bytes / self.batch_bytes))
+        batches_max = max(1, int(self.load.round_bytes / self.batch_bytes))
         latencies: list[float] = []
         began = time.perf_counter()
         deadline = began + seconds
-        batches = acked = 0
-        for connection in self._connections.values():
-            first = min(self.load.in_flight, batches_left)
-            if first and self.load.acks:
-                connection.send(first)
-            batches_left -= first
-            batches += first
+        batches = open_requests = 0
         if self.load.acks == 0:
-            batches = self._send_without_acks(deadline, batches + batches_left)
-            acked = batches
-        open_requests = batches - acked
+            batches = self._send_without_acks(deadline, batches_max)
+        else:
+            for connection in self._connections.values():
+                if first := min(self.load.in_flight, batches_max - batches):
+                    connection.send(first)
+                    batches += first
+            open_requests = batches
         while open_requests:
             ready = self._poll.poll(STUCK_S * 1000)
             if not ready:
@@ -232,10 +226,9 @@ class ProduceBenchmark:
                 connection = self._connections[descriptor]
                 responses = connection.receive(latencies)
                 open_requests -= responses
-                more = 0 if is_over else min(responses, batches_left)
+                more = 0 if is_over else min(responses, batches_max - batches)
                 if more:
                     connection.send(more)
-                    batches_left -= more
                     batches += more
                     open_requests += more
         seconds = time.perf_counter() - began

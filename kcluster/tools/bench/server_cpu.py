@@ -26,11 +26,8 @@ def find_broker_pids(brokers: Iterable[Address]) -> dict[Address, int]:
         }
     except psutil.Error:
         return {}
-    return {
-        address: pids[address[1]]
-        for address in brokers
-        if address[1] in pids and _is_local_address(address)
-    }
+    local = [address for address in brokers if address[1] in pids and _is_local_address(address)]
+    return {(host, port): pids[port] for host, port in local}
 
 
 def _is_local_address(address: Address) -> bool:

@@ -15,7 +15,8 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
-from typing import Any, Final
+from functools import partial
+from typing import Final
 
 from kcluster.client.admin import connect_admin
 from kcluster.errors import ApiError
@@ -76,32 +77,18 @@ BROKERS_CPU: Final[Figure] = "CPU of all brokers", "us/request", lambda done: do
 
 
 def standard_workloads(round_s: float) -> list[BenchWorkload]:
-    def make_settings(batch_bytes: int, **changes: Any) -> ProduceSettings:
-        return ProduceSettings(
-            batch_bytes=batch_bytes, round_s=round_s, round_bytes=ROUND_BYTES, **changes
-        )
-
-    writing = THROUGHPUT, LEADER_CPU, BROKERS_CPU
+    settings = partial(ProduceSettings, round_s=round_s, round_bytes=ROUND_BYTES)
+    small, medium = settings(batch_bytes=16 << 10), settings(batch_bytes=64 << 10)
+    spread = settings(batch_bytes=16 << 10, partitions=12)
+    single = settings(batch_bytes=1, in_flight=1)
+    writing, latencies = (THROUGHPUT, LEADER_CPU, BROKERS_CPU), (LATENCY, LATENCY_P99, LEADER_CPU)
     return [
-        BenchWorkload("write 16 KiB batches", make_settings(16 << 10), writing),
-        BenchWorkload("write 64 KiB batches", make_settings(64 << 10), writing),
-        BenchWorkload("write 1 MB batches", make_settings(1_000_000), writing),
-        BenchWorkload(
-            "write 16 KiB batches to 12 partitions",
-            make_settings(16 << 10, partitions=12),
-            (THROUGHPUT, BROKERS_CPU),
-        ),
-        BenchWorkload(
-            "write 1 KiB, one request at a time",
-            make_settings(1, in_flight=1),
-            (LATENCY, LATENCY_P99, LEADER_CPU),
-        ),
-        BenchWorkload(
-            "read 64 KiB batches",
-            make_settings(64 << 10),
-            (THROUGHPUT, LEADER_CPU),
-            is_reading=True,
-        ),
+        BenchWorkload("write 16 KiB batches", small, writing),
+        BenchWorkload("write 64 KiB batches", medium, writing),
+        BenchWorkload("write 1 MB batches", settings(batch_bytes=1_000_000), writing),
+        BenchWorkload("write 16 KiB batches to 12 partitions", spread, (THROUGHPUT, BROKERS_CPU)),
+        BenchWorkload("write 1 KiB, one request at a time", single, latencies),
+        BenchWorkload("read 64 KiB batches", medium, (THROUGHPUT, LEADER_CPU), is_reading=True),
     ]
 
 
@@ -125,7 +112,7 @@ class MeasuredCluster:
                 writer.run(load.round_s / 2)
                 reader = FetchBenchmark(writer.topic, writer.leaders[0], self.target.security)
                 stack.callback(reader.close)
-                run = lambda: reader.run(load.round_s)  # noqa: E731 - a function of one expression
+                run = partial(reader.run, load.round_s)
             leader = writer.leaders[0] if load.partitions == 1 else None
             yield lambda done: self._measure_round(run, leader, done)
 
@@ -238,10 +225,6 @@ def _compare_metrics(
 ) -> Iterator[MetricComparison]:
     for name, unit, read in workload.figures:
         values = [read(measured) for measured in done]
-        yield MetricComparison(
-            workload.name,
-            name,
-            unit,
-            tuple(statistics.median(series) if series else None for series in values),
-            tuple(relative_spread(series) if series else 0.0 for series in values),
-        )
+        medians = tuple(statistics.median(series) if series else None for series in values)
+        spreads = tuple(relative_spread(series) if series else 0.0 for series in values)
+        yield MetricComparison(workload.name, name, unit, medians, spreads)

@@ -177,9 +177,8 @@ class CommandRunner:
     def _run_in_order(self, commands: Sequence[str]) -> None:
         for command in commands:
             if command.endswith(" &"):
-                self._start_thread(
-                    functools.partial(self._run_in_order, [command.removesuffix(" &")])
-                )
+                background = [command.removesuffix(" &")]
+                self._start_thread(functools.partial(self._run_in_order, background))
                 continue
             ended = self._run_command(command)
             self._queue_event(ended)
@@ -190,9 +189,7 @@ class CommandRunner:
         if kill := KILL.fullmatch(command):
             process = self._newest_process(kill[2])
             if process is None:
-                problem = (
-                    f"{kill[2]!r} is not running; the step that starts it has to be done again"
-                )
+                problem = f"{kill[2]!r} is not running; repeat the step that starts it"
                 self._queue_event(CommandOutput(command, problem, is_note=True))
                 return CommandExited(command, 1)
             process.send_signal(SIGNALS[kill[1]])
@@ -202,9 +199,8 @@ class CommandRunner:
         with contextlib.ExitStack() as stack:
             lines: IO[bytes] | int = subprocess.DEVNULL
             if numbers:
-                source = stack.enter_context(
-                    subprocess.Popen(shlex.split(numbers), stdout=subprocess.PIPE)
-                )
+                source = subprocess.Popen(shlex.split(numbers), stdout=subprocess.PIPE)
+                stack.enter_context(source)
                 assert source.stdout is not None
                 lines = source.stdout
             with self._lock:
@@ -232,9 +228,8 @@ class CommandRunner:
         with self._lock:
             del self._running[process]
         verdicts = (load.verdict for load in list_loads(self._cluster) if load.pid == process.pid)
-        return CommandExited(
-            command, code, next((verdict.lost for verdict in verdicts if verdict), None)
-        )
+        lost = next((verdict.lost for verdict in verdicts if verdict), None)
+        return CommandExited(command, code, lost)
 
     def _forward_lines(self, command: str, stream: IO[str], is_note: bool) -> None:
         while line := stream.readline(LINE_MAX):

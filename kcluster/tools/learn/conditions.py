@@ -60,11 +60,8 @@ class ClusterView:
 
     def partitions(self, topic: str, partition: int = -1) -> list[PartitionStatus]:
         """The partitions of a topic, or one of them."""
-        return [
-            status
-            for status in (self.snapshot.partitions if self.snapshot is not None else [])
-            if status.topic == topic and partition in (-1, status.partition)
-        ]
+        parts = self.snapshot.partitions if self.snapshot is not None else []
+        return [part for part in parts if part.topic == topic and partition in (-1, part.partition)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,13 +117,8 @@ class EventCondition(msgspec.Struct, frozen=True):
         match."""
         if not isinstance(happening, ClusterEvent) or happening.event != self.event:
             return None
-        values: Figures = {
-            **happening.fields,
-            "topic": happening.topic,
-            "partition": happening.partition,
-            "broker": happening.broker,
-            "type": happening.type,
-        }
+        common = {name: getattr(happening, name) for name in EVENT_FIELDS}
+        values: Figures = {**happening.fields, **common}
         if not all(_field_matches(values, name, value) for name, value in self.wanted.items()):
             return None
         return {f"{self.event}.{name}": value for name, value in values.items()}
@@ -158,9 +150,9 @@ class CommandCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             raise ValueError(f"{self.says!r}: {why}") from None
 
     def find(self, happening: Happening) -> Figures | None:
-        if not isinstance(happening, CommandOutput | CommandExited) or not command_starts_with(
-            happening.command, self.ran
-        ):
+        if not isinstance(happening, CommandOutput | CommandExited):
+            return None
+        if not command_starts_with(happening.command, self.ran):
             return None
         if isinstance(happening, CommandOutput):
             found = self.says and re.search(_output_pattern(self.says), happening.line)
@@ -185,13 +177,10 @@ class KeyCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Without one of these two, any page or subject counts."""
 
     def find(self, happening: Happening) -> Figures | None:
-        is_it = (
-            isinstance(happening, LearnerAction)
-            and happening.action == self.did
-            and self.page in ("", happening.page)
-            and self.about in ("", happening.about)
-        )
-        return {} if is_it else None
+        if not isinstance(happening, LearnerAction) or happening.action != self.did:
+            return None
+        is_match = self.page in ("", happening.page) and self.about in ("", happening.about)
+        return {} if is_match else None
 
 
 class TopicCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -213,32 +202,20 @@ class TopicCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def holds(self, now: ClusterView, before: ClusterView) -> bool:
         parts = now.partitions(self.topic, self.partition)
-        if not parts:
-            return False
-        if self.new_records:
-            known = sum(log_end(part) for part in before.partitions(self.topic, self.partition))
-            if sum(log_end(part) for part in parts) - known < self.new_records:
-                return False
-        if (
-            self.records_at_most is not None
-            and sum(map(_record_count, parts)) > self.records_at_most
-        ):
-            return False
-        if self.partitions and len(parts) != self.partitions:
-            return False
-        if self.in_sync and any(len(part.isr) != self.in_sync for part in parts):
-            return False
-        if self.has_leader is not None and any(
-            (part.leader != NO_LEADER) != self.has_leader for part in parts
-        ):
-            return False
-        if self.open_transaction is not None and self.open_transaction != any(
-            part.last_stable_offset is not None and part.last_stable_offset < high_watermark(part)
-            for part in parts
-        ):
-            return False
-        above = sum(log_end(part) - high_watermark(part) for part in parts)
-        return not self.unconfirmed or above >= self.unconfirmed
+        end = sum(map(log_end, parts))
+        written = end - sum(map(log_end, before.partitions(self.topic, self.partition)))
+        records = end - sum(part.leader_replica.log_start or 0 for part in parts)
+        above_watermark = end - sum(map(high_watermark, parts))
+        return (
+            bool(parts)
+            and (not self.new_records or written >= self.new_records)
+            and (self.records_at_most is None or records <= self.records_at_most)
+            and self.partitions in (0, len(parts))
+            and all(self.in_sync in (0, len(part.isr)) for part in parts)
+            and all(self.has_leader in (None, part.leader != NO_LEADER) for part in parts)
+            and self.open_transaction in (None, any(map(_has_open_transaction, parts)))
+            and (not self.unconfirmed or above_watermark >= self.unconfirmed)
+        )
 
     def figures(self, now: ClusterView, before: ClusterView) -> Figures:
         """Return how many records were written, and to which partitions, if the condition has
@@ -250,10 +227,8 @@ class TopicCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             f"{part.topic}-{part.partition}": log_end(part) - known.get(part.partition, 0)
             for part in now.partitions(self.topic)
         }
-        return {
-            "written": sum(new.values()),
-            "written_to": ", ".join(name for name, records in new.items() if records),
-        }
+        written_to = ", ".join(name for name, records in new.items() if records)
+        return {"written": sum(new.values()), "written_to": written_to}
 
 
 def log_end(partition: PartitionStatus) -> int:
@@ -261,8 +236,9 @@ def log_end(partition: PartitionStatus) -> int:
     return partition.leader_replica.log_end or 0
 
 
-def _record_count(partition: PartitionStatus) -> int:
-    return log_end(partition) - (partition.leader_replica.log_start or 0)
+def _has_open_transaction(partition: PartitionStatus) -> bool:
+    stable = partition.last_stable_offset
+    return stable is not None and stable < high_watermark(partition)
 
 
 def high_watermark(partition: PartitionStatus) -> int:
@@ -315,9 +291,8 @@ class BrokerCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def holds(self, now: ClusterView, before: ClusterView) -> bool:
         if now.snapshot is None:
             return False
-        return self.brokers_down == sum(
-            broker.state != "running" for broker in now.snapshot.brokers
-        )
+        down = [broker for broker in now.snapshot.brokers if broker.state != "running"]
+        return len(down) == self.brokers_down
 
 
 HappeningCondition = EventCondition | CommandCondition | KeyCondition

@@ -122,9 +122,8 @@ class LessonCourse:
         first one after it that is not."""
         names = [lesson.name for lesson in self.lessons]
         at = names.index(self.progress.last) if self.progress.last in names else 0
-        return next(
-            (name for name in names[at:] + names[:at] if name not in self.progress.done), names[at]
-        )
+        remaining = (name for name in names[at:] + names[:at] if name not in self.progress.done)
+        return next(remaining, names[at])
 
     # --- what the learner does ------------------------------------------------------------
 
@@ -273,10 +272,8 @@ class LessonCourse:
         while it cannot run, for example because the partition that it names has no leader."""
         if self.open is None or self.open.step is None:
             return []
-        filled = (
-            fill_in_command(template, self.state, self.open.figures)
-            for template in self.open.step.commands
-        )
+        templates, figures = self.open.step.commands, self.open.figures
+        filled = (fill_in_command(template, self.state, figures) for template in templates)
         return [command for command in filled if command is not None]
 
     def fill_in(self, text: str) -> str:

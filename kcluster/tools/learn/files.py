@@ -70,10 +70,8 @@ def read_lessons(directory: Path) -> list[CheckedLesson]:
     except OSError as error:
         raise _lesson_error(f"{directory} cannot be read", str(error)) from None
     if not 0 < len(paths) <= LESSONS_MAX:
-        raise _lesson_error(
-            f"{directory} has {len(paths)} lessons",
-            f"it needs between 1 and {LESSONS_MAX} files whose names end with .toml",
-        )
+        why = f"it needs between 1 and {LESSONS_MAX} files whose names end with .toml"
+        raise _lesson_error(f"{directory} has {len(paths)} lessons", why)
     return [read_lesson(path) for path in paths]
 
 
@@ -85,9 +83,7 @@ def read_lesson(path: Path) -> CheckedLesson:
         if len(data) > FILE_BYTES_MAX:
             raise ValueError(f"it is larger than {FILE_BYTES_MAX >> 10} KiB")
         lesson = msgspec.convert(tomllib.loads(data.decode()), Lesson)
-        conditions = [
-            list(_parse_conditions(lesson, number)) for number in range(len(lesson.steps))
-        ]
+        conditions = [list(_parse_conditions(lesson, step)) for step in range(len(lesson.steps))]
         said = {name for step in conditions for one in step for name in _placeholder_names(one)}
         for place, problem in _lesson_mistakes(lesson, said):
             raise ValueError(f"{place}: {problem}")
@@ -97,16 +93,11 @@ def read_lesson(path: Path) -> CheckedLesson:
         raise _lesson_error(f"{path} is not a lesson", str(error)) from None
     texts = [lesson.end.why, *(text for step in lesson.steps for text in (step.do, step.then))]
     needs_groups = any(isinstance(one, GroupCondition) for step in conditions for one in step)
+    needs_groups |= any(map(placeholders.names_a_group, texts))
     own = [one.ran for step in conditions for one in step if isinstance(one, CommandCondition)]
     killed = (KILL.fullmatch(command) for step in lesson.steps for command in step.commands)
     own += [found[2] for found in killed if found is not None]
-    return CheckedLesson(
-        path.stem,
-        lesson,
-        conditions,
-        needs_groups or any(map(placeholders.names_a_group, texts)),
-        own,
-    )
+    return CheckedLesson(path.stem, lesson, conditions, needs_groups, own)
 
 
 def _lesson_error(what: str, why: str) -> UsageError:
@@ -150,9 +141,8 @@ def _lesson_mistakes(lesson: Lesson, said: set[str]) -> Iterator[tuple[str, str]
             yield "topics", f"{topic!r} does not begin with {PREFIX}, and would be deleted"
     for command in lesson.prepare:
         yield from (("prepare", problem) for problem in _command_mistakes(command))
-    yield from (
-        ("end, why", problem) for problem in placeholders.placeholder_errors(lesson.end.why, said)
-    )
+    for problem in placeholders.placeholder_errors(lesson.end.why, said):
+        yield "end, why", problem
     for number, step in enumerate(lesson.steps, 1):
         place = f"steps {number}"
         if not step.until:

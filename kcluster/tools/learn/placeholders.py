@@ -87,9 +87,8 @@ OF_COMMAND: Final[Mapping[str, Callable[[Counter[str]], Value]]] = {
 def fill_placeholders(text: str, state: ClusterView, figures: Figures, output: Output) -> str:
     """Replace the placeholders in a text with values from this cluster. A line with an unknown
     value is left out."""
-    lines = (
-        _fill_line(line, state, figures, output, format_value) for line in text.strip().splitlines()
-    )
+    templates = text.strip().splitlines()
+    lines = (_fill_line(line, state, figures, output, format_value) for line in templates)
     return "\n".join(line for line in lines if line is not None)
 
 
