@@ -125,26 +125,15 @@ def run(trial: SimTrial, tell: Callable[[list[str]], None] = lambda journal: Non
     UsageError when the trial has invalid values."""
     mutant = find_mutant(trial.mutant) if trial.mutant else None
     skipped = NumberRanges.parse(trial.without)
-    share_groups, streams_groups = trial.share_groups, trial.streams_groups
-    if share_groups is None and mutant is not None:
-        share_groups = mutant.share_groups
-    if streams_groups is None and mutant is not None:
-        streams_groups = mutant.streams_groups
+    options = mutant.load._asdict() | {"has_silent_kills": False} if mutant is not None else {}
+    if trial.share_groups is not None:
+        options["share_groups"] = trial.share_groups
+    if trial.streams_groups is not None:
+        options["streams_groups"] = trial.streams_groups
     simulation = result = failure = None
     try:
         with mutant.applied() if mutant is not None else contextlib.nullcontext():
-            simulation = Simulation(
-                trial.seed,
-                fault_ms=trial.fault_ms,
-                groups=mutant.groups if mutant is not None else None,
-                consumer_groups=mutant.consumer_groups if mutant is not None else None,
-                transactions=mutant.transactions if mutant is not None else None,
-                share_groups=share_groups,
-                streams_groups=streams_groups,
-                session_consumers=mutant.session_consumers if mutant is not None else None,
-                skipped=skipped,
-                has_silent_kills=mutant is None,
-            )
+            simulation = Simulation(trial.seed, fault_ms=trial.fault_ms, skipped=skipped, **options)
             result = simulation.run()
     except Exception as error:
         failure = _failure_from_error(error)
@@ -155,10 +144,9 @@ def run(trial: SimTrial, tell: Callable[[list[str]], None] = lambda journal: Non
     if result is not None and not result.has_passed:
         failure = _failure_from_result(result)
     cluster, done = simulation.cluster, simulation.faults.done
+    effects = cluster.fault_effects
     reports = [
-        FaultReport(
-            fault.number, fault.at_ms, fault.kind, cluster.fault_effects.get(fault.at_ms, [])
-        )
+        FaultReport(fault.number, fault.at_ms, fault.kind, effects.get(fault.at_ms, []))
         for fault in done
     ]
     return TrialOutcome(
@@ -177,25 +165,21 @@ def run(trial: SimTrial, tell: Callable[[list[str]], None] = lambda journal: Non
 def _failure_from_result(result: SimulationResult) -> SimFailure:
     anomalies = [str(result.anomalies)] if result.anomalies else []
     surprise = ["surprise"] if result.unexpected_errors else []
-    return SimFailure(
-        [*sorted(result.anomalies.counts), *surprise],
-        _truncate_message("\n".join([*anomalies, *result.unexpected_errors])),
-    )
+    message = _truncate_message("\n".join([*anomalies, *result.unexpected_errors]))
+    return SimFailure([*sorted(result.anomalies.counts), *surprise], message)
 
 
 def _failure_from_error(error: Exception) -> SimFailure:
-    match error:
-        case InvariantViolated():
-            return SimFailure([error.rule], _truncate_message(str(error)))
-        case NotReached() | StepLimit():
-            return SimFailure([type(error).__name__], _truncate_message(str(error)))
+    kind, message = type(error).__name__, _truncate_message(str(error))
+    if isinstance(error, InvariantViolated):
+        return SimFailure([error.rule], message)
+    if isinstance(error, NotReached | StepLimit):
+        return SimFailure([kind], message)
     # A failed assertion, or another bug. Its place in the code identifies it.
     frame = traceback.extract_tb(error.__traceback__)[-1]
     where = f"{PurePath(frame.filename).name} {frame.name}"
     trace = "".join(traceback.format_exception(error)).rstrip()[-MESSAGE_MAX:]
-    return SimFailure(
-        [f"{type(error).__name__} in {where}"], f"{_truncate_message(str(error))}\n{trace}".lstrip()
-    )
+    return SimFailure([f"{kind} in {where}"], f"{message}\n{trace}".lstrip())
 
 
 def _truncate_message(message: str) -> str:
@@ -219,10 +203,8 @@ class NumberRanges:
         for part in text.split(",") if text else []:
             match = re.fullmatch(r"\s*(\d+)(-(\d*))?\s*", part)
             if match is None:
-                raise InvalidInput(
-                    f"{part!r} is not a number of a fault", "and not a range of such numbers",
-                    "--without 3,7-9,12-",
-                )  # fmt: skip
+                what = f"{part!r} is not a number of a fault"
+                raise InvalidInput(what, "and not a range of such numbers", "--without 3,7-9,12-")
             first = int(match[1])
             last = first if match[2] is None else int(match[3]) if match[3] else math.inf
             ranges.append((first, last))
@@ -257,6 +239,5 @@ def find_mutant(name: str) -> Mutant:
     if len(names) == 1:
         return ALL_MUTANTS[names[0]]
     what = f"{len(names)} mutants have {name!r} in their name" if names else f"no mutant {name!r}"
-    raise InvalidInput(
-        what, f"there are {', '.join(names or ALL_MUTANTS)}", "kcluster sim --mutant list"
-    )
+    why = f"there are {', '.join(names or ALL_MUTANTS)}"
+    raise InvalidInput(what, why, "kcluster sim --mutant list")

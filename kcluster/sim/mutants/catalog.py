@@ -32,7 +32,7 @@ from kcluster.sim.cluster import NotReached, StepLimit
 from kcluster.sim.mutants.controller import CONTROLLER_MUTANTS
 from kcluster.sim.mutants.group import GROUP_MUTANTS
 from kcluster.sim.mutants.log import LOG_MUTANTS
-from kcluster.sim.mutants.mutant import Load, Mutant
+from kcluster.sim.mutants.mutant import ClientCounts, Mutant
 from kcluster.sim.mutants.replication import REPLICATION_MUTANTS
 from kcluster.sim.mutants.share import SHARE_MUTANTS
 from kcluster.sim.mutants.streams import STREAMS_MUTANTS
@@ -136,18 +136,13 @@ def detect_mutant(mutant: Mutant, seed: int) -> MutantDetection | None:
 
 
 @cache
-def passes_unmutated(seed: int, load: Load) -> bool:
+def passes_unmutated(seed: int, load: ClientCounts) -> bool:
     """Whether the seed passes without any mutant. A seed that fails by itself proves nothing."""
     return _run_and_detect(seed, load) is None
 
 
-def _run_and_detect(seed: int, load: Load) -> MutantDetection | None:
-    groups, consumer_groups, transactions, share_groups, session_consumers, streams_groups = load
-    simulation = Simulation(
-        seed, groups=groups, consumer_groups=consumer_groups, transactions=transactions,
-        share_groups=share_groups, session_consumers=session_consumers,
-        streams_groups=streams_groups, has_silent_kills=False,
-    )  # fmt: skip
+def _run_and_detect(seed: int, load: ClientCounts) -> MutantDetection | None:
+    simulation = Simulation(seed, **load._asdict(), has_silent_kills=False)
     try:
         result = simulation.run()
     except InvariantViolated as violated:
@@ -221,9 +216,7 @@ def _format_seed_count(searches: Sequence[MutantSearch]) -> str:
 
 
 def _format_detectors(searches: Sequence[MutantSearch]) -> str:
-    return "; ".join(
-        dict.fromkeys(search.catch.by for search in searches if search.catch is not None)
-    )
+    return "; ".join(dict.fromkeys(search.catch.by for search in searches if search.catch))
 
 
 def format_table_row(mutant: Mutant) -> str:
@@ -237,21 +230,11 @@ def format_inexpressible(bug: str) -> str:
 
 
 def format_result(mutant: Mutant, found: Sequence[MutantSearch], *, is_markdown: bool) -> str:
+    seeds, detectors = _format_seed_count(found), _format_detectors(found)
     if is_markdown:
-        return (
-            f"{format_table_row(mutant)} {_format_seed_count(found)} | {_format_detectors(found)} |"
-        )
+        return f"{format_table_row(mutant)} {seeds} | {detectors} |"
     bugs = ", ".join(mutant.bugs) or "-"
-    return (
-        f"{mutant.name:32} {_format_seed_count(found):>12}  {mutant.breaks:26}"
-        f" {bugs:24} {_format_detectors(found)}"
-    )
-
-
-HEADING = (
-    "| mutant | what goes wrong | breaks | was | seeds | caught by |\n"
-    "|---|---|---|---|---|---|"
-)  # fmt: skip
+    return f"{mutant.name:32} {seeds:>12}  {mutant.breaks:26} {bugs:24} {detectors}"
 
 
 def cheapest_seeds(found: Iterable[MutantSearch]) -> dict[str, dict[str, int]]:
@@ -283,9 +266,8 @@ def is_caught(name: str, seed: int) -> bool:
 def _write_pinned_seeds(path: Path, searches: Iterable[MutantSearch]) -> None:
     known = json.loads(path.read_text()) if path.exists() else {}
     known = {name: pin for name, pin in known.items() if name in ALL_MUTANTS}
-    path.write_text(
-        json.dumps(dict(sorted((known | cheapest_seeds(searches)).items())), indent=2) + "\n"
-    )
+    known |= cheapest_seeds(searches)
+    path.write_text(json.dumps(known, indent=2, sort_keys=True) + "\n")
 
 
 def _print_line(line: str) -> None:
@@ -295,26 +277,15 @@ def _print_line(line: str) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else "")
-    parser.add_argument(
-        "names", nargs="*", metavar="NAME", help="the mutants to search for (default: all)"
-    )
-    parser.add_argument(
-        "--seeds", type=int, default=SEEDS_MAX, help="how many seeds to try at most from each start"
-    )
-    parser.add_argument(
-        "--starts", default=",".join(map(str, STARTS)), help="the first seed of each search"
-    )
-    parser.add_argument("--processes", type=int, default=2, help="how many processes to use")
-    parser.add_argument("--markdown", action="store_true", help="print a Markdown table")
-    parser.add_argument("--details", action="store_true", help="print how each mutant was noticed")
-    parser.add_argument(
-        "--pin", type=Path, help="write the seeds that the tests use into this file"
-    )
-    parser.add_argument(
-        "--lost",
-        action="store_true",
-        help="search only for mutants that the seeds in the file of --pin no longer catch",
-    )
+    option = parser.add_argument
+    option("names", nargs="*", metavar="NAME", help="the mutants to search for (default: all)")
+    option("--seeds", type=int, default=SEEDS_MAX, help="the most seeds to try from each start")
+    option("--starts", default=",".join(map(str, STARTS)), help="the first seed of each search")
+    option("--processes", type=int, default=2, help="how many processes to use")
+    option("--markdown", action="store_true", help="print a Markdown table")
+    option("--details", action="store_true", help="print how each mutant was noticed")
+    option("--pin", type=Path, help="write the seeds that the tests use into this file")
+    option("--lost", action="store_true", help="search only for mutants whose pinned seed misses")
     options = parser.parse_args()
     if options.lost and options.pin is None:
         parser.error("--lost needs --pin")
@@ -326,15 +297,15 @@ def main() -> int:
     if options.lost:
         names = find_stale_pins(names, json.loads(options.pin.read_text()), options.processes)
     if options.markdown:
-        _print_line(HEADING)
+        _print_line("| mutant | what goes wrong | breaks | was | seeds | caught by |")
+        _print_line("|---|---|---|---|---|---|")
     everything: list[MutantSearch] = []
     for mutant, searches in run_searches(names, starts, options.seeds, options.processes):
         _print_line(format_result(mutant, searches, is_markdown=options.markdown))
         if options.details:
             for search in searches:
-                _print_line(
-                    f"    seed {search.seed}: {search.catch.detail if search.catch else 'nothing'}"
-                )
+                detail = search.catch.detail if search.catch else "nothing"
+                _print_line(f"    seed {search.seed}: {detail}")
         everything += searches
         if options.pin is not None:
             _write_pinned_seeds(options.pin, everything)

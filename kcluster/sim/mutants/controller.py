@@ -18,116 +18,86 @@ from kcluster.core.metadata.metadata_log import MetadataLog
 from kcluster.core.replication.replica import Replica
 from kcluster.core.traces import Cause
 from kcluster.core.turn import Delete, Synced
-from kcluster.sim.mutants.mutant import Mutant, Patch, always_return, index_by_name, patch
+from kcluster.sim.mutants.mutant import Mutant, always_return, index_by_name, patch, wrap
 from kcluster.wire.bus import servers as bus
 
 
-def _accepts_stale_isr_change(was: Any) -> Any:
-    def buggy_isr_change_error(self: Any, state: Any, broker_id: int, change: Any) -> Any:
-        change = msgspec.structs.replace(
-            change, leader_epoch=state.leader_epoch, partition_epoch=state.partition_epoch
-        )
-        return was(self, state, broker_id, change)
-
-    return buggy_isr_change_error
-
-
-def _admits_fenced_replica(was: Any) -> Any:
-    def may_be_in_sync(self: Any, state: Any, id: int, broker_epoch: int) -> Any:
-        broker = self.image.brokers.get(id)
-        return broker is not None and broker.broker_epoch == broker_epoch
-
-    return may_be_in_sync
-
-
-def _ignores_broker_epoch(was: Any) -> Any:
-    def may_be_in_sync(self: Any, state: Any, id: int, broker_epoch: int) -> Any:
-        broker = self.image.brokers.get(id)
-        return was(self, state, id, broker.broker_epoch if broker is not None else -1)
-
-    return may_be_in_sync
-
-
-def _forces_unclean_election(was: Any) -> Any:
-    return lambda self, topic, state, **options: was(
-        self, topic, state, **(options | {"is_unclean": True})
+def _accepts_stale_isr_change(real: Any, self: Any, state: Any, broker_id: int, change: Any) -> Any:
+    change = msgspec.structs.replace(
+        change, leader_epoch=state.leader_epoch, partition_epoch=state.partition_epoch
     )
+    return real(self, state, broker_id, change)
 
 
-def _skips_fence_on_restart(was: Any) -> Any:
-    def buggy_fence(self: Any, decision: Any, brokers: Any, cause: str) -> Any:
-        if cause != Cause.BROKER_RESTARTED:
-            was(self, decision, brokers, cause)
-
-    return buggy_fence
+def _admits_fenced_replica(real: Any, self: Any, state: Any, id: int, broker_epoch: int) -> Any:
+    broker = self.image.brokers.get(id)
+    return broker is not None and broker.broker_epoch == broker_epoch
 
 
-def _reuses_leader_epoch(was: Any) -> Any:
-    def buggy_become_leader(self: Any, turn: Any, me: int, state: Any) -> Any:
-        latest = self.log.epochs
-        if latest.latest == state.leader_epoch:
-            latest.epochs.pop()
-            latest.starts.pop()
-        return was(self, turn, me, state)
-
-    return buggy_become_leader
+def _ignores_broker_epoch(real: Any, self: Any, state: Any, id: int, broker_epoch: int) -> Any:
+    broker = self.image.brokers.get(id)
+    return real(self, state, id, broker.broker_epoch if broker is not None else -1)
 
 
-def _fences_any_incarnation(was: Any) -> Any:
-    return lambda self, decision, broker_id, _: was(self, decision, broker_id, 1 << 60)
+def _forces_unclean_election(real: Any, self: Any, topic: Any, state: Any, **options: Any) -> Any:
+    return real(self, topic, state, **options | {"is_unclean": True})
 
 
-def _responds_before_sync(was: Any) -> Any:
-    def buggy_respond(self: Any, target: int, message: Any, payload: Any = ()) -> Any:
-        if isinstance(message, bus.Registered | bus.Forwarded):
-            return was(self, target, message, payload)
-        self.pending.appendleft(PendingResponse(0, target, message, payload))
+def _skips_fence_on_restart(real: Any, self: Any, decision: Any, brokers: Any, cause: str) -> Any:
+    if cause != Cause.BROKER_RESTARTED:
+        real(self, decision, brokers, cause)
+
+
+def _reuses_leader_epoch(real: Any, self: Any, turn: Any, me: int, state: Any) -> Any:
+    latest = self.log.epochs
+    if latest.latest == state.leader_epoch:
+        latest.epochs.pop()
+        latest.starts.pop()
+    return real(self, turn, me, state)
+
+
+def _fences_any_incarnation(real: Any) -> Any:
+    return lambda self, decision, broker_id, _: real(self, decision, broker_id, 1 << 60)
+
+
+def _responds_before_sync(
+    real: Any, self: Any, target: int, message: Any, payload: Any = ()
+) -> Any:
+    if isinstance(message, bus.Registered | bus.Forwarded):
+        return real(self, target, message, payload)
+    self.pending.appendleft(PendingResponse(0, target, message, payload))
+    return None
+
+
+def _commits_before_sync(real: Any, self: Any, turn: Any) -> Any:
+    before = self._syncs_under_way
+    real(self, turn)
+    for _ in range(self._syncs_under_way - before):
+        self.synced(turn, Synced("", 0))
+    self._syncs_under_way = 0
+
+
+def _ignores_real_syncs(real: Any) -> Any:
+    return lambda self, turn, event: real(self, turn, event) if not event.path else None
+
+
+def _responds_before_applied(real: Any, self: Any, turn: Any) -> Any:
+    while self._unapplied:
+        respond = self._unapplied.popleft().pending
+        turn.send(respond.target, respond.message, respond.payload)
+
+
+def _deletes_stray_replicas(real: Any, self: Any, turn: Any, directory: str, cause: str) -> Any:
+    turn.disk.append(Delete(self._rename_with_suffix(turn, directory, "delete")))
+
+
+def _completes_reassignment_early(real: Any, assignment: Any, isr: Any, min_isr: int) -> Any:
+    if not (assignment.adding or assignment.removing):
         return None
-
-    return buggy_respond
-
-
-def _commits_before_sync(was: Any) -> Any:
-    def buggy_settle(self: Any, turn: Any) -> Any:
-        before = self._syncs_under_way
-        was(self, turn)
-        for _ in range(self._syncs_under_way - before):
-            self.synced(turn, Synced("", 0))
-        self._syncs_under_way = 0
-
-    return buggy_settle
+    return ReplicaAssignment(assignment.target, [], []), assignment.target
 
 
-def _ignores_real_syncs(was: Any) -> Any:
-    return lambda self, turn, event: was(self, turn, event) if not event.path else None
-
-
-def _responds_before_applied(was: Any) -> Any:
-    def buggy_release_applied(self: Any, turn: Any) -> Any:
-        while self._unapplied:
-            respond = self._unapplied.popleft().pending
-            turn.send(respond.target, respond.message, respond.payload)
-
-    return buggy_release_applied
-
-
-def _deletes_stray_replicas(was: Any) -> Any:
-    def set_aside(self: Any, turn: Any, directory: str, cause: str) -> Any:
-        turn.disk.append(Delete(self._rename_with_suffix(turn, directory, "delete")))
-
-    return set_aside
-
-
-def _completes_reassignment_early(was: Any) -> Any:
-    def buggy_completed(assignment: Any, isr: Any, min_isr: int) -> Any:
-        if not (assignment.adding or assignment.removing):
-            return None
-        return ReplicaAssignment(assignment.target, [], []), assignment.target
-
-    return buggy_completed
-
-
-def _accepts_stale_messages(was: Any) -> Any:
+def _accepts_stale_messages(real: Any) -> Any:
     return lambda envelope, address, *_: envelope.target == address
 
 
@@ -136,19 +106,19 @@ CONTROLLER_MUTANTS = index_by_name(
         "changes-without-compare-and-set",
         "the controller accepts an ISR change that was requested in an older epoch",
         "INV-9", ("KIP-497", "KAFKA-8836"),
-        patch(PartitionControl, "_isr_change_error", _accepts_stale_isr_change),
+        wrap(PartitionControl, "_isr_change_error", _accepts_stale_isr_change),
     ),
     Mutant(
         "fenced-replica-joins",
         "the controller adds a fenced replica to an ISR",
         "INV-9, INV-10", ("KAFKA-13916",),
-        patch(PartitionControl, "_may_be_in_sync", _admits_fenced_replica),
+        wrap(PartitionControl, "_may_be_in_sync", _admits_fenced_replica),
     ),
     Mutant(
         "stale-broker-epoch-joins",
         "the controller does not compare the broker epochs of the replicas in a proposed ISR",
         "INV-10", ("KIP-903", "KAFKA-14617"),
-        patch(PartitionControl, "_may_be_in_sync", _ignores_broker_epoch),
+        wrap(PartitionControl, "_may_be_in_sync", _ignores_broker_epoch),
     ),
     Mutant(
         "takes-messages-of-the-dead",
@@ -164,14 +134,14 @@ CONTROLLER_MUTANTS = index_by_name(
     Mutant(
         "unclean-election",
         "a replica outside the ISR and the ELR is elected although unclean election is off",
-        "INV-12", (), patch(PartitionControl, "_election_rules", _forces_unclean_election),
+        "INV-12", (), wrap(PartitionControl, "_election_rules", _forces_unclean_election),
     ),
     Mutant(
         "restart-keeps-its-epoch",
         "a restarted broker continues to lead in the leader epochs of its previous incarnation",
         "INV-13, REP-6", (),
-        (Patch(BrokerSessions, "fence", _skips_fence_on_restart),
-            Patch(Replica, "_become_leader", _reuses_leader_epoch)),
+        wrap(BrokerSessions, "fence", _skips_fence_on_restart)
+        + wrap(Replica, "_become_leader", _reuses_leader_epoch),
     ),
     Mutant(
         "death-names-a-broker",
@@ -181,27 +151,25 @@ CONTROLLER_MUTANTS = index_by_name(
     Mutant(
         "answers-before-the-sync",
         "the controller responds before its decision is synced to disk",
-        "INV-17, REP-7", (), patch(ControllerOutbox, "respond", _responds_before_sync),
+        "INV-17, REP-7", (), wrap(ControllerOutbox, "respond", _responds_before_sync),
     ),
     Mutant(
         "applies-before-the-sync",
         "the metadata log counts records as committed before they are synced to disk",
         "INV-17", ("KAFKA-10533",),
-        (
-            Patch(MetadataLog, "settle", _commits_before_sync),
-            Patch(MetadataLog, "synced", _ignores_real_syncs),
-        ),
+        wrap(MetadataLog, "settle", _commits_before_sync)
+        + patch(MetadataLog, "synced", _ignores_real_syncs),
     ),
     Mutant(
         "deletes-what-it-does-not-know",
         "a broker deletes partitions on its disk that the metadata does not contain",
-        "INV-17", ("NATS #7556",), patch(LocalReplicas, "_set_aside", _deletes_stray_replicas),
+        "INV-17", ("NATS #7556",), wrap(LocalReplicas, "_set_aside", _deletes_stray_replicas),
     ),
     Mutant(
         "completes-before-in-sync",
         "a reassignment completes at once, and its new replicas count as in sync",
         "INV-1, INV-2, INV-10", (),
-        patch(reassignment, "try_complete", _completes_reassignment_early),
+        wrap(reassignment, "try_complete", _completes_reassignment_early),
     ),
     Mutant(
         "stops-as-leader",
@@ -211,11 +179,11 @@ CONTROLLER_MUTANTS = index_by_name(
     Mutant(
         "applies-all-at-once",
         "a broker applies a metadata change of any size in one turn",
-        "INV-21", (), patch(roles, "PARTITIONS_PER_TURN", lambda was: sys.maxsize),
+        "INV-21", (), patch(roles, "PARTITIONS_PER_TURN", lambda real: sys.maxsize),
     ),
     Mutant(
         "creates-before-all-know",
         "CreateTopics gets its response before the brokers have applied the change",
-        "REP-10", (), patch(ControllerOutbox, "_release_applied", _responds_before_applied),
+        "REP-10", (), wrap(ControllerOutbox, "_release_applied", _responds_before_applied),
     ),
 )  # fmt: skip

@@ -11,41 +11,44 @@ from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.offsets import GroupOffsetStore
 from kcluster.core.coordinators.shard import Shard
 from kcluster.errors import ErrorCode
-from kcluster.sim.mutants.mutant import Mutant, always_return, index_by_name, patch
+from kcluster.sim.mutants.mutant import (
+    ClientCounts,
+    Mutant,
+    always_return,
+    index_by_name,
+    patch,
+    wrap,
+)
 
-GROUPS = 2
-CONSUMER_GROUPS = 2
-
-
-def _responds_before_commit(was: Any) -> Any:
-    def buggy_append(self: Any, turn: Any, batch: Any, done: Any, *rest: Any) -> Any:
-        base_offset = was(self, turn, batch, None, *rest)
-        if done is not None:
-            done(turn, ErrorCode.NONE)
-        return base_offset
-
-    return buggy_append
+GROUPS = ClientCounts(groups=2)
+CONSUMER_GROUPS = ClientCounts(consumer_groups=2)
 
 
-def _shows_uncommitted_offsets(was: Any) -> Any:
-    return lambda self, place, high_watermark: was(self, place, 1 << 62)
+def _responds_before_commit(
+    real: Any, self: Any, turn: Any, batch: Any, done: Any, *rest: Any
+) -> Any:
+    base_offset = real(self, turn, batch, None, *rest)
+    if done is not None:
+        done(turn, ErrorCode.NONE)
+    return base_offset
 
 
-def _starts_at_log_end(was: Any) -> Any:
-    def buggy_start_reading(
-        self: Any, tp: Any, committed: int, leader_epoch: int, now_ms: int
-    ) -> None:
-        if tp in self.membership.owned:
-            self.consumer.add(tp, From(Place.END), now_ms)
+def _shows_uncommitted_offsets(real: Any) -> Any:
+    return lambda self, place, high_watermark: real(self, place, 1 << 62)
 
-    return buggy_start_reading
+
+def _starts_at_log_end(
+    real: Any, self: Any, tp: Any, committed: int, leader_epoch: int, now_ms: int
+) -> None:
+    if tp in self.membership.owned:
+        self.consumer.add(tp, From(Place.END), now_ms)
 
 
 GROUP_MUTANTS = index_by_name(
     Mutant(
         "group-answers-early",
         "a group coordinator responds before its records are committed",
-        "lost-commit, REP-7", (), patch(Shard, "append", _responds_before_commit), GROUPS,
+        "lost-commit, REP-7", (), wrap(Shard, "append", _responds_before_commit), GROUPS,
     ),
     Mutant(
         "anybody-commits",
@@ -62,20 +65,18 @@ GROUP_MUTANTS = index_by_name(
     Mutant(
         "gives-before-it-is-free",
         "a partition is assigned to a member while its previous owner still holds it",
-        "two-holders", (), patch(ConsumerGroup, "is_free", always_return(True)), None,
-        CONSUMER_GROUPS,
+        "two-holders", (), patch(ConsumerGroup, "is_free", always_return(True)), CONSUMER_GROUPS,
     ),
     Mutant(
         "any-epoch-commits",
         "offset commits of the consumer protocol are accepted from members outside the group",
         "stale-commit, lost-commit", (),
-        patch(commits, "_check_consumer_commit", always_return(None)), None,
-        CONSUMER_GROUPS,
+        patch(commits, "_check_consumer_commit", always_return(None)), CONSUMER_GROUPS,
     ),
     Mutant(
         "begins-at-the-end",
         "a member starts to read at the end of a partition, not at the committed offset",
-        "skipped-record", (), patch(GroupConsumerCore, "_start_reading", _starts_at_log_end),
+        "skipped-record", (), wrap(GroupConsumerCore, "_start_reading", _starts_at_log_end),
         GROUPS,
     ),
 )  # fmt: skip

@@ -8,12 +8,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
 
-Load = tuple[int | None, int, int, int, int, int]
-"""The numbers of classic groups, consumer protocol groups, transactional ids, share groups,
-consumers with fetch sessions, and streams groups."""
+
+class ClientCounts(NamedTuple):
+    """How many clients of each kind a mutant needs. The fields are arguments of `Simulation`."""
+
+    groups: int | None = None
+    """The number of classic consumer groups. With None, the seed decides."""
+    consumer_groups: int = 0
+    """The number of groups of the consumer protocol (KIP-848)."""
+    transactions: int = 0
+    """The number of transactional ids."""
+    share_groups: int = 0
+    session_consumers: int = 0
+    streams_groups: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,12 +38,12 @@ class Patch:
 
     @contextmanager
     def applied(self) -> Iterator[None]:
-        was = self.owner.__dict__[self.attribute]
-        setattr(self.owner, self.attribute, self.change(was))
+        real = self.owner.__dict__[self.attribute]
+        setattr(self.owner, self.attribute, self.change(real))
         try:
             yield
         finally:
-            setattr(self.owner, self.attribute, was)
+            setattr(self.owner, self.attribute, real)
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,20 +57,7 @@ class Mutant:
     bugs: tuple[str, ...]
     """The bug reports of Kafka or other systems; empty for a bug that has no such report."""
     patches: tuple[Patch, ...]
-    groups: int | None = None
-    """How many classic consumer groups the simulation has. None: the seed decides."""
-    consumer_groups: int = 0
-    """How many groups of the consumer protocol (KIP-848) the simulation has in addition."""
-    transactions: int = 0
-    """How many transactional ids the simulation has."""
-    share_groups: int = 0
-    session_consumers: int = 0
-    streams_groups: int = 0
-
-    @property
-    def load(self) -> Load:
-        others = self.transactions, self.share_groups, self.session_consumers, self.streams_groups
-        return self.groups, self.consumer_groups, *others
+    load: ClientCounts = field(default_factory=ClientCounts)
 
     @contextmanager
     def applied(self) -> Iterator[None]:
@@ -72,19 +69,26 @@ class Mutant:
 
 def patch(owner: Any, attribute: str, change: Callable[[Any], Any]) -> tuple[Patch]:
     """Return the `patches` tuple for a mutant that replaces one attribute of a class or module.
-    `change` gets the original attribute and returns its replacement."""
+    `change` gets the real attribute and returns its replacement. Add such tuples to replace
+    several attributes."""
     return (Patch(owner, attribute, change),)
+
+
+def wrap(owner: Any, attribute: str, wrapper: Callable[..., Any]) -> tuple[Patch]:
+    """Like `patch`, for a function or method. Each call goes to `wrapper`, which gets the real
+    function and then the arguments of the call."""
+    return patch(owner, attribute, lambda real: lambda *args, **kw: wrapper(real, *args, **kw))
 
 
 def always_return(value: Any) -> Callable[[Any], Any]:
     """Return a `Patch.change` that replaces a function by one that returns `value` for any
     arguments."""
-    return lambda was: lambda *_, **__: value
+    return lambda real: lambda *_, **__: value
 
 
 def always_property(value: Any) -> Callable[[Any], Any]:
     """Return a `Patch.change` that replaces a property by one that is always `value`."""
-    return lambda was: property(lambda self: value)
+    return lambda real: property(lambda self: value)
 
 
 def index_by_name(*mutants: Mutant) -> dict[str, Mutant]:

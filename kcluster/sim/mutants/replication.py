@@ -23,62 +23,53 @@ from kcluster.core.replication.replica import Replica
 from kcluster.errors import ErrorCode
 from kcluster.sim.mutants.mutant import (
     Mutant,
-    Patch,
     always_property,
     always_return,
     index_by_name,
     patch,
+    wrap,
 )
 
 
-def _truncates_to_own_high_watermark(was: Any) -> Any:
-    def buggy_become_follower(self: Any, turn: Any, state: Any, incoming: Any) -> Any:
-        if self.log.high_watermark < self.log.log_end_offset:
-            self.log.truncate_to(turn, max(self.log.high_watermark, self.log.log_start_offset))
-        return was(self, turn, state, incoming)
-
-    return buggy_become_follower
-
-
-def _restarts_at_the_high_watermark(was: Any) -> Any:
-    def buggy_open_log(self: Any, turn: Any, log: Any, restart: Any, **options: Any) -> Any:
-        was(self, turn, log, restart, **options)
-        log.truncate_to(turn, max(log.high_watermark, log.log_start_offset))
-
-    return buggy_open_log
+def _truncates_to_own_high_watermark(
+    real: Any, self: Any, turn: Any, state: Any, incoming: Any
+) -> Any:
+    if self.log.high_watermark < self.log.log_end_offset:
+        self.log.truncate_to(turn, max(self.log.high_watermark, self.log.log_start_offset))
+    return real(self, turn, state, incoming)
 
 
-def _trusts_checkpoint_past_log_end(was: Any) -> Any:
-    def buggy_open_log(self: Any, turn: Any, log: Any, restart: Any, **options: Any) -> Any:
-        checkpointed = self._checkpointed_offset(HIGH_WATERMARKS, log.tp)
-        was(self, turn, log, restart, **options)
-        log.high_watermark = max(checkpointed, log.high_watermark)
-
-    return buggy_open_log
+def _restarts_at_the_high_watermark(
+    real: Any, self: Any, turn: Any, log: Any, restart: Any, **options: Any
+) -> Any:
+    real(self, turn, log, restart, **options)
+    log.truncate_to(turn, max(log.high_watermark, log.log_start_offset))
 
 
-def _echoes_requested_epoch(was: Any) -> Any:
-    def end_offset_for(self: Any, epoch: int, log_end_offset: int) -> Any:
-        found, end_offset = was(self, epoch, log_end_offset)
-        return (epoch, end_offset) if found >= 0 else (found, end_offset)
+def _trusts_checkpoint_past_log_end(
+    real: Any, self: Any, turn: Any, log: Any, restart: Any, **options: Any
+) -> Any:
+    checkpointed = self._checkpointed_offset(HIGH_WATERMARKS, log.tp)
+    real(self, turn, log, restart, **options)
+    log.high_watermark = max(checkpointed, log.high_watermark)
 
-    return end_offset_for
+
+def _echoes_requested_epoch(real: Any, self: Any, epoch: int, log_end_offset: int) -> Any:
+    found, end_offset = real(self, epoch, log_end_offset)
+    return (epoch, end_offset) if found >= 0 else (found, end_offset)
 
 
-def _shrinks_isr_unconfirmed(was: Any) -> Any:
-    def buggy_propose(self: Any, isr: Any, *rest: Any) -> Any:
-        out = was(self, isr, *rest)
-        self.maximal_isr = frozenset(isr)
-        return out
-
-    return buggy_propose
+def _shrinks_isr_unconfirmed(real: Any, self: Any, isr: Any, *rest: Any) -> Any:
+    out = real(self, isr, *rest)
+    self.maximal_isr = frozenset(isr)
+    return out
 
 
 _LOOKED_AT: dict[Any, Any] = {}
 """By leader state: the replica positions when it last computed the high watermark."""
 
 
-def _skips_watermark_on_isr_change(was: Any) -> Any:
+def _skips_watermark_on_isr_change(real: Any) -> Any:
     _LOOKED_AT.clear()
 
     def buggy_advance_watermark(self: Any, *rest: Any) -> Any:
@@ -86,150 +77,122 @@ def _skips_watermark_on_isr_change(was: Any) -> Any:
         if _LOOKED_AT.get(self) == ends:
             return False
         _LOOKED_AT[self] = ends
-        return was(self, *rest)
+        return real(self, *rest)
 
     return buggy_advance_watermark
 
 
-def _lowers_high_watermark(was: Any) -> Any:
-    def buggy_advance_watermark(self: Any, *rest: Any) -> Any:
-        log = self.log
-        before, log.high_watermark = log.high_watermark, 0
-        if not was(self, *rest):
-            log.high_watermark = before
-        return log.high_watermark != before
-
-    return buggy_advance_watermark
+def _lowers_high_watermark(real: Any, self: Any, *rest: Any) -> Any:
+    log = self.log
+    before, log.high_watermark = log.high_watermark, 0
+    if not real(self, *rest):
+        log.high_watermark = before
+    return log.high_watermark != before
 
 
-def _joins_isr_at_high_watermark(was: Any) -> Any:
-    def may_join(self: Any, follower: Any) -> Any:
-        return follower.stream is not None and follower.log_end >= self.log.high_watermark
-
-    return may_join
+def _joins_isr_at_high_watermark(real: Any, self: Any, follower: Any) -> Any:
+    return follower.stream is not None and follower.log_end >= self.log.high_watermark
 
 
-def _counts_diverged_follower(was: Any) -> Any:
-    def open_stream(self: Any, source: int, inc: int, entry: Any, replica: Any, turn: Any) -> Any:
-        was(self, source, inc, entry, replica, turn)
-        leader = replica.leader
-        follower = leader.followers[source]
-        if follower.stream is None and follower.newest_stream == (inc, entry.stream):
-            follower.incarnation = inc
-            position = min(entry.log_end_offset, leader.position)
-            follower.on_ack(position, leader.position, turn.now_ms)
-
-    return open_stream
-
-
-def _accepts_old_leader_epoch(was: Any) -> Any:
-    def open_stream(self: Any, source: int, incarnation: int, entry: Any, turn: Any) -> Any:
-        name = self._state.image.topic_names.get(entry.topic_id)
-        replica = self._state.replicas.get((name, entry.partition))
-        if replica is not None and entry.leader_epoch < replica.leader_epoch:
-            entry = msgspec.structs.replace(entry, leader_epoch=replica.leader_epoch)
-        return was(self, source, incarnation, entry, turn)
-
-    return open_stream
+def _counts_diverged_follower(
+    real: Any, self: Any, source: int, inc: int, entry: Any, replica: Any, turn: Any
+) -> Any:
+    real(self, source, inc, entry, replica, turn)
+    leader = replica.leader
+    follower = leader.followers[source]
+    if follower.stream is None and follower.newest_stream == (inc, entry.stream):
+        follower.incarnation = inc
+        position = min(entry.log_end_offset, leader.position)
+        follower.on_ack(position, leader.position, turn.now_ms)
 
 
-def _tracks_opening_follower(was: Any) -> Any:
-    def open_stream(self: Any, source: int, incarnation: int, *rest: Any) -> Any:
-        self._opener = source, incarnation
-        return was(self, source, incarnation, *rest)
-
-    return open_stream
-
-
-def _checks_divergence_once(was: Any) -> Any:
-    def buggy_find_divergence(self: Any, replica: Any, entry: Any) -> Any:
-        agreed = self.__dict__.setdefault("_agreed", set())
-        key = replica.topic_id, replica.tp, self._opener
-        is_within = replica.log.log_start_offset <= entry.log_end_offset <= replica.log.written_end
-        if key in agreed and is_within:
-            return None
-        found = was(self, replica, entry)
-        if found is None:
-            agreed.add(key)
-        return found
-
-    return buggy_find_divergence
+def _accepts_old_leader_epoch(
+    real: Any, self: Any, source: int, incarnation: int, entry: Any, turn: Any
+) -> Any:
+    name = self._state.image.topic_names.get(entry.topic_id)
+    replica = self._state.replicas.get((name, entry.partition))
+    if replica is not None and entry.leader_epoch < replica.leader_epoch:
+        entry = msgspec.structs.replace(entry, leader_epoch=replica.leader_epoch)
+    return real(self, source, incarnation, entry, turn)
 
 
-def _reports_empty_epoch(was: Any) -> Any:
-    def send_opens(self: Any, turn: Any) -> Any:
-        logs = [replica.log for replica in self.to_open]
-        before = [log.last_epoch for log in logs]
-        for log in logs:
-            log.last_epoch = log.epochs.latest
-        was(self, turn)
-        for log, epoch in zip(logs, before, strict=True):
-            log.last_epoch = epoch
-
-    return send_opens
+def _tracks_opening_follower(
+    real: Any, self: Any, source: int, incarnation: int, *rest: Any
+) -> Any:
+    self._opener = source, incarnation
+    return real(self, source, incarnation, *rest)
 
 
-def _forgets_epoch_0(was: Any) -> Any:
-    def buggy_finish_recovery(self: Any, log: Any) -> Any:
-        if self._restart != "clean" and self.cache.epochs[:1] == [0]:
-            del self.cache.epochs[0], self.cache.starts[0]
-        return was(self, log)
-
-    return buggy_finish_recovery
-
-
-def _numbers_streams_by_partition(was: Any) -> Any:
-    def send_opens(self: Any, turn: Any) -> Any:
-        to_open = self.to_open
-        for replica in list(to_open):
-            self.to_open = {replica: None}
-            self._next_stream = zlib.crc32(str(replica.tp).encode())
-            was(self, turn)
-            to_open = {**to_open, **self.to_open} if self.to_open else to_open
-            if not self.to_open:
-                to_open.pop(replica, None)
-        self.to_open = to_open
-
-    return send_opens
+def _checks_divergence_once(real: Any, self: Any, replica: Any, entry: Any) -> Any:
+    agreed = self.__dict__.setdefault("_agreed", set())
+    key = replica.topic_id, replica.tp, self._opener
+    is_within = replica.log.log_start_offset <= entry.log_end_offset <= replica.log.written_end
+    if key in agreed and is_within:
+        return None
+    found = real(self, replica, entry)
+    if found is None:
+        agreed.add(key)
+    return found
 
 
-def _accepts_old_stream_number(was: Any) -> Any:
-    def open_stream(self: Any, source: int, inc: int, entry: Any, replica: Any, turn: Any) -> Any:
-        replica.leader.followers[source].newest_stream = (0, 0)
-        return was(self, source, inc, entry, replica, turn)
+def _reports_empty_epoch(real: Any, self: Any, turn: Any) -> Any:
+    logs = [replica.log for replica in self.to_open]
+    before = [log.last_epoch for log in logs]
+    for log in logs:
+        log.last_epoch = log.epochs.latest
+    real(self, turn)
+    for log, epoch in zip(logs, before, strict=True):
+        log.last_epoch = epoch
 
-    return open_stream
+
+def _forgets_epoch_0(real: Any, self: Any, log: Any) -> Any:
+    if self._restart != "clean" and self.cache.epochs[:1] == [0]:
+        del self.cache.epochs[0], self.cache.starts[0]
+    return real(self, log)
 
 
-def _keeps_old_high_watermark(was: Any) -> Any:
-    def truncate_towards(self: Any, turn: Any, *arguments: Any) -> Any:
-        before = self.log.high_watermark
-        changed = was(self, turn, *arguments)
-        self.log.high_watermark = min(before, self.log.log_end_offset)
-        return changed
+def _numbers_streams_by_partition(real: Any, self: Any, turn: Any) -> Any:
+    to_open = self.to_open
+    for replica in list(to_open):
+        self.to_open = {replica: None}
+        self._next_stream = zlib.crc32(str(replica.tp).encode())
+        real(self, turn)
+        to_open = {**to_open, **self.to_open} if self.to_open else to_open
+        if not self.to_open:
+            to_open.pop(replica, None)
+    self.to_open = to_open
 
-    return truncate_towards
+
+def _accepts_old_stream_number(
+    real: Any, self: Any, source: int, inc: int, entry: Any, replica: Any, turn: Any
+) -> Any:
+    replica.leader.followers[source].newest_stream = (0, 0)
+    return real(self, source, inc, entry, replica, turn)
+
+
+def _keeps_old_high_watermark(real: Any, self: Any, turn: Any, *arguments: Any) -> Any:
+    before = self.log.high_watermark
+    changed = real(self, turn, *arguments)
+    self.log.high_watermark = min(before, self.log.log_end_offset)
+    return changed
 
 
 def _maps_error_code(error: ErrorCode, other: ErrorCode) -> Any:
-    """Return a change that makes the leader handle the error code `error` as if it were `other`."""
+    """Return a wrapper that makes the leader handle the error code `error` like `other`."""
 
-    def wrap_original(was: Any) -> Any:
-        def buggy_on_isr_outcome(self: Any, proposal: Any, outcome: Any, now_ms: int) -> Any:
-            if outcome.error == error:
-                outcome = msgspec.structs.replace(outcome, error=other)
-            return was(self, proposal, outcome, now_ms)
+    def on_isr_outcome(real: Any, self: Any, proposal: Any, outcome: Any, now_ms: int) -> Any:
+        if outcome.error == error:
+            outcome = msgspec.structs.replace(outcome, error=other)
+        return real(self, proposal, outcome, now_ms)
 
-        return buggy_on_isr_outcome
-
-    return wrap_original
+    return on_isr_outcome
 
 
-def _counts_unflushed_records(was: Any) -> Any:
+def _counts_unflushed_records(real: Any) -> Any:
     return property(lambda self: self.written_end)
 
 
-def _accepts_any_crc(was: Any) -> Any:
+def _accepts_any_crc(real: Any) -> Any:
     return SimpleNamespace(iscsi=lambda data: ANY)
 
 
@@ -238,29 +201,29 @@ REPLICATION_MUTANTS = index_by_name(
         "truncates-to-high-watermark",
         "a follower truncates to its own high watermark before it asks the leader",
         "INV-1, INV-8", ("KIP-101",),
-        patch(Replica, "_become_follower", _truncates_to_own_high_watermark),
+        wrap(Replica, "_become_follower", _truncates_to_own_high_watermark),
     ),
     Mutant(
         "restarts-at-high-watermark",
         "a restarted broker truncates its logs to the high watermark of its checkpoint",
         "INV-1, INV-8", ("KAFKA-1211",),
-        patch(Checkpoints, "open_log", _restarts_at_the_high_watermark),
+        wrap(Checkpoints, "open_log", _restarts_at_the_high_watermark),
     ),
     Mutant(
         "joins-below-epoch-start",
         "a follower joins the ISR before it has reached the start of the new leader epoch",
-        "INV-2", ("KAFKA-7128",), patch(LeaderState, "may_join", _joins_isr_at_high_watermark),
+        "INV-2", ("KAFKA-7128",), wrap(LeaderState, "may_join", _joins_isr_at_high_watermark),
     ),
     Mutant(
         "truncates-without-dialogue",
         "a leader responds with the epoch that a follower named, even when its own log lacks it",
         "INV-3, REP-2", ("KAFKA-6361", "KIP-279"),
-        patch(LeaderEpochs, "end_offset_for", _echoes_requested_epoch),
+        wrap(LeaderEpochs, "end_offset_for", _echoes_requested_epoch),
     ),
     Mutant(
         "shrinks-at-once",
         "a leader stops waiting for a replica as soon as it proposes to remove it from the ISR",
-        "INV-4", (), patch(LeaderState, "_propose_isr", _shrinks_isr_unconfirmed),
+        "INV-4", (), wrap(LeaderState, "_propose_isr", _shrinks_isr_unconfirmed),
     ),
     Mutant(
         "isr-change-moves-nothing",
@@ -271,19 +234,19 @@ REPLICATION_MUTANTS = index_by_name(
     Mutant(
         "high-watermark-falls",
         "a leader lowers its high watermark when the lowest replica position falls",
-        "INV-5", (), patch(LeaderState, "advance_high_watermark", _lowers_high_watermark),
+        "INV-5", (), wrap(LeaderState, "advance_high_watermark", _lowers_high_watermark),
     ),
     Mutant(
         "checkpoint-beyond-the-end",
         "a replica accepts a checkpointed high watermark that lies beyond the end of its log",
         "INV-5", ("KAFKA-3978",),
-        patch(Checkpoints, "open_log", _trusts_checkpoint_past_log_end),
+        wrap(Checkpoints, "open_log", _trusts_checkpoint_past_log_end),
     ),
     Mutant(
         "high-watermark-below-the-start",
         "a follower that restarts its log at the leader's log start keeps a lower high watermark",
         "INV-5", ("KAFKA-9491",),
-        patch(Replica, "truncate_to_leader", _keeps_old_high_watermark),
+        wrap(Replica, "truncate_to_leader", _keeps_old_high_watermark),
     ),
     Mutant(
         "commits-below-min-isr",
@@ -295,21 +258,19 @@ REPLICATION_MUTANTS = index_by_name(
         "opens-in-any-epoch",
         "a leader accepts a stream from a follower that names an older leader epoch",
         "INV-7", ("KIP-320", "KAFKA-7395"),
-        patch(ReplicaRoles, "_open_stream", _accepts_old_leader_epoch),
+        wrap(ReplicaRoles, "_open_stream", _accepts_old_leader_epoch),
     ),
     Mutant(
         "asks-once-where-to-truncate",
         "a leader that has compared logs with a follower does not do so again in a later epoch",
         "INV-7", ("KAFKA-7164",),
-        (
-            Patch(OutgoingStreams, "open", _tracks_opening_follower),
-            Patch(OutgoingStreams, "_find_divergence", _checks_divergence_once),
-        ),
+        wrap(OutgoingStreams, "open", _tracks_opening_follower)
+        + wrap(OutgoingStreams, "_find_divergence", _checks_divergence_once),
     ),
     Mutant(
         "counts-who-diverges",
         "a leader counts the position of a follower that must truncate its log first",
-        "INV-7", ("KAFKA-13141",), patch(OutgoingStreams, "open", _counts_diverged_follower),
+        "INV-7", ("KAFKA-13141",), wrap(OutgoingStreams, "open", _counts_diverged_follower),
     ),
     Mutant(
         "forgets-empty-epochs",
@@ -319,19 +280,19 @@ REPLICATION_MUTANTS = index_by_name(
     Mutant(
         "states-empty-epochs",
         "a follower reports an epoch that has no records, which truncation can never remove",
-        "INV-8", ("KAFKA-10706",), patch(IncomingStreams, "_send_opens", _reports_empty_epoch),
+        "INV-8", ("KAFKA-10706",), wrap(IncomingStreams, "_send_opens", _reports_empty_epoch),
     ),
     Mutant(
         "forgets-epoch-0",
         "recovery leaves leader epoch 0 out of the epoch cache",
         "INV-8", ("KAFKA-10432", "KAFKA-20961"),
-        patch(RecoveredEpochs, "finish", _forgets_epoch_0),
+        wrap(RecoveredEpochs, "finish", _forgets_epoch_0),
     ),
     Mutant(
         "rolls-back-what-is-unclear",
         "a leader withdraws a proposed ISR that the controller may already have accepted",
         "INV-4, INV-9", ("KAFKA-14144",),
-        patch(
+        wrap(
             LeaderState, "on_isr_outcome",
             _maps_error_code(ErrorCode.INVALID_UPDATE_VERSION, ErrorCode.INELIGIBLE_REPLICA),
         ),
@@ -340,7 +301,7 @@ REPLICATION_MUTANTS = index_by_name(
         "keeps-what-is-refused",
         "a leader never withdraws a proposed ISR that the controller has refused",
         "INV-9", (),
-        patch(
+        wrap(
             LeaderState, "on_isr_outcome",
             _maps_error_code(ErrorCode.INELIGIBLE_REPLICA, ErrorCode.INVALID_UPDATE_VERSION),
         ),
@@ -349,10 +310,8 @@ REPLICATION_MUTANTS = index_by_name(
         "one-stream-number",
         "all replication streams of a partition have the same id",
         "INV-8, REP-3", (),
-        (
-            Patch(IncomingStreams, "_send_opens", _numbers_streams_by_partition),
-            Patch(OutgoingStreams, "open", _accepts_old_stream_number),
-        ),
+        wrap(IncomingStreams, "_send_opens", _numbers_streams_by_partition)
+        + wrap(OutgoingStreams, "open", _accepts_old_stream_number),
     ),
     Mutant(
         "marks-need-data",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from msgspec.structs import replace
@@ -17,18 +18,18 @@ from kcluster.core.coordinators.share_state import ShareStateShard
 from kcluster.core.purgatory import DelayedCall
 from kcluster.core.traces import Returned
 from kcluster.errors import ErrorCode
-from kcluster.sim.mutants.mutant import Mutant, Patch, always_return, index_by_name, patch
+from kcluster.sim.mutants.mutant import (
+    ClientCounts,
+    Mutant,
+    always_return,
+    index_by_name,
+    patch,
+    wrap,
+)
 from kcluster.wire.messages.share_acknowledge import AcknowledgeType
 from kcluster.wire.records.share_state_records import NO_START
 
-SHARE_GROUPS = 2
-
-
-def _share_mutant(
-    name: str, what: str, breaks: str, bugs: tuple[str, ...], patches: tuple[Patch, ...]
-) -> Mutant:
-    count = SHARE_GROUPS + (breaks == "SHR-13")  # A third group has a dead-letter topic.
-    return Mutant(name, what, breaks, bugs, patches, groups=0, share_groups=count)
+_share_mutant = partial(Mutant, load=ClientCounts(groups=0, share_groups=2))
 
 
 def _change_accepted_state(self: Any, runs: Any, before: Any, after: Any) -> None:
@@ -40,115 +41,87 @@ def _change_accepted_state(self: Any, runs: Any, before: Any, after: Any) -> Non
             self._mark_changed()
 
 
-def _frees_records_until_stored(was: Any) -> Any:
-    def buggy_acknowledge(self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
-        def on_stored(later: Any, error: ErrorCode) -> None:
-            _change_accepted_state(self, runs, AVAILABLE, ACKNOWLEDGED)
-            done(later, error)
+def _frees_records_until_stored(
+    real: Any, self: Any, holder: Any, runs: Any, turn: Any, done: Any
+) -> None:
+    def on_stored(later: Any, error: ErrorCode) -> None:
+        _change_accepted_state(self, runs, AVAILABLE, ACKNOWLEDGED)
+        done(later, error)
 
-        was(self, holder, runs, turn, on_stored)
-        _change_accepted_state(self, runs, ACKNOWLEDGED, AVAILABLE)
-
-    return buggy_acknowledge
-
-
-def _acquires_whole_batches(was: Any) -> Any:
-    def buggy_select_records(log: Any, free: Any, known_end: int, *rest: Any) -> Any:
-        found = was(log, free, known_end, *rest)
-        if found.acquired and found.acquired[0][0] == known_end:
-            found.acquired[0] = found.batches[0][0], found.acquired[0][1]
-        return found
-
-    return buggy_select_records
+    real(self, holder, runs, turn, on_stored)
+    _change_accepted_state(self, runs, ACKNOWLEDGED, AVAILABLE)
 
 
-def _keeps_lock_timer(was: Any) -> Any:
-    def buggy_acknowledge(self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
-        was(self, holder, runs, turn, done)
-        timer = DelayedCall(
-            lambda later: _change_accepted_state(self, runs, ACKNOWLEDGED, AVAILABLE)
-        )
-        self._context.locks.add(turn, self.settings.lock_duration_ms, timer)
-
-    return buggy_acknowledge
+def _acquires_whole_batches(real: Any, log: Any, free: Any, known_end: int, *rest: Any) -> Any:
+    found = real(log, free, known_end, *rest)
+    if found.acquired and found.acquired[0][0] == known_end:
+        found.acquired[0] = found.batches[0][0], found.acquired[0][1]
+    return found
 
 
-def _confirms_before_storing(was: Any) -> Any:
-    def buggy_acknowledge(self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
-        was(self, holder, runs, turn, lambda later, error: None)
-        done(turn, ErrorCode.NONE)
-
-    return buggy_acknowledge
+def _keeps_lock_timer(real: Any, self: Any, holder: Any, runs: Any, turn: Any, done: Any) -> None:
+    real(self, holder, runs, turn, done)
+    timer = DelayedCall(lambda later: _change_accepted_state(self, runs, ACKNOWLEDGED, AVAILABLE))
+    self._context.locks.add(turn, self.settings.lock_duration_ms, timer)
 
 
-def _archives_gaps(was: Any) -> Any:
-    def buggy_init(self: Any, *arguments: Any) -> None:
-        was(self, *arguments)
-        for entry in self.ranges:
-            entry.state = entry.state if entry.count else ARCHIVED
-
-    return buggy_init
+def _confirms_before_storing(
+    real: Any, self: Any, holder: Any, runs: Any, turn: Any, done: Any
+) -> None:
+    real(self, holder, runs, turn, lambda later, error: None)
+    done(turn, ErrorCode.NONE)
 
 
-def _ignores_expiry_after_a_store(was: Any) -> Any:
-    def give_back(self: Any, lock: Any, cause: str, turn: Any) -> None:
-        was_stored = self._confirmed_ms > lock.until_ms - self.settings.lock_duration_ms
-        if cause != Returned.LOCK_EXPIRED or not was_stored:
-            was(self, lock, cause, turn)
-
-    return give_back
+def _archives_gaps(real: Any, self: Any, *arguments: Any) -> None:
+    real(self, *arguments)
+    for entry in self.ranges:
+        entry.state = entry.state if entry.count else ARCHIVED
 
 
-def _accepts_stale_snapshot(was: Any) -> Any:
-    return lambda stored, new: was(stored, replace(new, snapshot_epoch=stored.snapshot_epoch + 1))
+def _ignores_expiry_after_a_store(real: Any, self: Any, lock: Any, cause: str, turn: Any) -> None:
+    was_stored = self._confirmed_ms > lock.until_ms - self.settings.lock_duration_ms
+    if cause != Returned.LOCK_EXPIRED or not was_stored:
+        real(self, lock, cause, turn)
 
 
-def _omits_archived_records(was: Any) -> Any:
-    return lambda self: [batch for batch in was(self) if batch.delivery_state != ARCHIVED]
+def _accepts_stale_snapshot(real: Any) -> Any:
+    return lambda stored, new: real(stored, replace(new, snapshot_epoch=stored.snapshot_epoch + 1))
 
 
-def _archives_on_load(was: Any) -> Any:
-    def buggy_load(self: Any, snapshot: Any) -> None:
-        was(self, snapshot)
-        if self.flight is not None:
-            self._archive([(run.first, run.end) for run in self.flight.archiving_ranges(1, 0)])
-
-    return buggy_load
+def _omits_archived_records(real: Any) -> Any:
+    return lambda self: [batch for batch in real(self) if batch.delivery_state != ARCHIVED]
 
 
-def _overshoots_lock_limit(was: Any) -> Any:
-    return lambda self, flight: 1 << 62 if flight.end < was(self, flight) else was(self, flight)
+def _archives_on_load(real: Any, self: Any, snapshot: Any) -> None:
+    real(self, snapshot)
+    if self.flight is not None:
+        self._archive([(run.first, run.end) for run in self.flight.archiving_ranges(1, 0)])
 
 
-def _keeps_state_epoch(was: Any) -> Any:
-    def buggy_initial_snapshot(self: Any, turn: Any, command: Any, stored: Any) -> Any:
-        new = was(self, turn, command, stored)
-        old = stored or new
-        return replace(new, state_epoch=old.state_epoch, decision_offset=old.decision_offset)
-
-    return buggy_initial_snapshot
+def _overshoots_lock_limit(real: Any) -> Any:
+    return lambda self, flight: 1 << 62 if flight.end < real(self, flight) else real(self, flight)
 
 
-def _stops_at_a_foreign_record(was: Any) -> Any:
-    def give_back(self: Any, lock: Any, cause: str, turn: Any) -> None:
-        first = next(iter(self._active_locks()))
-        if cause != Returned.SESSION_ENDED or first.holder is lock.holder:
-            was(self, lock, cause, turn)
-
-    return give_back
+def _keeps_state_epoch(real: Any, self: Any, turn: Any, command: Any, stored: Any) -> Any:
+    new = real(self, turn, command, stored)
+    old = stored or new
+    return replace(new, state_epoch=old.state_epoch, decision_offset=old.decision_offset)
 
 
-def _keeps_the_first_connection(was: Any) -> Any:
-    def buggy_resolve_session(
-        self: Any, connection: Any, group_id: str, member_id: str, *rest: Any
-    ) -> Any:
-        known = self.sessions.get((group_id, member_id))
-        number = known.connection if known is not None else connection.number
-        session = was(self, connection, group_id, member_id, *rest)
-        session.connection = number
-        return session
+def _stops_at_a_foreign_record(real: Any, self: Any, lock: Any, cause: str, turn: Any) -> None:
+    first = next(iter(self._active_locks()))
+    if cause != Returned.SESSION_ENDED or first.holder is lock.holder:
+        real(self, lock, cause, turn)
 
-    return buggy_resolve_session
+
+def _keeps_the_first_connection(
+    real: Any, self: Any, connection: Any, group_id: str, member_id: str, *rest: Any
+) -> Any:
+    known = self.sessions.get((group_id, member_id))
+    number = known.connection if known is not None else connection.number
+    session = real(self, connection, group_id, member_id, *rest)
+    session.connection = number
+    return session
 
 
 def _confirmation_flags(fetch: Any) -> Any:
@@ -158,30 +131,21 @@ def _confirmation_flags(fetch: Any) -> Any:
     return vars(fetch._shares).setdefault("confirming", {})
 
 
-def _tracks_wait_reason(was: Any) -> Any:
-    def buggy_find_ready(self: Any, *arguments: Any) -> Any:
-        ready, is_confirming = was(self, *arguments)
-        _confirmation_flags(self)[self] = is_confirming
-        return ready, is_confirming
-
-    return buggy_find_ready
+def _tracks_wait_reason(real: Any, self: Any, *arguments: Any) -> Any:
+    ready, is_confirming = real(self, *arguments)
+    _confirmation_flags(self)[self] = is_confirming
+    return ready, is_confirming
 
 
-def _wakes_only_for_confirmations(was: Any) -> Any:
-    def buggy_wake(self: Any) -> None:
-        for fetch in self.fetches:
-            if _confirmation_flags(fetch).get(fetch, True):
-                fetch.wake()
-
-    return buggy_wake
+def _wakes_only_for_confirmations(real: Any, self: Any) -> None:
+    for fetch in self.fetches:
+        if _confirmation_flags(fetch).get(fetch, True):
+            fetch.wake()
 
 
-def _skips_nothing_in_compacted_logs(was: Any) -> Any:
-    def buggy_select_records(log: Any, *rest: Any) -> Any:
-        found = was(log, *rest)
-        return replace(found, skipped=[]) if log.config.is_compacted else found
-
-    return buggy_select_records
+def _skips_nothing_in_compacted_logs(real: Any, log: Any, *rest: Any) -> Any:
+    found = real(log, *rest)
+    return replace(found, skipped=[]) if log.config.is_compacted else found
 
 
 SHARE_MUTANTS = index_by_name(
@@ -189,33 +153,33 @@ SHARE_MUTANTS = index_by_name(
         "free-while-it-is-stored",
         "an accepted record can be acquired until its acceptance is stored",
         "SHR-1", ("KAFKA-18084",),
-        patch(SharePartition, "acknowledge", _frees_records_until_stored),
+        wrap(SharePartition, "acknowledge", _frees_records_until_stored),
     ),
     _share_mutant(
         "acquires-a-batch-again",
         "a fetch acquires a whole batch, although its first records are in flight already",
-        "SHR-1", ("KAFKA-19954",), patch(partition, "select_records", _acquires_whole_batches),
+        "SHR-1", ("KAFKA-19954",), wrap(partition, "select_records", _acquires_whole_batches),
     ),
     _share_mutant(
         "lock-timer-goes-on",
         "the timer of a lock releases records that were accepted",
-        "SHR-2", ("KAFKA-19476",), patch(SharePartition, "acknowledge", _keeps_lock_timer),
+        "SHR-2", ("KAFKA-19476",), wrap(SharePartition, "acknowledge", _keeps_lock_timer),
     ),
     _share_mutant(
         "accepts-before-it-stores",
         "an acknowledgement is confirmed before the share coordinator has stored it",
-        "SHR-2", (), patch(SharePartition, "acknowledge", _confirms_before_storing),
+        "SHR-2", (), wrap(SharePartition, "acknowledge", _confirms_before_storing),
     ),
     _share_mutant(
         "delivers-without-confirmation",
         "a leader delivers records without asking the share coordinator whether its state is valid",
         "SHR-2, SHR-7, SHR-8", (),
-        patch(SharePartition, "is_confirmed", lambda was: lambda self, since: was(self, 0)),
+        patch(SharePartition, "is_confirmed", lambda real: lambda self, since: real(self, 0)),
     ),
     _share_mutant(
         "skips-between-stored-ranges",
         "a new leader archives the records between the ranges of the stored state",
-        "SHR-3", ("KAFKA-18494",), patch(InFlightRecords, "__init__", _archives_gaps),
+        "SHR-3", ("KAFKA-18494",), wrap(InFlightRecords, "__init__", _archives_gaps),
     ),
     _share_mutant(
         "added-partitions-begin-at-the-end",
@@ -226,7 +190,7 @@ SHARE_MUTANTS = index_by_name(
         "lock-outlasts-a-store",
         "a lock does not expire if the state was stored while it was held",
         "SHR-4", ("KAFKA-19476",),
-        patch(SharePartition, "give_back", _ignores_expiry_after_a_store),
+        wrap(SharePartition, "give_back", _ignores_expiry_after_a_store),
     ),
     _share_mutant(
         "stores-an-earlier-state",
@@ -253,33 +217,31 @@ SHARE_MUTANTS = index_by_name(
     _share_mutant(
         "reset-keeps-the-epoch",
         "a reset of offsets does not fence the leaders that have the state from before it",
-        "SHR-8", ("KAFKA-20910",), patch(ShareStateShard, "_initial_snapshot", _keeps_state_epoch),
+        "SHR-8", ("KAFKA-20910",), wrap(ShareStateShard, "_initial_snapshot", _keeps_state_epoch),
     ),
     _share_mutant(
         "release-stops-at-a-foreign-record",
         "the end of a session releases no records that follow those of another member",
-        "SHR-9", ("KAFKA-19953",), patch(SharePartition, "give_back", _stops_at_a_foreign_record),
+        "SHR-9", ("KAFKA-19953",), wrap(SharePartition, "give_back", _stops_at_a_foreign_record),
     ),
     _share_mutant(
         "old-connection-ends-the-session",
         "the end of a member's previous connection closes its new session",
         "SHR-9", ("KAFKA-19950",),
-        patch(SharePartitions, "resolve_session", _keeps_the_first_connection),
+        wrap(SharePartitions, "resolve_session", _keeps_the_first_connection),
     ),
     _share_mutant(
         "share-fetch-is-not-woken",
         "a waiting fetch is not woken when records are released",
         "SHR-10", ("KAFKA-19567",),
-        (
-            Patch(SharePartition, "_wake_fetches", _wakes_only_for_confirmations),
-            Patch(DelayedShareFetch, "_find_ready_partitions", _tracks_wait_reason),
-        ),
+        wrap(SharePartition, "_wake_fetches", _wakes_only_for_confirmations)
+        + wrap(DelayedShareFetch, "_find_ready_partitions", _tracks_wait_reason),
     ),
     _share_mutant(
         "compacted-batches-stay-available",
         "batches of a compacted log that have nothing for members are not archived",
         "SHR-11", ("KAFKA-17351",),
-        patch(partition, "select_records", _skips_nothing_in_compacted_logs),
+        wrap(partition, "select_records", _skips_nothing_in_compacted_logs),
     ),
     _share_mutant(
         "keeps-states-of-deleted-topics",
@@ -290,6 +252,7 @@ SHARE_MUTANTS = index_by_name(
     _share_mutant(
         "new-leader-writes-no-letters",
         "a new leader archives the records that are stored as archiving, without dead letters",
-        "SHR-13", (), patch(SharePartition, "_load_snapshot", _archives_on_load),
+        "SHR-13", (), wrap(SharePartition, "_load_snapshot", _archives_on_load),
+        load=ClientCounts(groups=0, share_groups=3),  # The third group has a dead-letter topic.
     ),
 )  # fmt: skip

@@ -12,50 +12,51 @@ from kcluster.core.coordinators.groups.streams import records as streams_records
 from kcluster.core.coordinators.groups.streams.assignor import TaskPlacement
 from kcluster.core.coordinators.groups.streams.group import StreamsGroup
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.sim.mutants.mutant import Mutant, always_return, index_by_name, patch
+from kcluster.sim.mutants.mutant import (
+    ClientCounts,
+    Mutant,
+    always_return,
+    index_by_name,
+    patch,
+    wrap,
+)
 from kcluster.wire.records.group_records import STREAMS_TYPES, decode_key
 
-_mutant = partial(Mutant, groups=0, streams_groups=2)
+_mutant = partial(Mutant, load=ClientCounts(groups=0, streams_groups=2))
 
 
-def _fences_rejoining_member(was: Any) -> Any:
-    def find_member(draft: Any, member_id: str, instance_id: Any, epoch: int, owned: Any) -> Any:
-        if epoch == 0 and member_id in draft.group.members:
-            raise ApiError(ErrorCode.FENCED_MEMBER_EPOCH)
-        return was(draft, member_id, instance_id, epoch, owned)
-
-    return find_member
-
-
-def _checks_commit_of_wrong_task(was: Any) -> Any:
-    return lambda *args: was(*args[:4], [("another topic", 0)], *args[5:])
+def _fences_rejoining_member(
+    real: Any, draft: Any, member_id: str, instance_id: Any, epoch: int, owned: Any
+) -> Any:
+    if epoch == 0 and member_id in draft.group.members:
+        raise ApiError(ErrorCode.FENCED_MEMBER_EPOCH)
+    return real(draft, member_id, instance_id, epoch, owned)
 
 
-def _keeps_group_classic(was: Any) -> Any:
-    def buggy_replay(shard: Any, encoded_key: bytes, *rest: Any) -> None:
-        key: Any = decode_key(encoded_key)
-        if not (
-            key.KEY in STREAMS_TYPES and isinstance(shard.groups.get(key.group_id), ClassicGroup)
-        ):
-            was(shard, encoded_key, *rest)
-
-    return buggy_replay
+def _checks_commit_of_wrong_task(real: Any) -> Any:
+    return lambda *args: real(*args[:4], [("another topic", 0)], *args[5:])
 
 
-def _lags_assignment_epoch(was: Any) -> Any:
+def _keeps_group_classic(real: Any, shard: Any, encoded_key: bytes, *rest: Any) -> None:
+    key: Any = decode_key(encoded_key)
+    if not (key.KEY in STREAMS_TYPES and isinstance(shard.groups.get(key.group_id), ClassicGroup)):
+        real(shard, encoded_key, *rest)
+
+
+def _lags_assignment_epoch(real: Any) -> Any:
     """Inject a bug that stores the target assignment with the previous group epoch when no
     assignment was computed, which a timestamp of 0 shows."""
-    return lambda group, epoch, at_ms: was(group, epoch if at_ms else max(epoch - 1, 1), at_ms)
+    return lambda group, epoch, at_ms: real(group, epoch if at_ms else max(epoch - 1, 1), at_ms)
 
 
-def _considers_one_standby(was: Any) -> Any:
-    return lambda self, task, holders: was(self, task, holders[:1])
+def _considers_one_standby(real: Any) -> Any:
+    return lambda self, task, holders: real(self, task, holders[:1])
 
 
 STREAMS_MUTANTS = index_by_name(
     _mutant(
         "compares-epoch-0", "a member that is still in its streams group cannot join again",
-        "STR-1", ("KAFKA-19233",), patch(transitions, "find_member", _fences_rejoining_member),
+        "STR-1", ("KAFKA-19233",), wrap(transitions, "find_member", _fences_rejoining_member),
     ),
     _mutant(
         "only-the-current-epoch-commits", "a member cannot commit its task in an earlier epoch",
@@ -64,7 +65,7 @@ STREAMS_MUTANTS = index_by_name(
     ),
     _mutant(
         "offsets-make-it-classic", "a streams group whose offsets are loaded first becomes classic",
-        "STR-3", ("KAFKA-20254",), patch(records, "replay", _keeps_group_classic),
+        "STR-3", ("KAFKA-20254",), wrap(records, "replay", _keeps_group_classic),
     ),
     _mutant(
         "empty-group-is-assigning", "the assignment epoch lags when the last member has left",

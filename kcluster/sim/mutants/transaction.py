@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -19,44 +20,46 @@ from kcluster.core.log.partition_log import PartitionLog
 from kcluster.core.log.producers import ProducerStates
 from kcluster.core.log.unfinished_transactions import UnfinishedTransactions
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.sim.mutants.mutant import Mutant, Patch, always_return, index_by_name, patch
+from kcluster.sim.mutants.mutant import (
+    ClientCounts,
+    Mutant,
+    Patch,
+    always_return,
+    index_by_name,
+    patch,
+    wrap,
+)
 
-IDS = 2
-"""How many transactional ids a simulation with one of these mutants has."""
-
-
-def _skips_storing_partitions(was: Any) -> Any:
-    def buggy_write(self: Any, turn: Any, id: str, new: Any, done: Any, **options: Any) -> None:
-        entry = self.entries.get(id)
-        if (
-            new is None
-            or entry is None
-            or not new.state is entry.transaction.state is State.ONGOING
-        ):
-            was(self, turn, id, new, done, **options)
-            return
-        entry.transaction = new
-        done(turn, ErrorCode.NONE)
-
-    return buggy_write
+_transaction_mutant = partial(Mutant, load=ClientCounts(groups=0, transactions=2))
 
 
-def _includes_the_first_unstable_offset(was: Any) -> Any:
-    return property(lambda log: min(was.fget(log) + 1, log.high_watermark))
+def _skips_storing_partitions(
+    real: Any, self: Any, turn: Any, id: str, new: Any, done: Any, **options: Any
+) -> None:
+    entry = self.entries.get(id)
+    if new is None or entry is None or not new.state is entry.transaction.state is State.ONGOING:
+        real(self, turn, id, new, done, **options)
+        return
+    entry.transaction = new
+    done(turn, ErrorCode.NONE)
 
 
-def _forgets_open_transactions(was: Any) -> Any:
+def _includes_the_first_unstable_offset(real: Any) -> Any:
+    return property(lambda log: min(real.fget(log) + 1, log.high_watermark))
+
+
+def _forgets_open_transactions(real: Any) -> Any:
     def buggy_decode(cls: Any, *rest: Any) -> Any:
-        producers = was.__func__(cls, *rest)
+        producers = real.__func__(cls, *rest)
         producers.transactions.open.clear()
         return producers
 
     return classmethod(buggy_decode)
 
 
-def _forgets_producers_without_batches(was: Any) -> Any:
+def _forgets_producers_without_batches(real: Any) -> Any:
     def buggy_decode(cls: Any, *rest: Any) -> Any:
-        producers = was.__func__(cls, *rest)
+        producers = real.__func__(cls, *rest)
         for id in [id for id, known in producers.items() if not known.batches]:
             del producers._producers[id]
         return producers
@@ -64,150 +67,112 @@ def _forgets_producers_without_batches(was: Any) -> Any:
     return classmethod(buggy_decode)
 
 
-def _omits_aborts_after_waiting(was: Any) -> Any:
-    def buggy_respond(self: Any, turn: Any, reading: Any) -> None:
-        if self.roles:
-            for topic in reading.response.responses:
-                for part in topic.partitions:
-                    part.aborted_transactions = part.aborted_transactions and []
-        was(self, turn, reading)
-
-    return buggy_respond
+def _omits_aborts_after_waiting(real: Any, self: Any, turn: Any, reading: Any) -> None:
+    if self.roles:
+        for topic in reading.response.responses:
+            for part in topic.partitions:
+                part.aborted_transactions = part.aborted_transactions and []
+    real(self, turn, reading)
 
 
-def _times_out_without_a_new_epoch(was: Any) -> Any:
-    def time_out(old: Any, *rest: Any) -> Any:
-        new = was(old, *rest)
-        return new and msgspec.structs.replace(new, producer=old.producer)
-
-    return time_out
+def _times_out_without_a_new_epoch(real: Any, old: Any, *rest: Any) -> Any:
+    new = real(old, *rest)
+    return new and msgspec.structs.replace(new, producer=old.producer)
 
 
-def _ignores_producer_epoch(was: Any) -> Any:
-    def check_producer(old: Any, producer: ProducerIdAndEpoch) -> Any:
-        if old is not None and old.producer.id == producer.id:
-            return old
-        return was(old, producer)
-
-    return check_producer
+def _ignores_producer_epoch(real: Any, old: Any, producer: ProducerIdAndEpoch) -> Any:
+    if old is not None and old.producer.id == producer.id:
+        return old
+    return real(old, producer)
 
 
-def _keeps_verification_guards(was: Any) -> Any:
-    def buggy_record_marker(self: Any, *rest: Any) -> Any:
-        guards = dict(self.guards)
-        try:
-            return was(self, *rest)
-        finally:
-            self.guards.update(guards)
-
-    return buggy_record_marker
+def _keeps_verification_guards(real: Any, self: Any, *rest: Any) -> Any:
+    guards = dict(self.guards)
+    try:
+        return real(self, *rest)
+    finally:
+        self.guards.update(guards)
 
 
-def _stays_busy_after_a_failed_append(was: Any) -> Any:
-    def buggy_write(self: Any, turn: Any, id: str, *rest: Any, **options: Any) -> None:
-        try:
-            was(self, turn, id, *rest, **options)
-        except ApiError:
-            if id in self.entries:
-                self.entries[id].end_offset = 1 << 62
-            raise
-
-    return buggy_write
-
-
-def _raises_the_epoch_of_a_failed_fence(was: Any) -> Any:
-    def buggy_write(self: Any, turn: Any, id: str, new: Any, *rest: Any, **options: Any) -> None:
-        try:
-            was(self, turn, id, new, *rest, **options)
-        except ApiError:
-            if id in self.entries:
-                entry = self.entries[id]
-                entry.transaction = msgspec.structs.replace(
-                    entry.transaction, producer=new.producer
-                )
-            raise
-
-    return buggy_write
+def _stays_busy_after_a_failed_append(
+    real: Any, self: Any, turn: Any, id: str, *rest: Any, **options: Any
+) -> None:
+    try:
+        real(self, turn, id, *rest, **options)
+    except ApiError:
+        if id in self.entries:
+            self.entries[id].end_offset = 1 << 62
+        raise
 
 
-def _fences_with_two_epochs(was: Any) -> Any:
-    def buggy_fence(old: Any, *rest: Any, **options: Any) -> Any:
-        new = was(old, *rest, **options)
-        id, epoch = new.producer
-        return msgspec.structs.replace(new, producer=ProducerIdAndEpoch(id, epoch + 1))
-
-    return buggy_fence
-
-
-def _ignores_marker_errors(was: Any) -> Any:
-    def buggy_handle_response(
-        self: Any, turn: Any, decided: Any, partitions: Any, response: Any
-    ) -> None:
-        for marker in response.markers if response is not None else ():
-            for topic in marker.topics:
-                for part in topic.partitions:
-                    part.error_code = ErrorCode.NONE
-        was(self, turn, decided, partitions, response)
-
-    return buggy_handle_response
+def _raises_the_epoch_of_a_failed_fence(
+    real: Any, self: Any, turn: Any, id: str, new: Any, *rest: Any, **options: Any
+) -> None:
+    try:
+        real(self, turn, id, new, *rest, **options)
+    except ApiError:
+        if id in self.entries:
+            entry = self.entries[id]
+            entry.transaction = msgspec.structs.replace(entry.transaction, producer=new.producer)
+        raise
 
 
-def _misses_cross_segment_aborts(was: Any) -> Any:
-    def buggy_make_job(self: Any, *rest: Any) -> Any:
-        planned = was(self, *rest)
-        inside = [
-            (id, first, last)
-            for id, first, last in planned.aborted
-            if any(
-                source.base_offset <= first <= last < source.end_offset
-                for source in planned.sources
-            )
-        ]
-        return msgspec.structs.replace(planned, aborted=inside)
-
-    return buggy_make_job
+def _fences_with_two_epochs(real: Any, old: Any, *rest: Any, **options: Any) -> Any:
+    new = real(old, *rest, **options)
+    id, epoch = new.producer
+    return msgspec.structs.replace(new, producer=ProducerIdAndEpoch(id, epoch + 1))
 
 
-def _ends_without_a_new_epoch(was: Any) -> Any:
-    def buggy_end_transaction(old: Any, producer: ProducerIdAndEpoch, **options: Any) -> Any:
-        new = was(old, producer, **options)
-        return new and msgspec.structs.replace(
-            new, producer=producer, previous_producer_id=-1, next_producer_id=-1, version=0
+def _ignores_marker_errors(
+    real: Any, self: Any, turn: Any, decided: Any, partitions: Any, response: Any
+) -> None:
+    for marker in response.markers if response is not None else ():
+        for topic in marker.topics:
+            for part in topic.partitions:
+                part.error_code = ErrorCode.NONE
+    real(self, turn, decided, partitions, response)
+
+
+def _misses_cross_segment_aborts(real: Any, self: Any, *rest: Any) -> Any:
+    planned = real(self, *rest)
+    inside = [
+        (id, first, last)
+        for id, first, last in planned.aborted
+        if any(
+            source.base_offset <= first <= last < source.end_offset for source in planned.sources
         )
-
-    return buggy_end_transaction
-
-
-def _refuses_a_repeated_marker(was: Any) -> Any:
-    def check_marker(self: Any, id: int, epoch: int, coordinator_epoch: int, version: int) -> None:
-        known = dict(self.items()).get(id)
-        if version >= 2 and known is not None and epoch <= known.epoch:
-            raise ApiError(ErrorCode.INVALID_PRODUCER_EPOCH)
-        was(self, id, epoch, coordinator_epoch, version)
-
-    return check_marker
+    ]
+    return msgspec.structs.replace(planned, aborted=inside)
 
 
-def _hands_out_reserved_epoch(was: Any) -> Any:
-    def buggy_initialize(*rest: Any) -> Any:
-        with patch(transaction, "LAST_EPOCH", lambda last: last + 1)[0].applied():
-            return was(*rest)
-
-    return buggy_initialize
-
-
-def _loads_no_pending_offsets(was: Any) -> Any:
-    def buggy_replay(self: Any, key: bytes, value: bytes, offset: int, producer_id: int) -> None:
-        if producer_id < 0:
-            was(self, key, value, offset, producer_id)
-
-    return buggy_replay
+def _ends_without_a_new_epoch(
+    real: Any, old: Any, producer: ProducerIdAndEpoch, **options: Any
+) -> Any:
+    new = real(old, producer, **options)
+    return new and msgspec.structs.replace(
+        new, producer=producer, previous_producer_id=-1, next_producer_id=-1, version=0
+    )
 
 
-def _transaction_mutant(
-    name: str, what: str, breaks: str, bugs: tuple[str, ...], patches: tuple[Patch, ...]
-) -> Mutant:
-    return Mutant(name, what, breaks, bugs, patches, groups=0, transactions=IDS)
+def _refuses_a_repeated_marker(
+    real: Any, self: Any, id: int, epoch: int, coordinator_epoch: int, version: int
+) -> None:
+    known = dict(self.items()).get(id)
+    if version >= 2 and known is not None and epoch <= known.epoch:
+        raise ApiError(ErrorCode.INVALID_PRODUCER_EPOCH)
+    real(self, id, epoch, coordinator_epoch, version)
+
+
+def _hands_out_reserved_epoch(real: Any, *rest: Any) -> Any:
+    with Patch(transaction, "LAST_EPOCH", lambda last: last + 1).applied():
+        return real(*rest)
+
+
+def _loads_no_pending_offsets(
+    real: Any, self: Any, key: bytes, value: bytes, offset: int, producer_id: int
+) -> None:
+    if producer_id < 0:
+        real(self, key, value, offset, producer_id)
 
 
 TRANSACTION_MUTANTS = index_by_name(
@@ -216,13 +181,13 @@ TRANSACTION_MUTANTS = index_by_name(
         "partitions that are added to an open transaction are not stored, so the next coordinator "
         "does not know them",
         "TXN-1, TXN-6", ("Redpanda #6018",),
-        patch(TransactionShard, "_store_state", _skips_storing_partitions),
+        wrap(TransactionShard, "_store_state", _skips_storing_partitions),
     ),
     _transaction_mutant(
         "ends-without-a-new-epoch",
         "the producer epoch stays the same after a transaction, so a late EndTxn ends the next one",
         "TXN-1, TXN-5", ("KAFKA-17754",),
-        patch(transaction, "end_transaction_v2", _ends_without_a_new_epoch),
+        wrap(transaction, "end_transaction_v2", _ends_without_a_new_epoch),
     ),
     _transaction_mutant(
         "new-coordinator-sends-no-markers",
@@ -245,17 +210,17 @@ TRANSACTION_MUTANTS = index_by_name(
     _transaction_mutant(
         "names-no-aborts-after-waiting",
         "a fetch that has waited for records gets a response without the aborted transactions",
-        "TXN-4", ("KAFKA-5376",), patch(DelayedFetch, "respond", _omits_aborts_after_waiting),
+        "TXN-4", ("KAFKA-5376",), wrap(DelayedFetch, "respond", _omits_aborts_after_waiting),
     ),
     _transaction_mutant(
         "times-out-without-a-new-epoch",
         "a producer is not fenced when its transaction is aborted after the timeout",
-        "TXN-5", ("KAFKA-6119",), patch(transaction, "time_out", _times_out_without_a_new_epoch),
+        "TXN-5", ("KAFKA-6119",), wrap(transaction, "time_out", _times_out_without_a_new_epoch),
     ),
     _transaction_mutant(
         "any-epoch-ends",
         "a producer of any epoch can end a transaction",
-        "TXN-5", ("KAFKA-9600",), patch(transaction, "check_producer", _ignores_producer_epoch),
+        "TXN-5", ("KAFKA-9600",), wrap(transaction, "check_producer", _ignores_producer_epoch),
     ),
     _transaction_mutant(
         "verifies-nothing",
@@ -267,52 +232,52 @@ TRANSACTION_MUTANTS = index_by_name(
         "markers-remove-no-guard",
         "a leader goes on to accept batches of a transaction when its marker is written",
         "TXN-6", ("KAFKA-14884",),
-        patch(UnfinishedTransactions, "record_marker", _keeps_verification_guards),
+        wrap(UnfinishedTransactions, "record_marker", _keeps_verification_guards),
     ),
     _transaction_mutant(
         "stays-busy-after-a-failed-append",
         "a transactional id stays busy when its next state could not be stored",
         "TXN-7", ("KAFKA-5351", "KAFKA-7519"),
-        patch(TransactionShard, "_store_state", _stays_busy_after_a_failed_append),
+        wrap(TransactionShard, "_store_state", _stays_busy_after_a_failed_append),
     ),
     _transaction_mutant(
         "takes-errors-for-markers",
         "a coordinator does not try again when a leader could not write a marker",
         "TXN-1, TXN-7", ("KAFKA-9749",),
-        patch(MarkerSender, "_handle_response", _ignores_marker_errors),
+        wrap(MarkerSender, "_handle_response", _ignores_marker_errors),
     ),
     _transaction_mutant(
         "refuses-a-repeated-marker",
         "a leader refuses a marker that it has already written, so the coordinator tries for ever",
         "TXN-7", ("KAFKA-19999",),
-        patch(ProducerStates, "check_marker", _refuses_a_repeated_marker),
+        wrap(ProducerStates, "check_marker", _refuses_a_repeated_marker),
     ),
     _transaction_mutant(
         "gives-the-highest-epoch",
         "a client gets the epoch that the coordinator needs to end its last transaction",
-        "TXN-8", ("KAFKA-20090",), patch(transaction, "init_producer", _hands_out_reserved_epoch),
+        "TXN-8", ("KAFKA-20090",), wrap(transaction, "init_producer", _hands_out_reserved_epoch),
     ),
     _transaction_mutant(
         "failed-fence-raises-the-epoch",
         "the epoch rises although the fence could not be stored",
         "TXN-8", ("KAFKA-9666",),
-        patch(TransactionShard, "_store_state", _raises_the_epoch_of_a_failed_fence),
+        wrap(TransactionShard, "_store_state", _raises_the_epoch_of_a_failed_fence),
     ),
     _transaction_mutant(
         "fences-with-two-epochs",
         "the epoch rises by two when a producer is fenced",
-        "TXN-8", ("KAFKA-19367",), patch(transaction, "_abort_and_fence", _fences_with_two_epochs),
+        "TXN-8", ("KAFKA-19367",), wrap(transaction, "_abort_and_fence", _fences_with_two_epochs),
     ),
     _transaction_mutant(
         "compacts-segments-one-by-one",
         "compaction does not know that a transaction was aborted in a later segment",
         "TXN-4, TXN-10", ("KAFKA-8351",),
-        patch(CompactionPlan, "make_job", _misses_cross_segment_aborts),
+        wrap(CompactionPlan, "make_job", _misses_cross_segment_aborts),
     ),
     _transaction_mutant(
         "new-coordinator-forgets-pending-offsets",
         "a new group coordinator does not know the offsets of open transactions",
-        "TXN-11", (), patch(GroupShard, "replay", _loads_no_pending_offsets),
+        "TXN-11", (), wrap(GroupShard, "replay", _loads_no_pending_offsets),
     ),
     _transaction_mutant(
         "returns-unstable-offsets",
