@@ -123,9 +123,8 @@ def _check_writes(history: ClientHistory, anomalies: Anomalies) -> None:
                     last[sent.producer] = where[0], sent.value
             for value, offsets in places.items():
                 if value not in sent_values or sent_values[value].tp != tp:
-                    anomalies.add(
-                        "foreign-write", f"{tp} on broker {broker}: {value!r} at {offsets}"
-                    )
+                    example = f"{tp} on broker {broker}: {value!r} at {offsets}"
+                    anomalies.add("foreign-write", example)
 
 
 def _observed_values(history: ClientHistory) -> Iterator[tuple[TopicPartition, int, bytes, str]]:
@@ -146,12 +145,10 @@ def _observed_values(history: ClientHistory) -> Iterator[tuple[TopicPartition, i
 def _check_offsets(history: ClientHistory, found: Anomalies) -> None:
     first: dict[tuple[TopicPartition, int], tuple[bytes, str]] = {}
     for tp, offset, value, who in _observed_values(history):
-        first_seen = first.setdefault((tp, offset), (value, who))
-        if first_seen[0] != value:
-            found.add(
-                "inconsistent-offsets",
-                f"{tp}@{offset}: {first_seen[0]!r} {first_seen[1]}, but {value!r} {who}",
-            )
+        first_value, first_observer = first.setdefault((tp, offset), (value, who))
+        if first_value != value:
+            example = f"{tp}@{offset}: {first_value!r} {first_observer}, but {value!r} {who}"
+            found.add("inconsistent-offsets", example)
 
 
 def _check_polls(history: ClientHistory, found: Anomalies) -> None:
@@ -160,15 +157,13 @@ def _check_polls(history: ClientHistory, found: Anomalies) -> None:
         known.setdefault(tp, set()).add(offset)
     position: dict[tuple[str, TopicPartition], int] = {}
     for polled in history.polls:
-        key = polled.consumer, polled.tp
+        key = consumer, tp = polled.consumer, polled.tp
         for offset, value in polled.records:
             last = position.get(key)
             if last is not None and offset <= last:
-                found.add("nonmonotonic-poll", f"{polled.consumer} {polled.tp}@{offset} {value!r}")
+                found.add("nonmonotonic-poll", f"{consumer} {tp}@{offset} {value!r}")
             elif last is not None:
                 for skipped in range(last + 1, offset):
-                    if skipped in known[polled.tp] and not history.may_be_missing(
-                        polled.tp, skipped
-                    ):
-                        found.add("poll-skip", f"{polled.consumer} {polled.tp}@{skipped}")
+                    if skipped in known[tp] and not history.may_be_missing(tp, skipped):
+                        found.add("poll-skip", f"{consumer} {tp}@{skipped}")
             position[key] = max(offset, last if last is not None else -1)

@@ -62,16 +62,13 @@ class CommittedRecords:
                 continue
             epoch, record = self.epochs[offset], records.get(offset)
             if epoch != batch.leader_epoch:
-                raise InvariantViolated(
-                    rule, name, f"{where}: {offset} is of epoch {batch.leader_epoch}, not {epoch}"
-                )
+                detail = f"{where}: {offset} is of epoch {batch.leader_epoch}, not {epoch}"
+                raise InvariantViolated(rule, name, detail)
             if record is None:
                 is_superseded = self.last.get(committed.key, -1) > offset
                 if not committed.is_tombstone and not is_superseded and offset not in self.hidden:
-                    raise InvariantViolated(
-                        rule, name,
-                        f"{where}: {committed} is gone, and nothing later has its key",
-                    )  # fmt: skip
+                    detail = f"{where}: {committed} is gone, and nothing later has its key"
+                    raise InvariantViolated(rule, name, detail)
             elif record != committed:
                 raise InvariantViolated(rule, name, f"{where}: {record}, committed is {committed}")
 
@@ -84,24 +81,14 @@ class CommittedRecords:
         be the end of all committed records. Unless `is_strict`, the replica may still hold older
         values of a deleted key: as in Kafka, a follower that was down for longer than
         `delete.retention.ms` may never receive the tombstone."""
-        latest: dict[bytes | None, ObservedRecord] = {}
-        for record in left:
-            if record.offset not in self.hidden:
-                latest[record.key] = record
+        latest = {record.key: record for record in left if record.offset not in self.hidden}
         name = "a compacted log is the last value per key"
         for key, offset in self.last.items():
             if offset < start:
                 continue
             committed, stored = self.records[offset], latest.get(key)
-            if committed.is_tombstone:
-                is_gone = stored is None or stored == committed
-                require(
-                    is_gone or not is_strict, "INV-3", name, f"{where}: {key!r} is back: {stored}"
-                )
-            else:
-                require(
-                    stored == committed,
-                    "INV-3",
-                    name,
-                    f"{where}: {stored}, committed is {committed}",
-                )
+            if not committed.is_tombstone:
+                detail = f"{where}: {stored}, committed is {committed}"
+                require(stored == committed, "INV-3", name, detail)
+            elif is_strict and stored is not None:
+                require(stored == committed, "INV-3", name, f"{where}: {key!r} is back: {stored}")

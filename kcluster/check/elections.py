@@ -105,9 +105,7 @@ class ElectionChecker:
         `states` are the partitions after the turn."""
         self.sound[id] = sound
         for tp, state in states.items():
-            is_unclean_recovery = (
-                state.recovering and state.leader == id and list(state.isr) == [id]
-            )
+            is_unclean_recovery = state.recovering and state.leader == id and [*state.isr] == [id]
             require(
                 (id not in state.isr and id not in state.elr)
                 or (state.topic_id, state.partition) in sound

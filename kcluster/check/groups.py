@@ -58,6 +58,10 @@ class CommitAttempt:
     commit."""
     is_refused: bool = False
 
+    def matches_read(self, read: FetchedOffset) -> bool:
+        """Whether this commit has the offset of the read, and may have been accepted before it."""
+        return self.offset == read.offset and self.asked < read.responded and not self.is_refused
+
 
 @dataclass(frozen=True, slots=True)
 class FetchedOffset:
@@ -120,9 +124,8 @@ class MemberHistory:
         return commit
 
     def record_offset_fetch(self, place: GroupPartition, who: str, offset: int, asked: int) -> None:
-        self.reads.setdefault(place, []).append(
-            FetchedOffset(who, offset, asked, self.next_moment())
-        )
+        read = FetchedOffset(who, offset, asked, self.next_moment())
+        self.reads.setdefault(place, []).append(read)
 
     def record_delivery(self, place: GroupPartition, offset: int) -> None:
         delivered = self.given.setdefault(place, {})
@@ -161,10 +164,8 @@ def find_anomalies(
         commits = history.commits.get(place, [])
         for read in sorted(reads, key=lambda read: read.responded):
             if not _is_possible_read(read, commits):
-                yield (
-                    "lost-commit",
-                    f"{place[0]} {place[1]}: {read} after {_newest_commit(read, commits)}",
-                )
+                newest = max(_acknowledged_before(read, commits), key=_commit_order, default=None)
+                yield "lost-commit", f"{place[0]} {place[1]}: {read} after {newest}"
             _infer_acknowledgement(read, commits)
     for place, commits in sorted(history.commits.items()):
         yield from _find_stale_commits(place, commits)
@@ -187,10 +188,8 @@ def _find_stale_commits(
 ) -> Iterator[tuple[str, str]]:
     newest: CommitAttempt | None = None
     """The commit of the latest generation among those acknowledged before the current one."""
-    acknowledged = sorted(
-        (commit for commit in commits if commit.acknowledged is not None),
-        key=lambda commit: commit.acknowledged or 0,
-    )
+    acknowledged = [commit for commit in commits if commit.acknowledged is not None]
+    acknowledged.sort(key=lambda commit: commit.acknowledged or 0)
     at = 0
     for commit in sorted(acknowledged, key=lambda commit: commit.asked):
         while at < len(acknowledged) and (acknowledged[at].acknowledged or 0) < commit.asked:
@@ -215,12 +214,8 @@ def _possible_commits(
     had certainly replaced them."""
     before = _acknowledged_before(read, commits)
     for commit in commits:
-        if (
-            commit.offset == read.offset
-            and commit.asked < read.responded
-            and not commit.is_refused
-            and not any(_commit_order(later) > _commit_order(commit) for later in before)
-        ):
+        order = _commit_order(commit)
+        if commit.matches_read(read) and not any(_commit_order(other) > order for other in before):
             yield commit
 
 
@@ -233,11 +228,7 @@ def _acknowledged_before(
 def _infer_acknowledgement(read: FetchedOffset, commits: Sequence[CommitAttempt]) -> None:
     """Mark a commit as acknowledged if OffsetFetch returned it, even when its own response was
     lost."""
-    accepted = [
-        commit
-        for commit in commits
-        if commit.offset == read.offset and commit.asked < read.responded and not commit.is_refused
-    ]
+    accepted = [commit for commit in commits if commit.matches_read(read)]
     if len(accepted) == 1 and accepted[0].acknowledged is None:
         accepted[0].acknowledged = read.responded
 
@@ -246,10 +237,6 @@ def _commit_order(commit: CommitAttempt) -> tuple[int, int]:
     """Return the key that sorts commits in the order in which a group coordinator can accept
     them."""
     return commit.generation, commit.asked
-
-
-def _newest_commit(read: FetchedOffset, commits: Sequence[CommitAttempt]) -> CommitAttempt | None:
-    return max(_acknowledged_before(read, commits), key=_commit_order, default=None)
 
 
 def _find_skipped_records(

@@ -88,6 +88,9 @@ class ClientHistory:
         if records:
             self.polls.append(PolledRecords(consumer, tp, tuple(records)))
 
+    def acknowledged_offsets(self, tp: TopicPartition) -> list[int]:
+        return [sent.offset for sent in self.sends if sent.tp == tp and sent.outcome == OK]
+
     def outcome_counts(self) -> dict[str, int]:
         out = {OK: 0, FAIL: 0, UNKNOWN: 0}
         for sent in self.sends:

@@ -63,16 +63,26 @@ class InvariantChecker:
 
     def partition(self, topic_id: bytes, tp: TopicPartition) -> TrackedPartition:
         key = topic_id, tp.partition
-        found = self.partitions.get(key)
-        if found is None:
-            found = self.partitions[key] = TrackedPartition(tp)
-        return found
+        if key not in self.partitions:
+            self.partitions[key] = TrackedPartition(tp)
+        return self.partitions[key]
 
     def find_partition(self, tp: TopicPartition, topic_id: bytes) -> TrackedPartition | None:
         """The partition with this topic id. Without an id, the newest partition of that name."""
         if topic_id != ZERO_TOPIC_ID:
             return self.partitions.get((topic_id, tp.partition))
         return next((p for p in reversed(self.partitions.values()) if p.tp == tp), None)
+
+    def _is_running(self, replica: ObservedReplica) -> bool:
+        """Whether the process that reported this state of a replica still runs."""
+        return self.running.get(replica.broker) == replica.incarnation
+
+    def _running_leader(self, truth: TrackedPartition, epoch: int) -> ObservedReplica | None:
+        """The replica that leads in this leader epoch, if its process still runs."""
+        for replica in (known.seen for known in truth.replicas.values()):
+            if replica.is_leader and replica.leader_epoch == epoch and self._is_running(replica):
+                return replica
+        return None
 
     # --- replicas -------------------------------------------------------------------------
 
@@ -99,7 +109,7 @@ class InvariantChecker:
         if now.producers is not None:
             check_loaded_producers(now)
         if before is not None:
-            self._check_truncation(truth, known, before, now)
+            self._check_truncation(truth, known, now)
         known.seen = now
         if now.is_leader:
             self._check_leader(truth, known, before, read)
@@ -122,15 +132,12 @@ class InvariantChecker:
         known."""
         truth = self.partition(last.topic_id, last.tp)
         if last.high_watermark > truth.committed_end:
-            self._record_committed(truth, truth.replicas[last.broker], last, read)
+            self._record_committed(truth, last, read)
 
     def _check_truncation(
-        self,
-        truth: TrackedPartition,
-        known: TrackedReplica,
-        before: ObservedReplica,
-        now: ObservedReplica,
+        self, truth: TrackedPartition, known: TrackedReplica, now: ObservedReplica
     ) -> None:
+        before = known.seen
         if now.incarnation != before.incarnation:
             # A crash may have removed records that were not synced. Compare the log from its start.
             known.matched_end = 0
@@ -198,9 +205,8 @@ class InvariantChecker:
                 lambda: f"{now} to {now.high_watermark} with ISR {sorted(now.isr)}, "
                 f"min {now.min_isr}",
             )  # fmt: skip
-        self.elections.check_isr_is_durable(
-            now.tp, (now.topic_id, now.tp.partition), now.partition_epoch
-        )
+        key = now.topic_id, now.tp.partition
+        self.elections.check_isr_is_durable(now.tp, key, now.partition_epoch)
         if now.leader_epoch >= truth.epoch:
             truth.epoch = now.leader_epoch
             require(
@@ -211,7 +217,7 @@ class InvariantChecker:
             self._compare_replica(truth, known, truth.committed_end, read)
             self._check_maximal_isr(truth, now)
         if now.high_watermark > truth.committed_end:
-            self._record_committed(truth, known, now, read)
+            self._record_committed(truth, now, read)
 
     def _check_follower_positions(self, truth: TrackedPartition, leader: ObservedReplica) -> None:
         """Check INV-4: a leader never assumes that a follower holds more than it does."""
@@ -233,26 +239,18 @@ class InvariantChecker:
 
     def _check_pushed_records(self, truth: TrackedPartition, now: ObservedReplica) -> None:
         """Check REP-1: a leader pushes only what it has written to its own log."""
-        if self.running.get(now.broker) != now.incarnation:
+        leader = self._running_leader(truth, now.leader_epoch)
+        if leader is None or not self._is_running(now):
             return
-        for broker, replica in truth.replicas.items():
-            leader = replica.seen
-            if (
-                leader.is_leader
-                and leader.leader_epoch == now.leader_epoch
-                and self.running.get(broker) == leader.incarnation
-                and now.log_end_offset > leader.log_end_offset
-                and any(p.broker == now.broker and p.has_stream for p in leader.positions)
-            ):
-                raise InvariantViolated(
-                    "REP-1", "a leader pushes only written records",
-                    f"{now} ends at {now.log_end_offset}, its leader {broker} at "
-                    f"{leader.log_end_offset}",
-                )  # fmt: skip
+        if any(p.broker == now.broker and p.has_stream for p in leader.positions):
+            require(
+                now.log_end_offset <= leader.log_end_offset, "REP-1",
+                "a leader pushes only written records",
+                lambda: f"{now} ends at {now.log_end_offset}, its leader {leader.broker} at "
+                f"{leader.log_end_offset}",
+            )  # fmt: skip
 
-    def _record_committed(
-        self, truth: TrackedPartition, known: TrackedReplica, now: ObservedReplica, read: Read
-    ) -> None:
+    def _record_committed(self, truth: TrackedPartition, now: ObservedReplica, read: Read) -> None:
         where = str(now)
         for batch in read(truth.committed_end, now.high_watermark):
             expected = truth.committed_end
@@ -280,16 +278,7 @@ class InvariantChecker:
             "the high watermark is the end of a batch",
             f"{where}: it is {now.high_watermark}, the last batch ends at {truth.committed_end}",
         )  # fmt: skip
-        leader = next(
-            (
-                replica.seen
-                for broker, replica in truth.replicas.items()
-                if replica.seen.is_leader
-                and replica.seen.leader_epoch == truth.epoch
-                and self.running.get(broker) == replica.seen.incarnation
-            ),
-            None,
-        )
+        leader = self._running_leader(truth, truth.epoch)
         require(
             leader is None or leader.log_end_offset >= truth.committed_end, "INV-1",
             "LeaderCompleteness",
@@ -328,13 +317,11 @@ class InvariantChecker:
             if committed is None and batch.base_offset < truth.bases[0]:
                 continue
             if committed != batch:
-                raise InvariantViolated(
-                    "INV-3", "LogMatching", f"{where}: {batch}, committed is {committed}"
-                )
+                detail = f"{where}: {batch}, committed is {committed}"
+                raise InvariantViolated("INV-3", "LogMatching", detail)
             start = batch.last_offset + 1
-        require(
-            start >= upto, "INV-3", "LogMatching", f"{where} has no records from {start} to {upto}"
-        )
+        detail = f"{where} has no records from {start} to {upto}"
+        require(start >= upto, "INV-3", "LogMatching", detail)
         known.matched_end = start
 
     # --- the controller -------------------------------------------------------------------
@@ -358,35 +345,20 @@ class InvariantChecker:
         require(len(isr) == len(state.isr), "INV-9", "an ISR has no duplicates", what)
         require(isr <= replicas and elr <= replicas, "INV-9", "ISR and ELR are replicas", what)
         require(not isr & elr, "INV-9", "ISR and ELR are disjoint", what)
-        require(
-            state.leader in isr or state.leader == NO_LEADER,
-            "INV-9",
-            "the leader is in the ISR",
-            what,
-        )
+        require(state.leader in (*isr, NO_LEADER), "INV-9", "the leader is in the ISR", what)
         if before is not None and before != state:
-            require(
-                state.partition_epoch > before.partition_epoch, "INV-9",
-                "a change raises the partition epoch", f"{what} after {before}",
-            )  # fmt: skip
-            require(
-                state.leader_epoch >= before.leader_epoch, "INV-9", "the leader epoch never falls",
-                f"{what} after {before}",
-            )  # fmt: skip
-            require(
-                state.leader == before.leader or state.leader_epoch > before.leader_epoch, "INV-9",
-                "a new leader has a new epoch", f"{what} after {before}",
-            )  # fmt: skip
+            what += f" after {before}"
+            is_newer = state.partition_epoch > before.partition_epoch
+            require(is_newer, "INV-9", "a change raises the partition epoch", what)
+            epoch_rise = state.leader_epoch - before.leader_epoch
+            require(epoch_rise >= 0, "INV-9", "the leader epoch never falls", what)
+            if state.leader != before.leader:
+                require(epoch_rise > 0, "INV-9", "a new leader has a new epoch", what)
             self.elections.check_reassignment(tp, before, state)
             self.elections.check_election(tp, before, state)
             joined = isr - set(before.isr)
-            if state.leader_epoch == before.leader_epoch:
-                require(
-                    joined <= alive,
-                    "INV-10",
-                    "a fenced replica never joins an ISR",
-                    f"{what} after {before}",
-                )
+            if not epoch_rise:
+                require(joined <= alive, "INV-10", "a fenced replica never joins an ISR", what)
         self._check_leader_candidates(truth)
         leader = truth.replicas.get(state.leader)
         if leader is not None and leader.seen.is_leader:
@@ -396,9 +368,7 @@ class InvariantChecker:
         state = truth.state
         if state is None or leader.leader_epoch != state.leader_epoch:
             return
-        if self.running.get(leader.broker) != leader.incarnation:
-            return
-        if len(state.isr) >= leader.min_isr:
+        if self._is_running(leader) and len(state.isr) >= leader.min_isr:
             require(
                 leader.maximal_isr >= set(state.isr), "INV-4", "ReplicationQuorumSuperset",
                 lambda: f"{leader}: maximal ISR {sorted(leader.maximal_isr)}, the controller's "
@@ -411,7 +381,7 @@ class InvariantChecker:
             return
         for broker in (*state.isr, *state.elr):
             replica = truth.replicas.get(broker)
-            if replica is None or self.running.get(broker) != replica.seen.incarnation:
+            if replica is None or not self._is_running(replica.seen):
                 continue
             if self.registered.get(broker) != replica.seen.incarnation:
                 # The broker has restarted, and has not registered with the controller yet.
@@ -476,7 +446,5 @@ class InvariantChecker:
                 continue
             committed = truth.batch_at(batch.base_offset)
             if committed != batch:
-                raise InvariantViolated(
-                    "INV-16", "consumers read the same bytes each time",
-                    f"{tp}: {batch}, committed is {committed}",
-                )  # fmt: skip
+                detail = f"{tp}: {batch}, committed is {committed}"
+                raise InvariantViolated("INV-16", "consumers read the same bytes each time", detail)

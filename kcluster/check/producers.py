@@ -26,7 +26,7 @@ def check_sequence(known: LastSequences, batch: ObservedBatch, where: str) -> No
         return
     before = known.get(batch.producer_id)
     if batch.is_control:
-        _check_marker(known, before, batch, where)
+        _check_marker(known, batch, where)
         return
     count = batch.last_offset - batch.base_offset + 1
     last = (batch.base_sequence + count - 1) % SEQUENCES
@@ -45,12 +45,10 @@ def check_sequence(known: LastSequences, batch: ObservedBatch, where: str) -> No
     known[batch.producer_id] = batch.producer_epoch, last, batch.last_offset
 
 
-def _check_marker(
-    known: LastSequences, before: tuple[int, int, int] | None, batch: ObservedBatch, where: str
-) -> None:
+def _check_marker(known: LastSequences, batch: ObservedBatch, where: str) -> None:
     """Check the producer epoch of a committed transaction marker. A marker may raise the epoch, and
     the producer then begins with sequence 0."""
-    epoch, last, _ = before or (-1, -1, -1)
+    epoch, last, _ = known.get(batch.producer_id, (-1, -1, -1))
     require(
         batch.producer_epoch >= epoch, "TXN-9", "no marker is of an earlier producer epoch",
         lambda: f"{where}: {batch} in epoch {epoch}",
@@ -102,6 +100,5 @@ def _is_state_complete(in_log: ObservedProducer, known: ObservedProducer | None)
         return known is not None and known.epoch > in_log.epoch
     missing = set(in_log.last_offsets) - set(known.last_offsets)
     # Newer batches may have replaced older ones among those that are remembered.
-    return not missing or (
-        len(known.last_offsets) == BATCHES_KNOWN and max(missing) < known.last_offsets[0]
-    )
+    is_full = len(known.last_offsets) == BATCHES_KNOWN
+    return not missing or (is_full and max(missing) < known.last_offsets[0])

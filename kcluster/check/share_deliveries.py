@@ -128,8 +128,7 @@ class DeliveryChecker:
 
     def check_delivery(
         self, session: MemberSessions, counts: Mapping[int, int], epoch: int, asked: int,
-        moment: int,
-        now_ms: int,
+        moment: int, now_ms: int,
     ) -> None:  # fmt: skip
         """Check the records that the leader of `epoch` delivers in response to a fetch that was
         sent at the logical time `asked`. `counts` has the delivery count of each acquired
@@ -164,13 +163,10 @@ class DeliveryChecker:
         state, log = self.state, self.state.log
         state.require(life.origin != NO_START, "SHR-3", "the start offset is not committed")
         state.require(offset >= life.origin, "SHR-8", f"offset {offset} is before {life.origin}")
-        state.require(
-            life.final.get(offset, NEVER) > asked, life.redelivery_rule(offset),
-            f"offset {offset} is delivered, but was final before the fetch was sent",
-        )  # fmt: skip
-        state.require(
-            count <= state.terms.delivery_limit, "SHR-5", f"delivery {count} of offset {offset}"
-        )
+        detail = f"offset {offset} is delivered, but was final before the fetch was sent"
+        state.require(life.final.get(offset, NEVER) > asked, life.redelivery_rule(offset), detail)
+        limit = state.terms.delivery_limit
+        state.require(count <= limit, "SHR-5", f"delivery {count} of offset {offset}")
         if state.terms.is_read_committed:
             stable = min(log.transactions.open_from(state.log_start).values(), default=NEVER)
             require(
@@ -192,13 +188,10 @@ class DeliveryChecker:
         for offset in range(max(life.snapshot.start_offset, life.origin), last):
             if state.may_be_final(life, offset):
                 continue
-            state.require(
-                last - offset < state.terms.lock_limit, "SHR-6",
-                f"offsets {offset} to {last} are in flight",
-            )  # fmt: skip
+            detail = f"offsets {offset} to {last} are in flight"
+            state.require(last - offset < state.terms.lock_limit, "SHR-6", detail)
             if offset not in counts:
                 lock = locks.get(offset)
-                state.require(
-                    lock is not None and now_ms < lock.latest_ms, lock.rule if lock else "SHR-3",
-                    f"offset {last} is delivered, and the free offset {offset} is not",
-                )  # fmt: skip
+                is_locked = lock is not None and now_ms < lock.latest_ms
+                detail = f"offset {last} is delivered, and the free offset {offset} is not"
+                state.require(is_locked, lock.rule if lock else "SHR-3", detail)

@@ -118,11 +118,8 @@ class ShareState(msgspec.Struct, eq=False):
 
     def may_be_final(self, life: StateLifetime, offset: int) -> bool:
         """Whether a leader may have a reason to treat the record as acknowledged or archived."""
-        return (
-            offset in life.rejected
-            or life.deliveries[offset] >= self.terms.delivery_limit
-            or self.needs_no_dead_letter(life, offset)
-        )
+        is_exhausted = life.deliveries[offset] >= self.terms.delivery_limit
+        return offset in life.rejected or is_exhausted or self.needs_no_dead_letter(life, offset)
 
     def needs_no_dead_letter(self, life: StateLifetime, offset: int) -> bool:
         """Whether the record may be final for a reason that causes no dead letter."""
@@ -152,10 +149,8 @@ class ShareState(msgspec.Struct, eq=False):
                 life.ended = self.decided = moment
             return
         decision = snapshot.state_epoch, snapshot.decision_offset
-        self.require(
-            decision >= self._decision, "SHR-8",
-            f"a state of the decision {decision} follows one of {self._decision}",
-        )  # fmt: skip
+        detail = f"a state of the decision {decision} follows one of {self._decision}"
+        self.require(decision >= self._decision, "SHR-8", detail)
         if decision != self._decision:
             self._decision, self.decided = decision, moment
         epoch = max(snapshot.leader_epoch, snapshot.writer_epoch)
@@ -187,10 +182,8 @@ class ShareState(msgspec.Struct, eq=False):
     ) -> None:
         """Check a snapshot that the leader of `epoch` has written."""
         before, start = life.snapshot, snapshot.start_offset
-        self.require(
-            snapshot.create_timestamp == before.create_timestamp, "SHR-8",
-            f"a leader has stored a state from before the reset to {life.first_start}",
-        )  # fmt: skip
+        detail = f"a leader has stored a state from before the reset to {life.first_start}"
+        self.require(snapshot.create_timestamp == before.create_timestamp, "SHR-8", detail)
         newest = max(life.epochs)
         self.require(epoch >= newest, "SHR-7", f"epoch {epoch} writes after {newest} has read")
         ranges = len(snapshot.state_batches)
@@ -201,17 +194,13 @@ class ShareState(msgspec.Struct, eq=False):
         self.require(start >= life.origin, "SHR-8", f"it starts at {start}, not at {life.origin}")
         ahead = _final_offsets(snapshot)
         for offset in (*range(start, before.start_offset), *sorted(_final_offsets(before))):
-            self.require(
-                offset < start or offset in ahead, life.redelivery_rule(offset),
-                f"offset {offset} was final, and is stored as available",
-            )  # fmt: skip
+            detail = f"offset {offset} was final, and is stored as available"
+            self.require(offset < start or offset in ahead, life.redelivery_rule(offset), detail)
         for offset in (*range(max(before.start_offset, life.origin), start), *sorted(ahead)):
             if offset not in life.final:
                 life.final[offset] = moment
-                self.require(
-                    self.may_be_final(life, offset), "SHR-3",
-                    f"offset {offset} is final after {life.deliveries[offset]} deliveries",
-                )  # fmt: skip
+                detail = f"offset {offset} is final after {life.deliveries[offset]} deliveries"
+                self.require(self.may_be_final(life, offset), "SHR-3", detail)
 
     # --- confirmations --------------------------------------------------------------------
 
@@ -221,10 +210,9 @@ class ShareState(msgspec.Struct, eq=False):
         life = self.life
         if life is not None and life.began < asked:
             for offset in offsets:
-                self.require(
-                    offset in life.final or offset < life.origin, life.redelivery_rule(offset),
-                    f"the acknowledgement of offset {offset} is confirmed, but not committed",
-                )  # fmt: skip
+                is_final = offset in life.final or offset < life.origin
+                detail = f"the acknowledgement of offset {offset} is confirmed, but not committed"
+                self.require(is_final, life.redelivery_rule(offset), detail)
 
     def check_reset(self, start: int | None, asked: int) -> None:
         """Check that a confirmed reset to `start` is committed. If `start` is None, check a

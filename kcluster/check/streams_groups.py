@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from itertools import chain
 from typing import Any, Final, NamedTuple
 
 from kcluster.check.observations import ObservedRecord, require
@@ -30,9 +31,7 @@ Task = tuple[str, int]
 
 
 def tasks_of(*lists: Iterable[TaskIds]) -> frozenset[Task]:
-    return frozenset(
-        (its.subtopology_id, n) for ids in lists for its in ids for n in its.partitions
-    )
+    return frozenset((ids.subtopology_id, n) for ids in chain(*lists) for n in ids.partitions)
 
 
 class TasksByRole(NamedTuple):
@@ -103,9 +102,8 @@ class StreamsGroupChecker:
                     tasks_of(current.standby_tasks, current.standby_tasks_pending_revocation),
                 )
         targets = values.get((r.StreamsGroupTargetAssignmentMetadataKey, ""))
-        state = StreamsGroupSnapshot(
-            metadata.epoch, targets.assignment_epoch if targets else 0, members
-        )
+        assignment_epoch = targets.assignment_epoch if targets else 0
+        state = StreamsGroupSnapshot(metadata.epoch, assignment_epoch, members)
         before = self.states[-1]
         self.states.append(state)
         self.require(bool(members) or state.epoch == state.assignment_epoch, "STR-4", state)
@@ -147,10 +145,8 @@ class StreamsGroupChecker:
         state = StreamsGroupSnapshot(group.group_epoch, group.assignment_epoch, {})
         for member in group.members:
             roles = TasksByRole.of(member.assignment), TasksByRole.of(member.target_assignment)
-            state.members[member.member_id] = StreamsMemberState(
-                member.process_id, member.member_epoch, *roles
-            )
+            described = StreamsMemberState(member.process_id, member.member_epoch, *roles)
+            state.members[member.member_id] = described
         reported = None if group.error_code else state
-        self.require(
-            reported in self.states[first:], "STR-3", reported, "in place of", self.states[-1]
-        )
+        is_committed = reported in self.states[first:]
+        self.require(is_committed, "STR-3", reported, "in place of", self.states[-1])

@@ -32,6 +32,8 @@ from kcluster.wire.records.transaction_records import decode_key, decode_value
 _E, _O = State.EMPTY, State.ONGOING
 _PC, _PA = State.PREPARE_COMMIT, State.PREPARE_ABORT
 _CC, _CA = State.COMPLETE_COMMIT, State.COMPLETE_ABORT
+INCOMPLETE: Final = (_O, _PC, _PA)
+"""The states of a transaction that has begun and is not complete."""
 
 NEVER: Final = 1 << 62
 """An offset that no log reaches."""
@@ -158,9 +160,8 @@ def aborted_filter_of(response: PartitionData) -> AbortedFilter:
     """Return the filter for the aborted transactions of a Fetch response. It lists none if the
     consumer reads uncommitted records too."""
     aborted = response.aborted_transactions or ()
-    return AbortedFilter(
-        ((entry.producer_id, entry.first_offset) for entry in aborted), response.log_start_offset
-    )
+    starts = [(entry.producer_id, entry.first_offset) for entry in aborted]
+    return AbortedFilter(starts, response.log_start_offset)
 
 
 @dataclass(slots=True)
@@ -180,12 +181,8 @@ class StoredTransaction:
     def accepts_record(self, tp: TopicPartition, epoch: int) -> bool:
         """Whether a record of this producer epoch may enter the transaction in a partition. It may
         still be committed after the transaction is decided, but not after the marker."""
-        return (
-            self.state in (_O, _PC, _PA)
-            and epoch == self.records_epoch
-            and tp in self.partitions
-            and tp not in self.marked
-        )
+        is_open_there = tp in self.partitions and tp not in self.marked
+        return self.state in INCOMPLETE and epoch == self.records_epoch and is_open_there
 
 
 class CoordinatedTransactions:
@@ -198,11 +195,8 @@ class CoordinatedTransactions:
 
     def describe_open(self) -> str:
         """A description of the transactions that are not complete; empty when there are none."""
-        return ", ".join(
-            f"{held.id} is in {held.state.title}"
-            for held in self.ids.values()
-            if held.state in (_O, _PC, _PA)
-        )
+        incomplete = [stored for stored in self.ids.values() if stored.state in INCOMPLETE]
+        return ", ".join(f"{stored.id} is in {stored.state.title}" for stored in incomplete)
 
     # --- the coordinators' records --------------------------------------------------------
 
@@ -219,7 +213,7 @@ class CoordinatedTransactions:
         old = self.ids.get(id)
         if record.value is None:
             require(
-                old is not None and old.state not in (_O, _PC, _PA), "TXN-2",
+                old is not None and old.state not in INCOMPLETE, "TXN-2",
                 "no id is deleted during a transaction", lambda: f"{id}: {old}",
             )  # fmt: skip
             del self.ids[id]
@@ -231,10 +225,8 @@ class CoordinatedTransactions:
             for index in topic.partition_ids
         )
         state = State(value.transaction_status)
-        epoch = value.producer_epoch
-        new = StoredTransaction(
-            id, value.producer_id, epoch, state, partitions, records_epoch=epoch
-        )
+        producer_id, epoch = value.producer_id, value.producer_epoch
+        new = StoredTransaction(id, producer_id, epoch, state, partitions, records_epoch=epoch)
         if old is not None:
             if state in (_PC, _PA):
                 if (old.state, old.epoch, old.partitions) == (state, epoch, partitions):
@@ -263,21 +255,15 @@ class CoordinatedTransactions:
         if new.producer_id == old.producer_id:
             rise = new.epoch - old.epoch
             may_rise = new.state in (_E, _PC, _PA)
-            require(
-                0 <= rise <= may_rise, "TXN-8",
-                "the epoch rises by one, for a new producer or a decision", what,
-            )  # fmt: skip
-        if new.state in (_O, _PC, _PA) and old.state is _O:
-            require(
-                new.partitions >= old.partitions, "TXN-1",
-                "a transaction keeps its partitions until it is complete", what,
-            )  # fmt: skip
+            rule = "the epoch rises by one, for a new producer or a decision"
+            require(0 <= rise <= may_rise, "TXN-8", rule, what)
+        if new.state in INCOMPLETE and old.state is _O:
+            rule = "a transaction keeps its partitions until it is complete"
+            require(new.partitions >= old.partitions, "TXN-1", rule, what)
         if new.state in (_CC, _CA):
             missing = old.partitions - old.marked
-            require(
-                not missing, "TXN-1", "a complete transaction has a marker in all its partitions",
-                lambda: f"{what}: there is none in {sorted(missing)}",
-            )  # fmt: skip
+            rule = "a complete transaction has a marker in all its partitions"
+            require(not missing, "TXN-1", rule, f"{what}: there is none in {sorted(missing)}")
 
     # --- the logs of the partitions -------------------------------------------------------
 
@@ -315,10 +301,8 @@ class EpochOwners:
         """Check that an InitProducerId response gives no producer an id and epoch that another one
         has already (TXN-8)."""
         owner, _ = self._given.setdefault(producer, (name, now))
-        require(
-            owner == name, "TXN-8", "one producer has a producer epoch",
-            lambda: f"{owner} and {name} have {producer}",
-        )  # fmt: skip
+        detail = f"{owner} and {name} have {producer}"
+        require(owner == name, "TXN-8", "one producer has a producer epoch", detail)
 
     def check_not_fenced(self, producer: tuple[int, int], asked: int) -> None:
         """Check that a producer which has ended a transaction was not fenced when it sent the
@@ -329,7 +313,5 @@ class EpochOwners:
             for other, owner in self._given.items()
             if other[0] == id and other[1] > epoch and owner[1] < asked
         }
-        require(
-            not successors, "TXN-5", "a fenced producer ends no transaction",
-            lambda: f"{producer} has ended one at {asked}, after {successors}",
-        )  # fmt: skip
+        detail = f"{producer} has ended one at {asked}, after {successors}"
+        require(not successors, "TXN-5", "a fenced producer ends no transaction", detail)
