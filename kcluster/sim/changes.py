@@ -22,7 +22,6 @@ from typing import Final, TypeVarTuple
 
 from kcluster.basics.model import TopicId, TopicPartition
 from kcluster.check.deletions import DeletionChecker
-from kcluster.check.history import OK
 from kcluster.core.metadata.quotas import (
     CONSUMER_BYTE_RATE,
     PRODUCER_BYTE_RATE,
@@ -42,7 +41,7 @@ from kcluster.sim.clients.admin import (
     throttle_replication,
 )
 from kcluster.sim.clients.consumer import SimConsumer
-from kcluster.sim.clients.raw import SimClient, SimProducer, Sleep, Step, Task
+from kcluster.sim.clients.raw import ClientFactory, SimClient, SimProducer, Sleep, Step, Task
 from kcluster.wire.security import ANONYMOUS
 
 BRIEF: Final = "brief"
@@ -93,7 +92,7 @@ Ts = TypeVarTuple("Ts")
 class AdminChanges:
     """Runs the administrative changes of a simulation."""
 
-    new_client: Callable[[str], SimClient]
+    new_client: ClientFactory
     deletions: DeletionChecker
     random: Random
     keys: int
@@ -166,8 +165,7 @@ class AdminChanges:
             yield Sleep(50)
         if client.is_stopped:
             return False
-        sends = [sent for sent in client.history.sends if sent.tp == label]
-        last = max((sent.offset for sent in sends if sent.outcome == OK), default=-1)
+        last = max(client.history.acknowledged_offsets(label), default=-1)
         while consumer.position <= last:
             if client.is_stopped:
                 return False
@@ -261,10 +259,8 @@ class AdminChanges:
         while not client.is_stopped:
             yield Sleep(self.random.randint(100, 2000))
             tp = self.random.choice(partitions())
-            ends = [
-                sent.offset for sent in client.history.sends if sent.tp == tp and sent.outcome == OK
-            ]
-            offset = self.random.choice([-1, self.random.randint(0, max(ends, default=0))])
+            last = max(client.history.acknowledged_offsets(tp), default=0)
+            offset = self.random.choice([-1, self.random.randint(0, last)])
             leader = yield from client.find_leader(tp)
             if leader < 0:
                 return
@@ -288,9 +284,8 @@ class AdminChanges:
             tp = self.random.choice(partitions())
             count = self.random.choice([REPLICAS, REPLICAS, REPLICAS - 1, REPLICAS + 1])
             count = min(max(count, self.min_isr), len(brokers))
-            replicas = (
-                None if self.random.random() < CANCELS else self.random.sample(brokers, count)
-            )
+            is_cancellation = self.random.random() < CANCELS
+            replicas = None if is_cancellation else self.random.sample(brokers, count)
             client.cluster.log_line(f"{tp}: reassign to {replicas}")
             error = yield from reassign(client, tp, replicas)
             client.cluster.log_line(f"{tp}: {error.name if error is not None else 'no answer'}")

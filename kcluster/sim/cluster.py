@@ -113,15 +113,11 @@ class SimCluster:
         """Called with the next state of a process that ends, while its state machine exists."""
         self.ended_hooks: list[Callable[[SimProcess, str], None]] = []
         """Called after the end of a process, with the reason as the journal has it."""
+        session_ms = int(self.settings.get("broker.session.timeout.ms", "3000"))
         self.processes: dict[int, SimProcess] = {}
         for id in (COORDINATOR, *self.broker_ids):
             self.processes[id] = SimProcess(
-                id,
-                self.scheduler,
-                SimDisk(),
-                self._on_turn_end,
-                self._on_process_exit,
-                self.session_timeout_ms,
+                id, self.scheduler, SimDisk(), self._on_turn_end, self._on_process_exit, session_ms
             )
         self.connections = SimConnections(self)
         self.compactors = SimCompactorPool(
@@ -151,20 +147,11 @@ class SimCluster:
         self._supervisor_last_us: dict[int, int] = {}
 
     @property
-    def session_timeout_ms(self) -> int:
-        return int(self.settings.get("broker.session.timeout.ms", "3000"))
-
-    @property
     def now_ms(self) -> int:
         return self.scheduler.now_ms
 
     def random(self, name: str) -> Random:
-        return self.seeded_random(self.seed, name)
-
-    @staticmethod
-    def seeded_random(seed: int | str, name: str) -> Random:
-        """Random numbers that depend only on the seed and the name."""
-        return Random(f"{seed}/{name}")
+        return seeded_random(self.seed, name)
 
     # --- time -----------------------------------------------------------------------------
 
@@ -398,19 +385,19 @@ class SimCluster:
         return process.is_alive
 
     def _handle_supervisor_message(self, envelope: bus.Envelope) -> None:
-        if isinstance(envelope.message, bus.Ready):
-            process = self.processes[envelope.source]
-            self.ready.add((envelope.source, envelope.source_epoch))
-            if process.incarnation == envelope.source_epoch and process.state == STARTING:
-                process.state = RUNNING
-                self.silent.discard(process.id)
-                self.announce_processes()
-        elif isinstance(envelope.message, bus.StartCompaction):
-            process = self.processes[envelope.source]
-            if process.incarnation == envelope.source_epoch and process.is_alive:
-                self.compactors.start(process, envelope.message.number)
-        elif isinstance(envelope.message, bus.Failed):
-            self.log_line(f"failed {process_label(envelope.source)}: {envelope.message.reason}")
+        process = self.processes[envelope.source]
+        is_current = process.incarnation == envelope.source_epoch
+        match envelope.message:
+            case bus.Ready():
+                self.ready.add((process.id, envelope.source_epoch))
+                if is_current and process.state == STARTING:
+                    process.state = RUNNING
+                    self.silent.discard(process.id)
+                    self.announce_processes()
+            case bus.StartCompaction(number=number) if is_current and process.is_alive:
+                self.compactors.start(process, number)
+            case bus.Failed(reason=reason):
+                self.log_line(f"failed {process_label(process.id)}: {reason}")
 
     # --- watching -------------------------------------------------------------------------
 
@@ -524,6 +511,11 @@ class SimConnections:
         arrival = self._cluster.scheduler.now_us + fast_randint(self._random, CLIENT_DELAY_US)
         link.to_client_us = arrival = max(arrival, link.to_client_us)
         self._cluster.scheduler.at(arrival, action)
+
+
+def seeded_random(seed: int | str, name: str) -> Random:
+    """Return random numbers that depend only on the seed and the name."""
+    return Random(f"{seed}/{name}")
 
 
 def _endpoint(id: int, incarnation: int) -> str:

@@ -46,10 +46,5 @@ def make_broker(arguments: CoreArguments) -> Core:
 
 
 def make_controller(arguments: CoreArguments) -> Core:
-    return ControllerCore(
-        arguments.incarnation,
-        arguments.files,
-        Settings(arguments.settings),
-        arguments.random,
-        range(1, arguments.brokers + 1),
-    )
+    settings, ids = Settings(arguments.settings), range(1, arguments.brokers + 1)
+    return ControllerCore(arguments.incarnation, arguments.files, settings, arguments.random, ids)

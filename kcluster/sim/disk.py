@@ -102,9 +102,8 @@ class SimDisk:
 
     def list(self, directory: str) -> Names:
         prefix = directory.rstrip("/") + "/" if directory not in ("", ".") else ""
-        return sorted(
-            {path[len(prefix) :].split("/", 1)[0] for path in self.files if path.startswith(prefix)}
-        )
+        inside = (path.removeprefix(prefix) for path in self.files if path.startswith(prefix))
+        return sorted({path.partition("/")[0] for path in inside})
 
     def volume(self) -> Volume:
         total = self.capacity_bytes
@@ -204,13 +203,9 @@ class SimDisk:
 
     def _deleted_siblings(self, path: str) -> tuple[tuple[str, SimFile], ...]:
         directory = path.rpartition("/")[0]
-        return tuple(
-            (name, self.durable[name])
-            for name in sorted(self.deleted)
-            if name in self.durable
-            and name not in self.files
-            and name.rpartition("/")[0] == directory
-        )
+        gone = [name for name in self.deleted if name in self.durable and name not in self.files]
+        siblings = sorted(name for name in gone if name.rpartition("/")[0] == directory)
+        return tuple((name, self.durable[name]) for name in siblings)
 
     def end_sync(self, syncing: PendingSync) -> None:
         """Complete a sync that `begin_sync` has started: make the content durable, and also the
@@ -234,11 +229,7 @@ class SimDisk:
 
     def _persist_renames(self, path: str) -> None:
         """Make renames from or to `path` durable, together with all earlier ones."""
-        moved = [
-            at
-            for at, names in enumerate(self.moves)
-            if any(_is_within_path(path, n) for n in names)
-        ]
+        moved = [at for at, names in enumerate(self.moves) if _is_within_any(path, names)]
         last = max(moved, default=-1)
         for source, target in self.moves[: last + 1]:
             self._persist_rename(source, target)
@@ -268,9 +259,7 @@ class SimDisk:
             for path in sorted(self.durable.keys() | self.files.keys()):
                 old, new = self.durable.get(path), self.files.get(path)
                 # The order of renames is kept, so a durable file always has exactly one name.
-                if homes.get(id(new), path) != path or any(
-                    _is_within_path(path, name) for name in taken
-                ):
+                if homes.get(id(new), path) != path or _is_within_any(path, taken):
                     new = old
                 kept = new if old is None or (new is not old and random.random() < 0.5) else old
                 if old is None and random.random() < 0.5:
@@ -302,9 +291,9 @@ class SimDisk:
         self.durable.pop(path, None)
 
 
-def _is_within_path(path: str, name: str) -> bool:
-    """Whether `path` is the file or directory `name`, or lies in that directory."""
-    return path == name or path.startswith(name + "/")
+def _is_within_any(path: str, names: Sequence[str]) -> bool:
+    """Whether `path` is one of these files or directories, or lies in one of the directories."""
+    return any(path == name or path.startswith(name + "/") for name in names)
 
 
 def _paths_under(files: dict[str, SimFile], path: str) -> list[str]:
@@ -320,10 +309,8 @@ def _torn_content(file: SimFile, random: Random) -> bytes:
     old, new = file.synced or b"", bytes(file.data)
     if len(old) == len(new) == file.stable:
         return old
-    length = random.choice(
-        [len(old), len(new), random.randint(min(len(old), len(new)), max(len(old), len(new)))]
-    )
-    length = max(length, file.stable)
+    lengths = len(old), len(new)
+    length = max(random.choice([*lengths, random.randint(*sorted(lengths))]), file.stable)
     out = bytearray(old[: file.stable])
     while len(out) < length:
         start = len(out)

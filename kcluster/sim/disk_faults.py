@@ -109,11 +109,9 @@ def _is_undetectable(disk: SimDisk, path: str, *, is_missing: bool) -> bool:
     except CorruptLogError:
         if not damage.is_torn(disk, path, position, size, end_offset):
             return False
-    checkpointed = 0
+    checkpointed = [0]
     for checkpoint in (checkpoints.HIGH_WATERMARKS, checkpoints.RECOVERY_POINTS):
         with suppress(CorruptLogError):
             offsets = checkpoints.parse_offsets(disk.read(checkpoint, 0, 1 << 20))
-            checkpointed = max(
-                [checkpointed, *(offset for tp, offset in offsets.items() if str(tp) == directory)]
-            )
-    return end_offset >= checkpointed
+            checkpointed += [offset for tp, offset in offsets.items() if str(tp) == directory]
+    return end_offset >= max(checkpointed)

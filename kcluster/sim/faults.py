@@ -229,9 +229,8 @@ class SimFaultInjector:
 
     def do_clock_jump(self, random: Random, id: int, back_ms: int) -> None:
         far = random.randint(-CLOCK_JUMP_MAX_MS, CLOCK_JUMP_MAX_MS)
-        self.cluster.set_clock_skew(
-            self._broker_or_controller(random, id), random.choice([0, far, far // 1000])
-        )
+        id = self._broker_or_controller(random, id)
+        self.cluster.set_clock_skew(id, random.choice([0, far, far // 1000]))
 
     # --- disks ----------------------------------------------------------------------------
 
@@ -256,9 +255,8 @@ class SimFaultInjector:
         self._fail_next_operation(id, "roll", back_ms)
 
     def do_failed_operation(self, random: Random, id: int, back_ms: int) -> None:
-        self._fail_next_operation(
-            self._broker_or_controller(random, id), random.choice(disk_faults.OPERATIONS), back_ms
-        )
+        id = self._broker_or_controller(random, id)
+        self._fail_next_operation(id, random.choice(disk_faults.OPERATIONS), back_ms)
 
     def do_slow_disk(self, random: Random, id: int, back_ms: int) -> None:
         id = self._broker_or_controller(random, id)

@@ -15,7 +15,7 @@ from typing import Final
 
 from kcluster.config import RACK_AWARE_SELECTOR
 from kcluster.sim.clients.group_members import GROUP_SETTINGS
-from kcluster.sim.cluster import SimCluster
+from kcluster.sim.cluster import seeded_random
 from kcluster.sim.cores import SELECTOR
 from kcluster.sim.disk_faults import CORRUPT, POWER
 from kcluster.sim.faults import KILL_COMPACTOR, KINDS
@@ -159,7 +159,7 @@ def _format_network_conditions(weather: NetworkConditions) -> str:
 
 def draw_options(seed: int) -> SimOptions:
     """Choose all options of a simulation at random from its seed."""
-    choice = SimCluster.seeded_random(seed, "options")
+    choice = seeded_random(seed, "options")
     settings = dict(SETTINGS)
     flushes = choice.random() < 0.3
     if flushes:
@@ -170,14 +170,14 @@ def draw_options(seed: int) -> SimOptions:
         settings["log.index.interval.bytes"] = "100"
     min_isr = choice.choice([2, 2, 2, 1, 3])
     settings["min.insync.replicas"] = str(min_isr)
-    compaction = SimCluster.seeded_random(seed, "compaction")
+    compaction = seeded_random(seed, "compaction")
     is_compacted = compaction.random() < COMPACTED_SEEDS
     keeps_tombstones = compaction.random() < 0.5
     keys = compaction.choice([3, 20, 200])
     compactor_us = compaction.choice([(20, 400), (1_000, 80_000)])
     if is_compacted:
         settings.update(_draw_compaction_settings(compaction, keeps_tombstones))
-    retention = SimCluster.seeded_random(seed, "retention")
+    retention = seeded_random(seed, "retention")
     retention_ms, retention_bytes = -1, -1
     if not is_compacted and retention.random() < RETENTION_SEEDS:
         retention_ms = retention.choice([-1, 500, 3_000])
@@ -186,30 +186,28 @@ def draw_options(seed: int) -> SimOptions:
         settings["log.retention.bytes"] = str(retention_bytes)
         settings["log.segment.bytes"] = retention.choice(["1000", "5000"])
         settings["log.segment.delete.delay.ms"] = retention.choice(["0", "1000"])
-    changes = _draw_admin_changes(SimCluster.seeded_random(seed, "changes"))
+    changes = _draw_admin_changes(seeded_random(seed, "changes"))
     for change, (stream, fraction) in SEPARATE_CHANGES.items():
-        if SimCluster.seeded_random(seed, stream).random() < fraction:
+        if seeded_random(seed, stream).random() < fraction:
             changes = (*changes, change)
     if "config" in changes:
         settings["log.segment.delete.delay.ms"] = "1000"
         # A change may lower min.insync.replicas, and the lowest value decides how many brokers may
         # lose bytes.
         min_isr = min(min_isr, 2)
-    if SimCluster.seeded_random(seed, "replica selector").random() < RACK_SEEDS:
+    if seeded_random(seed, "replica selector").random() < RACK_SEEDS:
         settings[SELECTOR] = RACK_AWARE_SELECTOR
-    sessions = SimCluster.seeded_random(seed, "fetch sessions")
+    sessions = seeded_random(seed, "fetch sessions")
     session_consumers = sessions.choice([0, 0, 0, 2, 3])
     if session_consumers and sessions.random() < 0.5:
         settings["max.incremental.fetch.session.cache.slots"] = sessions.choice(["1", "2"])
-    garble = 0.02 if SimCluster.seeded_random(seed, "noise").random() < GARBLED_SEEDS else 0.0
-    faults = _draw_fault_kinds(
-        SimCluster.seeded_random(seed, "kinds"), min_isr, flushes, is_compacted
-    )
-    faults = _add_role_faults(SimCluster.seeded_random(seed, "kinds of roles"), faults)
+    garble = 0.02 if seeded_random(seed, "noise").random() < GARBLED_SEEDS else 0.0
+    faults = _draw_fault_kinds(seeded_random(seed, "kinds"), min_isr, flushes, is_compacted)
+    faults = _add_role_faults(seeded_random(seed, "kinds of roles"), faults)
     brokers = choice.choice([3, 3, 3, 4, 5])
     if "reassign" in changes:
         # Reassignments need brokers without a replica.
-        brokers = max(brokers, SimCluster.seeded_random(seed, "reassignment").choice([4, 5]))
+        brokers = max(brokers, seeded_random(seed, "reassignment").choice([4, 5]))
     return SimOptions(
         brokers=brokers,
         partitions=choice.choice([1, 2]),
@@ -221,13 +219,13 @@ def draw_options(seed: int) -> SimOptions:
         weather=_draw_network_conditions(choice, garble),
         sync_us=choice.choice([(200, 3000), (200, 3000), (5_000, 80_000)]),
         supervisor_us=choice.choice([(200, 2000), (200, 2000), (1_000, 3_000_000)]),
-        silent_share=SimCluster.seeded_random(seed, "silent kills").choice([0, 0, 0, 0.5, 1]),
+        silent_share=seeded_random(seed, "silent kills").choice([0, 0, 0, 0.5, 1]),
         compactor_us=compactor_us,
-        groups=SimCluster.seeded_random(seed, "groups").choice([0, 1, 1, 2]),
-        consumer_groups=SimCluster.seeded_random(seed, "consumer groups").choice([0, 0, 0, 1]),
-        transactions=SimCluster.seeded_random(seed, "transactions").choice([0, 0, 0, 0, 1, 1, 2]),
-        share_groups=_draw_share_group_count(SimCluster.seeded_random(seed, "share groups")),
-        streams_groups=SimCluster.seeded_random(seed, "streams groups").choice([0, 0, 0, 0, 0, 1]),
+        groups=seeded_random(seed, "groups").choice([0, 1, 1, 2]),
+        consumer_groups=seeded_random(seed, "consumer groups").choice([0, 0, 0, 1]),
+        transactions=seeded_random(seed, "transactions").choice([0, 0, 0, 0, 1, 1, 2]),
+        share_groups=_draw_share_group_count(seeded_random(seed, "share groups")),
+        streams_groups=seeded_random(seed, "streams groups").choice([0, 0, 0, 0, 0, 1]),
         session_consumers=session_consumers,
         keys=keys if is_compacted or "config" in changes else 0,
         is_compacted=is_compacted,

@@ -12,6 +12,7 @@ import hashlib
 import shlex
 from collections import Counter
 from collections.abc import Iterable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Final, Self
 
@@ -64,14 +65,13 @@ def code_digest() -> str:
     return digest.hexdigest()[:16]
 
 
+@dataclass
 class ResultsFile:
     """The outcomes by seed, stored in a file."""
 
-    def __init__(self, path: Path, file: IO[bytes], outcomes: dict[int, TrialOutcome]) -> None:
-        self.path = path
-        self.outcomes = outcomes
-        """The outcome of every seed in the file."""
-        self._file = file
+    outcomes: dict[int, TrialOutcome]
+    """The outcome of every seed in the file."""
+    _file: IO[bytes]
 
     @classmethod
     def open(cls, path: Path, wanted: ResultsHeader) -> Self:
@@ -83,14 +83,13 @@ class ResultsFile:
             raise InvalidInput(f"cannot open {path}", str(error.strerror)) from error
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            outcomes = _load_outcomes(path, file, wanted)
+            return cls(_load_outcomes(path, file, wanted), file)
         except BlockingIOError:
             file.close()
             raise UsageError(f"{path} is in use", "another run appends to it") from None
         except BaseException:
             file.close()
             raise
-        return cls(path, file, outcomes)
 
     def add(self, outcome: TrialOutcome) -> None:
         self.outcomes[outcome.seed] = outcome
@@ -186,11 +185,7 @@ class SimRunSummary(msgspec.Struct, frozen=True):
 
 
 def summarize(
-    trial: SimTrial,
-    seeds: range,
-    outcomes: Iterable[TrialOutcome],
-    seeds_now: int,
-    took_s: float,
+    trial: SimTrial, seeds: range, outcomes: Iterable[TrialOutcome], seeds_now: int, took_s: float
 ) -> SimRunSummary:
     """Sum up the outcomes of `seeds`. Other outcomes do not count, and the seed of `trial` does not
     matter."""

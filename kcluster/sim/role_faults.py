@@ -95,23 +95,19 @@ class RoleFaults(msgspec.Struct, eq=False):
     several would disturb each other."""
 
     def inject(self, kind: str, random: Random, id: int, back_ms: int) -> None:
-        match kind:
-            case "lost kind" | "late kind":
-                self._disturb_message_type(random, id, back_ms, is_lost=kind == LOST)
-            case "preferred election":
-                self._elect_preferred_leaders()
-            case _:
-                self._run_sequence(self._fault_sequence(kind, random))
+        if kind in (LOST, LATE):
+            self._disturb_message_type(random, id, back_ms, is_lost=kind == LOST)
+        elif kind == ELECT:
+            self._elect_preferred_leaders()
+        elif (tp := self._random_partition(random)) is not None:
+            self._run_sequence(self._fault_sequence(kind, random, tp))
 
     def _run_sequence(self, wait: Wait) -> None:
         delay_ms = next(wait, None)
         if delay_ms is not None:
             self._later(delay_ms, lambda: self._run_sequence(wait))
 
-    def _fault_sequence(self, kind: str, random: Random) -> Wait:
-        tp = self._random_partition(random)
-        if tp is None:
-            return
+    def _fault_sequence(self, kind: str, random: Random, tp: TopicPartition) -> Wait:
         match kind:
             case "lost acks":
                 yield from self._lose_acks(random, tp)
@@ -191,11 +187,13 @@ class RoleFaults(msgspec.Struct, eq=False):
         self.cluster.network.losses.append(loss)
         return loss
 
+    def _block_replication(self, leader: int | None, followers: list[int]) -> list[MessageLoss]:
+        """Keep the records of `leader`, or with None of any leader, from these followers."""
+        return [self._start_message_loss(DATA, leader, follower) for follower in followers]
+
     def _end_message_losses(self, losses: list[MessageLoss]) -> None:
         network = self.cluster.network
-        for loss in losses:
-            if loss in network.losses:
-                network.losses.remove(loss)
+        network.losses[:] = [loss for loss in network.losses if loss not in losses]
         losses.clear()
 
     def _disturb_message_type(
@@ -262,7 +260,7 @@ class RoleFaults(msgspec.Struct, eq=False):
                 who = followers[:1]
                 if random.random() < 0.3:
                     who = random.sample(followers, random.randint(1, len(followers)))
-                losses += [self._start_message_loss(DATA, leader, follower) for follower in who]
+                losses += self._block_replication(leader, who)
             if not is_replicated:
                 yield from self._await_log_growth(tp, leader, self._log_end_offset(tp, leader))
             yield random.choice([0, random.randint(0, 300)])
@@ -270,10 +268,7 @@ class RoleFaults(msgspec.Struct, eq=False):
             undo = self._depose_leader(random.choice(ways), leader)
             if not is_replicated:
                 self._end_message_losses(losses)
-                losses += [
-                    self._start_message_loss(DATA, None, follower)
-                    for follower in sorted(up_to_date)
-                ]
+                losses += self._block_replication(None, sorted(up_to_date))
             yield from self._await_new_leader(tp, epoch)
             self._later(random.choice([0, random.randint(0, 1500)]), undo)
         self._end_message_losses(losses)
@@ -290,9 +285,7 @@ class RoleFaults(msgspec.Struct, eq=False):
                 break
             losses: list[MessageLoss] = []
             if not is_replicated and number > 0:
-                losses += [
-                    self._start_message_loss(DATA, leader, follower) for follower in followers
-                ]
+                losses += self._block_replication(leader, followers)
                 yield from self._await_log_growth(tp, leader, self._log_end_offset(tp, leader))
             yield random.choice([0, random.randint(0, 300)])
             undo = self._depose_leader(random.choice(ways), leader)

@@ -12,12 +12,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-import selectors
 import signal
 import subprocess
 import tempfile
 import time
 from collections.abc import Iterable, Iterator, Sequence
+from multiprocessing import connection
 from typing import IO, Self
 
 import msgspec
@@ -47,9 +47,8 @@ class WorkerPool:
         simulation. `command` starts a worker, in place of the default one."""
         self.jobs = jobs
         self.limit_s = limit_s
-        self._command = command or interpreter.python_command(
-            "kcluster.sim.worker", str(SELF_LIMIT * limit_s)
-        )
+        cpu_limit_s = str(SELF_LIMIT * limit_s)
+        self._command = command or interpreter.python_command("kcluster.sim.worker", cpu_limit_s)
         self._workers: list[_WorkerProcess] = []
 
     def __enter__(self) -> Self:
@@ -67,41 +66,33 @@ class WorkerPool:
             worker.kill()
             self._workers.remove(worker)
         waiting = iter(trials)
-        with selectors.DefaultSelector() as selector:
-            for worker in self._workers:
-                selector.register(worker.fd, selectors.EVENT_READ, worker)
-                worker.start_next_trial(waiting)
-            while True:
-                busy = [worker for worker in self._workers if worker.trial is not None]
-                if len(busy) < self.jobs and (trial := next(waiting, None)) is not None:
-                    worker = _WorkerProcess(self._command, trial)
-                    self._workers.append(worker)
-                    selector.register(worker.fd, selectors.EVENT_READ, worker)
-                    continue
-                if not busy:
-                    return
-                until_s = min(worker.since_s + self._timeout_s(worker) for worker in busy)
-                for key, _ in selector.select(max(0.0, until_s - time.monotonic())):
-                    worker = key.data
-                    trial, outcome = worker.trial, worker.read()
-                    if worker.is_over:
-                        selector.unregister(worker.fd)
-                        self._workers.remove(worker)
-                        outcome = worker.outcome_of_exit()
-                    elif outcome is not None:
-                        worker.start_next_trial(waiting)
-                    if trial is not None and outcome is not None:
-                        yield trial, outcome
-                for worker in busy:
-                    if worker.trial is None or worker not in self._workers:
-                        continue
-                    if time.monotonic() - worker.since_s >= self._timeout_s(worker):
-                        selector.unregister(worker.fd)
-                        self._workers.remove(worker)
-                        yield worker.trial, worker.kill_hung_trial(self.limit_s)
+        for worker in self._workers:
+            worker.start_next_trial(waiting)
+        while True:
+            busy = [worker for worker in self._workers if worker.trial is not None]
+            if len(busy) < self.jobs and (trial := next(waiting, None)) is not None:
+                self._workers.append(_WorkerProcess(self._command, trial))
+                continue
+            if not busy:
+                return
+            timeout_s = min(map(self._time_left_s, busy))
+            readable = connection.wait([worker.fd for worker in self._workers], timeout_s)
+            for worker in [worker for worker in self._workers if worker.fd in readable]:
+                trial, outcome = worker.trial, worker.read()
+                if worker.is_over:
+                    self._workers.remove(worker)
+                    outcome = worker.outcome_of_exit()
+                elif outcome is not None:
+                    worker.start_next_trial(waiting)
+                if trial is not None and outcome is not None:
+                    yield trial, outcome
+            for worker in list(self._workers):
+                if worker.trial is not None and self._time_left_s(worker) <= 0:
+                    self._workers.remove(worker)
+                    yield worker.trial, worker.kill_hung_trial(self.limit_s)
 
-    def _timeout_s(self, worker: _WorkerProcess) -> float:
-        return self.limit_s if worker.is_ready else START_S
+    def _time_left_s(self, worker: _WorkerProcess) -> float:
+        return worker.since_s + (self.limit_s if worker.is_ready else START_S) - time.monotonic()
 
 
 class _WorkerProcess:
@@ -121,8 +112,9 @@ class _WorkerProcess:
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._errors,
             start_new_session=True, bufsize=0,
         )  # fmt: skip
-        assert self._process.stdout is not None
-        self.fd = self._process.stdout.fileno()
+        assert self._process.stdin is not None and self._process.stdout is not None
+        self._input, self._output = self._process.stdin, self._process.stdout
+        self.fd = self._output.fileno()
         self._read = bytearray()
 
     def start_next_trial(self, waiting: Iterator[SimTrial]) -> None:
@@ -132,9 +124,8 @@ class _WorkerProcess:
 
     def _send_trial(self, trial: SimTrial) -> None:
         self.since_s = time.monotonic()
-        assert self._process.stdin is not None
         with contextlib.suppress(BrokenPipeError):  # `read` notices that the worker has ended.
-            self._process.stdin.write(msgspec.json.encode(trial) + b"\n")
+            self._input.write(msgspec.json.encode(trial) + b"\n")
 
     def read(self) -> TrialOutcome | None:
         """Read the worker's output. Returns the outcome of its trial once it is complete."""
@@ -156,18 +147,14 @@ class _WorkerProcess:
 
     def outcome_of_exit(self) -> TrialOutcome | None:
         """The outcome of the trial of a worker that has exited by itself; None without a trial."""
-        trial = self.trial
         code = self._process.wait()
         how = f"was ended by {signal.Signals(-code).name}" if code < 0 else f"exited with {code}"
         stderr = self._error_output()
         self.kill()
         if not self.is_ready:
             raise WorkerStartFailed(f"a worker {how} while it started\n{stderr}".rstrip())
-        if trial is None:
-            return None
-        return TrialOutcome(
-            trial.seed, failure=SimFailure([DIED], f"its worker {how}\n{stderr}".rstrip())
-        )
+        failure = SimFailure([DIED], f"its worker {how}\n{stderr}".rstrip())
+        return None if self.trial is None else TrialOutcome(self.trial.seed, failure=failure)
 
     def kill_hung_trial(self, limit_s: float) -> TrialOutcome:
         """Kill a worker whose trial takes too long, and return the failed outcome."""
@@ -186,9 +173,7 @@ class _WorkerProcess:
     def kill(self) -> None:
         self._process.kill()
         self._process.wait()
-        assert self._process.stdin is not None
-        assert self._process.stdout is not None
-        for pipe in (self._process.stdin, self._process.stdout, self._errors):
+        for pipe in (self._input, self._output, self._errors):
             with contextlib.suppress(OSError):
                 pipe.close()
 

@@ -77,9 +77,8 @@ def shrink(
         raise UsageError(f"seed {trial.seed} cannot be shrunk", why, trial.command("--trace"))
     kept = [fault.number for fault in first.fault_reports]
     tell(ShrinkAttempt(1, trial, len(kept), True))
-    return _ShrinkSearch(trial, run, runs_max, tell, first.failure, trial.fault_ms, kept).result(
-        first
-    )
+    search = _ShrinkSearch(trial, run, runs_max, tell, first.failure, trial.fault_ms, kept)
+    return search.result(first)
 
 
 @dataclass
@@ -155,8 +154,7 @@ class _ShrinkSearch:
         while size:
             index = 0
             while index < len(self.kept):
-                if not self._still_fails(
-                    self.fault_ms, self.kept[:index] + self.kept[index + size :]
-                ):
+                others = self.kept[:index] + self.kept[index + size :]
+                if not self._still_fails(self.fault_ms, others):
                     index += size
             size //= 2

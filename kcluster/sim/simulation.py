@@ -15,7 +15,7 @@ properties of a seed, and `rare_states` counts the rare states that it reaches.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container
+from collections.abc import Container, Iterator
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -45,7 +45,7 @@ from kcluster.sim.clients.share_groups import ShareLoad
 from kcluster.sim.clients.streams_groups import STREAMS_SETTINGS, StreamsLoad
 from kcluster.sim.clients.transactions import MANY_SEGMENTS, PARTITIONS, PAYMENTS, TransactionLoad
 from kcluster.sim.clients.writer import SimTopicWriter
-from kcluster.sim.cluster import CoreArguments, SimCluster
+from kcluster.sim.cluster import CoreArguments, SimCluster, seeded_random
 from kcluster.sim.cores import RACKS, SELECTOR, make_broker, make_controller
 from kcluster.sim.faults import SimFaultInjector
 from kcluster.sim.options import SimOptions
@@ -117,22 +117,15 @@ class Simulation:
         self.seed = seed
         self.fault_ms = fault_ms
         self.options = options = drawing.draw_options(seed)
-        self._choice = SimCluster.seeded_random(seed, "load")
-        self._rack_choice = SimCluster.seeded_random(seed, "racks of consumers")
-        self._session_consumers = (
-            options.session_consumers if session_consumers is None else session_consumers
-        )
-        self.transactions = TransactionLoad(
-            options.transactions if transactions is None else transactions,
-            SimCluster.seeded_random(seed, "transaction plans"),
-            options.keys,
-        )
-        self.shares = ShareLoad(
-            options.share_groups if share_groups is None else share_groups,
-            SimCluster.seeded_random(seed, "share group plans"),
-        )
-        if streams_groups is None:
-            streams_groups = options.streams_groups
+        self._choice = seeded_random(seed, "load")
+        self._rack_choice = seeded_random(seed, "racks of consumers")
+        self._session_consumers = _given_or_drawn(session_consumers, options.session_consumers)
+        transactions = _given_or_drawn(transactions, options.transactions)
+        share_groups = _given_or_drawn(share_groups, options.share_groups)
+        streams_groups = _given_or_drawn(streams_groups, options.streams_groups)
+        chance = seeded_random(seed, "transaction plans")
+        self.transactions = TransactionLoad(transactions, chance, options.keys)
+        self.shares = ShareLoad(share_groups, seeded_random(seed, "share group plans"))
         min_isr = options.settings["min.insync.replicas"]
         self.cluster = cluster = SimCluster(
             seed,
@@ -171,7 +164,7 @@ class Simulation:
         self.changes = AdminChanges(
             self._new_checked_client,
             self.watch.deletions,
-            SimCluster.seeded_random(seed, "administration"),
+            seeded_random(seed, "administration"),
             keys=options.keys,
             min_isr=options.min_isr,
         )
@@ -182,13 +175,12 @@ class Simulation:
                 self.watch.deletions.allow_retention_ms(topic, options.retention_ms)
             if options.retention_bytes >= 0:
                 self.watch.deletions.allow_retention_bytes(topic, options.retention_bytes)
-        chance = SimCluster.seeded_random(seed, "group plans")
+        chance = seeded_random(seed, "group plans")
         if groups is None:
             groups = 0 if consumer_groups else options.groups
-            if consumer_groups is None:
-                consumer_groups = options.consumer_groups
+            consumer_groups = _given_or_drawn(consumer_groups, options.consumer_groups)
         self._plans = [GroupPlan.draw(f"group-{number}", chance) for number in range(groups)]
-        drawn = SimCluster.seeded_random(seed, "consumer group plans")
+        drawn = seeded_random(seed, "consumer group plans")
         self._consumer_plans = [
             ConsumerGroupPlan.draw(f"consumers-{number}", drawn)
             for number in range(consumer_groups or 0)
@@ -235,13 +227,10 @@ class Simulation:
             self._start_partition_load(tp)
         self.transactions.start_producers(self._producing_client, self.groups.coordinators)
         for tp in self.transactions.partitions:
-            self._start_consumer(
-                SimConsumer(self._new_checked_client(f"c/{tp}"), tp, is_committed=True)
-            )
-            slow = SimConsumer(
-                self._new_checked_client(f"slow/{tp}"), tp, is_committed=True, max_bytes=300
-            )
-            self._start_consumer(slow)
+            client = self._new_checked_client(f"c/{tp}")
+            self._start_consumer(SimConsumer(client, tp, is_committed=True))
+            client = self._new_checked_client(f"slow/{tp}")
+            self._start_consumer(SimConsumer(client, tp, is_committed=True, max_bytes=300))
         for number in range(self._session_consumers):
             self._consume_in_sessions(self._new_unchecked_client(f"sessions{number}"))
         for plan in self._plans:
@@ -255,8 +244,7 @@ class Simulation:
             client.run_task(load.run(client, dict(self.topics), self._new_unchecked_client))
             client.run_task(load.poll_committed_offsets(client))
         if self.groups.groups:
-            observer = self._new_checked_client("observer")
-            self.producers.append(observer)  # The observer stops with the producers.
+            observer = self._producing_client("observer")  # It stops with the producers.
             observer.run_task(self.groups.poll_committed_offsets(observer))
         if self._groups_come_first:
             cluster.run_until(
@@ -302,11 +290,8 @@ class Simulation:
 
     def partitions(self) -> list[TopicPartition]:
         """All partitions of the permanent topics."""
-        return [
-            TopicPartition(topic, index)
-            for topic, count in self.topics.items()
-            for index in range(count)
-        ]
+        sizes = self.topics.items()
+        return [TopicPartition(topic, index) for topic, count in sizes for index in range(count)]
 
     # --- load -----------------------------------------------------------------------------
 
@@ -333,32 +318,22 @@ class Simulation:
         client.run_task(SimTopicWriter(client, tp, keys).task())
         if choice.random() < 0.5:
             client = self._producing_client(f"p/{tp}")
-            client.run_task(
-                SimProducer(
-                    client,
-                    tp,
-                    in_flight=choice.choice([1, 5]),
-                    version=choice.choice([9, 12, 13]),
-                    pause_ms=choice.choice([(5, 60), (0, 300), (100, 500)]),
-                    keys=keys,
-                ).task()
-            )
+            producer = SimProducer(client, tp, keys=keys)
+            producer.in_flight = choice.choice([1, 5])
+            producer.version = choice.choice([9, 12, 13])
+            producer.pause_ms = choice.choice([(5, 60), (0, 300), (100, 500)])
+            client.run_task(producer.task())
         if choice.random() < 0.5:
             client = self._producing_client(f"plain/{tp}")
-            acks = choice.choice([-1, -1, 1, 1, 0])
-            producer = SimProducer(
-                client, tp, acks=acks, is_idempotent=False, pause_ms=(20, 200), version=9, keys=keys
-            )
+            producer = SimProducer(client, tp, is_idempotent=False, pause_ms=(20, 200), keys=keys)
+            producer.acks = choice.choice([-1, -1, 1, 1, 0])
             client.run_task(producer.task())
         client = self._new_checked_client(f"c/{tp}")
         self._start_consumer(SimConsumer(client, tp, version=choice.choice([12, 12, 13, 17])))
         # More consumers start later, and read old records. The last one reads only new records.
-        for number in range(4):
-            max_bytes = (500, 500, 1, 500)[number]
-            late = SimConsumer(
-                self._new_checked_client(f"late{number}/{tp}"), tp, max_bytes=max_bytes
-            )
-            late.is_from_latest = number == 3
+        for number, max_bytes in enumerate([500, 500, 1, 500]):
+            client = self._new_checked_client(f"late{number}/{tp}")
+            late = SimConsumer(client, tp, max_bytes=max_bytes, is_from_latest=number == 3)
             begin = partial(self._start_consumer, late, is_waited_for=False)
             self.cluster.scheduler.after(choice.randint(0, self.fault_ms) * MS, begin)
 
@@ -378,8 +353,7 @@ class Simulation:
         parts = [
             SimConsumer(
                 client, tp, max_wait_ms=50, max_bytes=max_bytes, deleted=self._deleted_below_offset,
-                rack=rack,
-                is_committed=bool(self.transactions.plans),
+                rack=rack, is_committed=bool(self.transactions.plans),
             )
             for tp in self._permanent_partitions()
         ]  # fmt: skip
@@ -391,15 +365,12 @@ class Simulation:
         return [*self.partitions(), *self.transactions.partitions]
 
     def _start_share_groups(self) -> None:
-        topics = {tp.topic for tp in self._permanent_partitions()}
+        partitions = self._permanent_partitions
+        topics = {tp.topic for tp in partitions()}
         deleted = {"topic": BRIEF, "churn": CHURN}
         topics |= {topic for change, topic in deleted.items() if change in self.options.changes}
         self.clients += self.shares.start_members(
-            self.watch,
-            self.rare,
-            sorted(topics),
-            self._permanent_partitions,
-            self._producing_client,
+            self.watch, self.rare, sorted(topics), partitions, self._producing_client
         )
 
     def _deleted_below_offset(self, tp: TopicPartition) -> int:
@@ -415,9 +386,7 @@ class Simulation:
         if drawing.BATCHES in wanted:
             changes.start(WIDE, changes.recreate_wide_topic)
         if "reassign" in wanted:
-            pause_ms = SimCluster.seeded_random(self.seed, "reassignments").choice(
-                [200, 1500, 4000]
-            )
+            pause_ms = seeded_random(self.seed, "reassignments").choice([200, 1500, 4000])
             changes.start(
                 "reassign", changes.reassign_partitions, self._movable_partitions, pause_ms
             )
@@ -467,29 +436,27 @@ class Simulation:
 
     def why_not_converged(self) -> str:
         """Why the cluster has not recovered yet; empty when it has."""
-        busy = [client for client in (*self.producers, *self.changes.clients) if client.running]
-        if busy:
-            return f"clients are still busy: {[client.name for client in busy]}"
+        return next(filter(None, self._convergence_checks()), "")
+
+    def _convergence_checks(self) -> Iterator[str]:
+        """Yield for each condition of recovery why it is not met, or an empty string if it is. Each
+        check relies on those before it."""
+        clients = *self.producers, *self.changes.clients
+        if busy := [client.name for client in clients if client.running]:
+            yield f"clients are still busy: {busy}"
         for tp in self.partitions():
-            if missing := self.verdict.why_not_recovered(
-                tp, self.consumers, self.groups.why_not_committed
-            ):
-                return missing
+            yield self.verdict.why_not_recovered(tp, self.consumers, self.groups.why_not_committed)
         for tp in self.transactions.partitions:
-            if missing := self.verdict.why_not_recovered(tp, self.consumers):
-                return missing
+            yield self.verdict.why_not_recovered(tp, self.consumers)
         for load in self.streams:
-            if missing := load.why_not_assigned():
-                return missing
-        if open := self.watch.ledger.transactions.describe_open():
-            return open
-        if moving := self.verdict.pending_reassignment():
-            return moving
-        if self.changes.brief is None:
-            return self.shares.why_not_finished(self._permanent_partitions())
-        brief = TopicPartition(BRIEF, 0)
-        missing = self.verdict.why_not_recovered(brief, self.changes.readers)
-        return missing or self.shares.why_not_finished([*self._permanent_partitions(), brief])
+            yield load.why_not_assigned()
+        yield self.watch.ledger.transactions.describe_open()
+        yield self.verdict.pending_reassignment()
+        partitions = self._permanent_partitions()
+        if self.changes.brief is not None:
+            partitions.append(TopicPartition(BRIEF, 0))
+            yield self.verdict.why_not_recovered(partitions[-1], self.changes.readers)
+        yield self.shares.why_not_finished(partitions)
 
     def _read_final_logs(self) -> None:
         labels = {tp: tp for tp in self._permanent_partitions()}
@@ -501,3 +468,7 @@ class Simulation:
         check_processed_once(self.history, self.transactions.partitions)
         for label, topic_id in self.changes.labels.items():
             self.verdict.record_removed_offsets(label, topic_id)
+
+
+def _given_or_drawn(given: int | None, drawn: int) -> int:
+    return drawn if given is None else given

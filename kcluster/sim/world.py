@@ -151,9 +151,8 @@ class SimWorld:
             if not reply.parts:
                 # A request with acks=0 gets no reply.
                 continue
-            if any(
-                type(part) is FileSpan and self.disk.size(part.path) < 0 for part in reply.parts
-            ):
+            spans = (part for part in reply.parts if type(part) is FileSpan)
+            if any(self.disk.size(span.path) < 0 for span in spans):
                 # The same turn has deleted or moved the file. The real server closes the connection
                 # as well.
                 self.connections.close(reply.connection)

@@ -41,10 +41,7 @@ class DeadLetterChecker:
                 self._given_up.add((trace.group, trace.topic, trace.partition, offset))
 
     def read_dead_letters(self) -> None:
-        if self._watch.state(LETTERS) is None:
-            return
-        log = self._watch.ledger.partition(self._watch.topic_id(LETTERS), LETTERS)
-        for batch in log.committed[self._batches_read :]:
+        for batch in self._watch.committed_batches(LETTERS)[self._batches_read :]:
             self._batches_read += 1
             for record in batch.records:
                 topic, index, offset, group, *_ = (value or b"" for _, value in record.headers)

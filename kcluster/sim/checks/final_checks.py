@@ -4,6 +4,7 @@ replica has."""
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 from kcluster.basics.model import COORDINATOR, NO_LEADER, TopicPartition
@@ -15,13 +16,13 @@ from kcluster.sim.cluster import SimCluster
 from kcluster.wire.records.batches import Record, iter_batches, read_records
 
 
+@dataclass
 class FinalChecks:
     """Checks the cluster at the end of a simulation."""
 
-    def __init__(self, cluster: SimCluster, watch: ClusterObserver, history: ClientHistory) -> None:
-        self.cluster = cluster
-        self.watch = watch
-        self.history = history
+    cluster: SimCluster
+    watch: ClusterObserver
+    history: ClientHistory
 
     def _core(self, id: int) -> Any:
         return self.cluster.processes[id].core
@@ -49,12 +50,8 @@ class FinalChecks:
         starts = {}
         for id in state.replicas:
             replica = self.cluster.processes[id].replica(tp)
-            if (
-                replica is None
-                or replica.offline
-                or replica.log.failure
-                or replica.topic_id != state.topic_id
-            ):
+            is_online = replica is not None and not replica.offline and not replica.log.failure
+            if not is_online or replica.topic_id != state.topic_id:
                 return f"{tp}: no replica on broker {id}"
             ends.add((replica.log.log_end_offset, replica.log.high_watermark))
             starts[id] = replica.log.log_start_offset
@@ -78,10 +75,8 @@ class FinalChecks:
 
     def _damaged_brokers(self) -> dict[int, Any]:
         """The running brokers whose files were damaged, by id."""
-        processes = self.cluster.processes.values()
-        return {
-            broker.id: broker.core for broker in processes if broker.was_damaged and broker.core
-        }
+        running = self.cluster.live_processes()
+        return {broker.id: broker.core for broker in running if broker.was_damaged}
 
     def read_damaged_logs(self) -> bool:
         """Read all records on brokers whose files were corrupted, as clients might do, so that the
@@ -117,13 +112,9 @@ class FinalChecks:
             truth = self.watch.ledger.partition(state.topic_id, tp)
             hidden = truth.transactions.hidden
             for id in state.replicas:
-                log = self._core(id).replicas[tp].log
-                records = read_all_records(log)
-                values = [
-                    (r.offset, r.value)
-                    for r in records
-                    if r.value is not None and r.offset not in hidden
-                ]
+                records = read_all_records(self._core(id).replicas[tp].log)
+                visible = [record for record in records if record.offset not in hidden]
+                values = [(r.offset, r.value) for r in visible if r.value is not None]
                 self.history.logs.setdefault(label, {})[id] = values
                 if truth.compacted is not None:
                     left = [summarize_record(record) for record in records]
@@ -137,12 +128,9 @@ class FinalChecks:
         removed, so that they do not count as lost. The topic may have been deleted."""
         truth = self.watch.ledger.partition(topic_id, label)
         if truth.compacted is not None:
-            records = truth.compacted.records
-            self.history.compacted[label] = {
-                at: record.key or b""
-                for at, record in records.items()
-                if at not in truth.transactions.hidden
-            }
+            records, hidden = truth.compacted.records, truth.transactions.hidden
+            keys = {at: record.key or b"" for at, record in records.items() if at not in hidden}
+            self.history.compacted[label] = keys
         start = self.watch.deletions.log_start_offset(topic_id, label.partition)
         if start:
             self.history.deleted[label] = start

@@ -131,11 +131,7 @@ _ERRORS: Final[dict[int, str]] = {
     ErrorCode.OFFSET_NOT_AVAILABLE: "offset not available",
     ErrorCode.OFFSET_OUT_OF_RANGE: "offset out of range",
 }
-_RETURNS: Final = {
-    "crash": "crash return",
-    "clean": "clean return",
-    "lossy": "unclean return",
-}
+_RETURNS: Final = {"crash": "crash return", "clean": "clean return", "lossy": "unclean return"}
 
 
 class RareStates:
@@ -206,9 +202,8 @@ class RareStates:
                 if source == "isr" and before is not None and len(set(before.isr)) <= 2:
                     self.reached["election from one candidate"] += 1
             case t.BecameLeader(topic=topic) if topic == TRANSACTIONS_TOPIC:
-                self.reached["transaction inherited"] += bool(
-                    self._watch.ledger.transactions.describe_open()
-                )
+                has_open = bool(self._watch.ledger.transactions.describe_open())
+                self.reached["transaction inherited"] += has_open
             case t.BrokerFenced(broker_id=id):
                 self.reached["fenced leader"] += self._watch.leads_any_partition(id)
             case t.LogRecovered(cut_bytes=cut) if cut:

@@ -137,9 +137,8 @@ class ShareGroupObserver:
     def state(self, group: str, tp: TopicPartition) -> ShareState:
         """Return the expected share state of this group for a partition. If the topic was
         recreated, the newest one is meant."""
-        return self.delivery_checker(
-            ShareKey(group, TopicId(self._watch.topic_id(tp)), tp.partition)
-        ).state
+        key = ShareKey(group, TopicId(self._watch.topic_id(tp)), tp.partition)
+        return self.delivery_checker(key).state
 
     def states(self) -> list[ShareState]:
         return [deliveries.state for deliveries in self._partitions.values()]
@@ -227,10 +226,7 @@ class ShareGroupObserver:
     def _read_state_topic(self) -> None:
         for index in range(STATE_PARTITIONS):
             tp = TopicPartition(SHARE_STATE_TOPIC, index)
-            if self._watch.state(tp) is None:
-                return
-            log = self._watch.ledger.partition(self._watch.topic_id(tp), tp)
-            for batch in log.committed[self._batches_read[index] :]:
+            for batch in self._watch.committed_batches(tp)[self._batches_read[index] :]:
                 self._batches_read[index] += 1
                 require(bool(batch.records), "SHR-12", RULES["SHR-12"], f"{tp} is not compacted")
                 for record in batch.records:
@@ -278,9 +274,8 @@ class ShareGroupObserver:
         elif request.share_session_epoch < 0:
             session.end(moment, now_ms, is_certain=False)
         for key, offsets, kind in _acknowledgements(request):
-            self._cluster.log_line(
-                f"{member} to {process.id}: {kind.name} {key.partition} {offsets}"
-            )
+            line = f"{member} to {process.id}: {kind.name} {key.partition} {offsets}"
+            self._cluster.log_line(line)
             self.delivery_checker(key).on_acknowledge_request(session, offsets, kind)
 
     def check_response(self, which: Asked, frame: bytes) -> None:
@@ -291,9 +286,8 @@ class ShareGroupObserver:
         if broker is None:
             return
         if sent is not None:
-            self._check_share_response(
-                broker, which[0], sent, decode_response(sent.request, sent.version, frame)
-            )
+            response = decode_response(sent.request, sent.version, frame)
+            self._check_share_response(broker, which[0], sent, response)
         # The next response on this connection may have waited for this one.
         if any(connection == which[0] for connection, _ in self._sent):
             broker.causes.add(now_ms)
@@ -320,10 +314,8 @@ class ShareGroupObserver:
             error = getattr(responses[key], "acknowledge_error_code", responses[key].error_code)
             self.reached["acknowledged too late"] += error == ErrorCode.INVALID_RECORD_STATE
             if not error:
-                times_ms = sent.at_ms, now_ms
-                self.delivery_checker(key).on_acknowledge_response(
-                    session, offsets, kind, sent.moment, times_ms
-                )
+                deliveries, times_ms = self.delivery_checker(key), (sent.at_ms, now_ms)
+                deliveries.on_acknowledge_response(session, offsets, kind, sent.moment, times_ms)
                 if kind == AcknowledgeType.RENEW:
                     self.reached["lock renewed"] += 1
                     broker.causes.add(now_ms + lock_ms)
@@ -349,17 +341,13 @@ class ShareGroupObserver:
             for offset in range(acquired.first_offset, acquired.last_offset + 1)
         }
         self._cluster.log_line(f"{sent.session.member} from {process.id}: {log.tp} {counts}")
-        for batch in summarize_batches(
-            memoryview(bytes(response.records)), log.compacted is not None
-        ):
+        for batch in summarize_batches(response.records, log.compacted is not None):
             self._watch.ledger.check_fetch_response(log.tp, [batch], key.topic_id, None)
-        deliveries.check_delivery(
-            sent.session, counts, epoch, sent.moment, next(self.moments), self._cluster.now_ms
-        )
+        moment, now_ms = next(self.moments), self._cluster.now_ms
+        deliveries.check_delivery(sent.session, counts, epoch, sent.moment, moment, now_ms)
         self.reached["delivery by a replaced leader"] += epoch < log.epoch
-        self.reached["last permitted delivery"] += (
-            max(counts.values()) == deliveries.state.terms.delivery_limit
-        )
+        limit = deliveries.state.terms.delivery_limit
+        self.reached["last permitted delivery"] += max(counts.values()) == limit
 
 
 def _acknowledgements(

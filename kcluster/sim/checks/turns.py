@@ -221,13 +221,9 @@ class TurnChecks:
         elections = self._elections
         if self._durable < core.log.committed_offset:
             self._durable = core.log.committed_offset
-            elections.record_durable_epochs(
-                {
-                    (topic.id, index): state.partition_epoch
-                    for topic in core.log.image.topics.values()
-                    for index, state in topic.partitions.items()
-                }
-            )
+            states = partition_states(core.log.image).values()
+            epochs = {(state.topic_id, state.partition): state.partition_epoch for state in states}
+            elections.record_durable_epochs(epochs)
         for id, broker in image.brokers.items():
             elections.incarnations[id, broker.broker_epoch] = broker.incarnation
         for id, message in first_registrations(events).items():
@@ -329,6 +325,14 @@ class TurnChecks:
                         f"{topic.name}-{partition.partition_index}: broker {broker} names "
                         f"{partition.leader_id}",
                     )  # fmt: skip
+
+
+def partition_states(image: ClusterImage) -> States:
+    return {
+        TopicPartition(topic.name, index): state
+        for topic in image.topics.values()
+        for index, state in topic.partitions.items()
+    }
 
 
 def first_registrations(events: Sequence[Event]) -> dict[int, bus.Register]:

@@ -41,7 +41,7 @@ from kcluster.core.turn import Event, ProcessStalled, Received
 from kcluster.errors import ErrorCode
 from kcluster.sim.checks.fetch_sessions import check_fetch_sessions
 from kcluster.sim.checks.peek import intact_batch_headers, peek_batches
-from kcluster.sim.checks.turns import TurnChecks
+from kcluster.sim.checks.turns import TurnChecks, partition_states
 from kcluster.sim.clients.raw import SimClient
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import Asked, SimProcess
@@ -185,11 +185,7 @@ class ClusterObserver:
             (tp, bytes(replica.topic_id), base)
             for tp, replica in core.replicas.items()
             if replica.log.log_start_offset and not replica.offline
-            for base in segments_below_start(
-                replica.log.log_start_offset,
-                replica.log.log_end_offset,
-                segment_base_offsets(replica.log),
-            )
+            for base in deletable_segments(replica.log)
         }
         self.deletions.check_old_segments(process.id, kept)
 
@@ -243,11 +239,7 @@ class ClusterObserver:
         registered = self.ledger.registered
         self.ledger.registered = {id: broker.incarnation for id, broker in image.brokers.items()}
         before = dict(self._states)
-        states = {
-            TopicPartition(topic.name, index): state
-            for topic in image.topics.values()
-            for index, state in topic.partitions.items()
-        }
+        states = partition_states(image)
         self._turn_checks.check_controller(core, events, before, states, registered)
         for tp, state in states.items():
             if before.get(tp) is not state:
@@ -264,6 +256,10 @@ class ClusterObserver:
         """The id of the newest topic of that name."""
         state = self._states.get(tp)
         return bytes(state.topic_id) if state is not None else UNKNOWN_TOPIC
+
+    def committed_batches(self, tp: TopicPartition) -> list[ObservedBatch]:
+        """The committed batches of a partition; none while the controller does not know it."""
+        return self.ledger.partition(self.topic_id(tp), tp).committed if tp in self._states else []
 
     def is_deleted(self, topic_id: bytes) -> bool:
         """Whether the controller did not have this topic after its last turn."""
@@ -305,12 +301,9 @@ class ClusterObserver:
                     continue
                 self._check_membership(which)
                 if request.acks == -1 and result.base_offset >= 0:
-                    count = sum(
-                        header.record_count for _, header in iter_batches(memoryview(records))
-                    )
-                    self.ledger.check_produce_response(
-                        tp, result.base_offset, count, self._resolve_topic_id(tp, id)
-                    )
+                    count = sum(header.record_count for _, header in iter_batches(records))
+                    topic_id = self._resolve_topic_id(tp, id)
+                    self.ledger.check_produce_response(tp, result.base_offset, count, topic_id)
         elif isinstance(request, FetchRequest) and response.responses:
             wanted = request.topics[0]
             tp = TopicPartition(wanted.topic, wanted.partitions[0].partition)
@@ -321,10 +314,9 @@ class ClusterObserver:
                 topic_id = self._resolve_topic_id(tp, wanted.topic_id)
                 truth = self.ledger.find_partition(tp, topic_id)
                 has_keys = truth is not None and truth.compacted is not None
-                seen = list(summarize_batches(memoryview(bytes(result.records)), has_keys))
-                self.ledger.check_fetch_response(
-                    tp, seen, topic_id, aborted_filter_of(result) if is_committed else None
-                )
+                batches = summarize_batches(result.records, has_keys)
+                aborted = aborted_filter_of(result) if is_committed else None
+                self.ledger.check_fetch_response(tp, list(batches), topic_id, aborted)
 
     def _check_membership(self, which: Asked) -> None:
         """Check that a broker which was stalled does not serve a new request before the controller
@@ -405,22 +397,19 @@ def observe_replica(
     )
 
 
-def segment_base_offsets(log: Any) -> list[int]:
-    """The base offsets of the segments on disk, in order."""
+def deletable_segments(log: Any) -> list[int]:
+    """The base offsets of the segments on disk that lie wholly below the log start offset."""
     names = log.files.list(log.directory)
-    return [int(name.removesuffix(LOG)) for name in names if name.endswith(LOG)]
+    bases = [int(name.removesuffix(LOG)) for name in names if name.endswith(LOG)]
+    return segments_below_start(log.log_start_offset, log.log_end_offset, bases)
 
 
 def _replica_positions(me: int, leader: Any) -> tuple[ObservedPosition, ...]:
-    return (
-        ObservedPosition(me, 0, leader.position, True),
-        *(
-            ObservedPosition(
-                id, follower.incarnation, follower.log_end, follower.stream is not None
-            )
-            for id, follower in leader.followers.items()
-        ),
-    )
+    followers = [
+        ObservedPosition(id, follower.incarnation, follower.log_end, follower.stream is not None)
+        for id, follower in leader.followers.items()
+    ]
+    return ObservedPosition(me, 0, leader.position, True), *followers
 
 
 def _producer_state_end(log: Any) -> int:
@@ -465,13 +454,13 @@ def read_log_batches(
             )  # fmt: skip
             return
         require(bool(data), "INV-15", "offsets have no gaps", f"no record at {start} in {log.tp}")
-        for batch in summarize_batches(memoryview(data), has_keys):
+        for batch in summarize_batches(data, has_keys):
             if batch.last_offset >= start:
                 yield batch
             start = max(start, batch.last_offset + 1)
 
 
-def summarize_batches(data: memoryview, has_keys: bool) -> Iterator[ObservedBatch]:
+def summarize_batches(data: bytes | memoryview, has_keys: bool) -> Iterator[ObservedBatch]:
     """Decode record batches into the summaries that the checks compare. With `has_keys`, the
     summaries include the records."""
     for position, header in iter_batches(data):

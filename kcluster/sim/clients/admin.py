@@ -45,9 +45,8 @@ def create_topic(
         ],
     )
     request = ct.CreateTopicsRequest(topics=[creatable], timeout_ms=3000)
-    return (
-        yield from _retry_until_done(client, request, 7, "topics", ErrorCode.TOPIC_ALREADY_EXISTS)
-    )
+    exists = ErrorCode.TOPIC_ALREADY_EXISTS
+    return (yield from _retry_until_done(client, request, 7, "topics", exists))
 
 
 def delete_topic(client: SimClient, topic: str, topic_id: TopicId | None = None) -> Task:
@@ -73,9 +72,8 @@ def alter_config(
 ) -> Task:
     """Change a config of a topic or of another `kind` of resource, and repeat the request until it
     succeeds. None restores the default."""
-    request = ic.IncrementalAlterConfigsRequest(
-        resources=[_config_resource(kind, owner, [name], value)]
-    )
+    resource = _config_resource(kind, owner, [name], value)
+    request = ic.IncrementalAlterConfigsRequest(resources=[resource])
     code = yield from _retry_until_done(client, request, 1, "responses", ErrorCode.INVALID_CONFIG)
     if code == ErrorCode.INVALID_CONFIG:
         client.unexpected_errors.append(f"{owner}: {name}={value} was refused")

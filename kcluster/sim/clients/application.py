@@ -79,17 +79,17 @@ class SimApplication(Generic[C]):
 
     def die(self) -> None:
         """Kill the program, as SIGKILL does."""
-        self.client.cluster.log_line(f"{self.client.name} dies")
+        self.client.log_line("dies")
         self.core = None
         self.client.hang_up()
 
     def _pause(self) -> None:
         self._missed = []
-        self.client.cluster.log_line(f"{self.client.name} stands still")
+        self.client.log_line("stands still")
 
     def _resume(self) -> None:
         """Resume after a pause. Timers run first, and then the responses that arrived meanwhile."""
-        self.client.cluster.log_line(f"{self.client.name} goes on")
+        self.client.log_line("goes on")
         missed, self._missed = self._missed or [], None
         self._tick()
         for deliver in missed:
@@ -141,11 +141,7 @@ class SimApplication(Generic[C]):
                 core.exchange.on_response(outgoing.correlation, response, self._now_ms)
                 self._run_pending_work()
 
-        self.client.call(
-            SimRequest(
-                outgoing.broker_id, outgoing.request, outgoing.version, NO_END_MS,
-                has_response=outgoing.response is not None,
-                late_ms=self._send_delay_ms(outgoing.request),
-            ),
-            lambda response: handle_response(response, self._may_be_stale(outgoing)),
-        )  # fmt: skip
+        call = SimRequest(outgoing.broker_id, outgoing.request, outgoing.version, NO_END_MS)
+        call.has_response = outgoing.response is not None
+        call.late_ms = self._send_delay_ms(outgoing.request)
+        self.client.call(call, lambda result: handle_response(result, self._may_be_stale(outgoing)))

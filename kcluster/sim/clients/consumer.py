@@ -60,9 +60,8 @@ class SimConsumer:
             is_failed = response is None or response.error_code
             if not is_failed and not response.responses:
                 continue  # The consumer is over its quota.
-            yield from self.handle_partition_data(
-                None if is_failed else response.responses[0].partitions[0], leader
-            )
+            result = None if is_failed else response.responses[0].partitions[0]
+            yield from self.handle_partition_data(result, leader)
 
     def handle_partition_data(
         self, result: f.PartitionData | None, leader: int
@@ -82,16 +81,12 @@ class SimConsumer:
             self._consume_batches(result)
 
     def build_fetch_request(self) -> f.FetchRequest:
+        name, index = self.tp
         partition = f.FetchPartition(
-            partition=self.tp.partition,
-            fetch_offset=self.position,
-            partition_max_bytes=self.max_bytes,
+            partition=index, fetch_offset=self.position, partition_max_bytes=self.max_bytes
         )
-        topic = f.FetchTopic(
-            topic=self.tp.topic,
-            topic_id=self.client.topic_ids.get(self.tp.topic, ZERO_TOPIC_ID),
-            partitions=[partition],
-        )
+        topic_id = self.client.topic_ids.get(name, ZERO_TOPIC_ID)
+        topic = f.FetchTopic(topic=name, topic_id=topic_id, partitions=[partition])
         return f.FetchRequest(
             max_wait_ms=self.max_wait_ms,
             min_bytes=1,

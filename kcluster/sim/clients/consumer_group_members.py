@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from typing import Any
 
 from kcluster.basics.model import TopicPartition
-from kcluster.check.groups import CommitAttempt
 from kcluster.client_core.consumer_membership import JOINS
 from kcluster.client_core.exchange import OutgoingRequest
 from kcluster.client_core.group_consumer import Assigned, GroupConsumerCore
@@ -59,12 +58,9 @@ class ConsumerGroupMember(SimGroupMember):
             super()._report_problems(core)
 
     def _on_request_sent(self, outgoing: OutgoingRequest) -> OnResponse:
-        request = outgoing.request
-        if (
-            self._pattern is not None
-            and isinstance(request, h.ConsumerGroupHeartbeatRequest)
-            and request.subscribed_topic_names is not None
-        ):
+        request: Any = outgoing.request
+        is_heartbeat = isinstance(request, h.ConsumerGroupHeartbeatRequest)
+        if self._pattern and is_heartbeat and request.subscribed_topic_names is not None:
             # Other clients can subscribe with a regular expression.
             request.subscribed_topic_names = None
             request.subscribed_topic_regex = self._pattern
@@ -77,42 +73,29 @@ class ConsumerGroupMember(SimGroupMember):
 
     def _record_assignment(self, event: Assigned) -> None:
         assert self.core is not None
-        history, generation = self._history, event.generation
-        self.client.cluster.log_line(
-            f"{self._member_id} epoch {generation}: {list(event.partitions)}"
-        )
+        history, generation, member = self._history, event.generation, self._member_id
+        self.client.cluster.log_line(f"{member} epoch {generation}: {list(event.partitions)}")
         # A restarted static member keeps its epoch, so it counts as the same member.
-        who = self._instance_id or self._member_id
+        who = self._instance_id or member
         topics = self.core.exchange.topics
         for tp in event.partitions:
             asked, responded = self._assigned_between[topics[tp.topic].topic_id, tp.partition]
             history.record_assignment(self.plan.group, generation, who, [tp], asked)
-            history.ownership.record_assignment(
-                self._group_partition(tp), self._member_id, asked, responded
-            )
+            history.ownership.record_assignment(self._group_partition(tp), member, asked, responded)
 
     def _record_revocation(self, partitions: Sequence[TopicPartition]) -> None:
         for tp in partitions:
             self._history.ownership.record_revocation(self._group_partition(tp), self._member_id)
 
-    def _record_response(
-        self,
-        request: Any,
-        response: Any,
-        asked: int,
-        commits: dict[TopicPartition, CommitAttempt],
-        is_old: bool,
-    ) -> None:
+    def _record_response(self, request: Any, response: Any, asked: int, is_old: bool) -> None:
         if not isinstance(response, h.ConsumerGroupHeartbeatResponse):
-            super()._record_response(request, response, asked, commits, is_old)
+            super()._record_response(request, response, asked, is_old)
         elif not response.error_code and self.core is not None:
             responded = self._history.next_moment()
             if request.member_epoch > JOINS and not is_old:
                 # A heartbeat without partitions means that the member still owns the same ones.
-                for tp in sorted(self.core.membership.owned):
-                    self._history.ownership.record_claim(
-                        self._group_partition(tp), self._member_id, asked, responded
-                    )
+                for owned in map(self._group_partition, sorted(self.core.membership.owned)):
+                    self._history.ownership.record_claim(owned, self._member_id, asked, responded)
             for assigned in response.assignment.topic_partitions if response.assignment else ():
                 for index in assigned.partitions:
                     self._assigned_between[assigned.topic_id, index] = asked, responded

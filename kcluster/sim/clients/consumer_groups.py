@@ -5,16 +5,14 @@ Some groups have classic members as well, so that they change between the protoc
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from kcluster.sim.clients.consumer_group_members import ConsumerGroupMember
 from kcluster.sim.clients.consumer_group_plan import ConsumerGroupPlan
 from kcluster.sim.clients.group_members import GroupLoad, GroupPlan, SimGroupMember
-from kcluster.sim.clients.raw import SimClient
+from kcluster.sim.clients.raw import ClientFactory
 
 
 def start_consumer_group(
-    load: GroupLoad, plan: ConsumerGroupPlan, make_client: Callable[[str], SimClient]
+    load: GroupLoad, plan: ConsumerGroupPlan, make_client: ClientFactory
 ) -> None:
     """Start the first member of the consumer protocol at once, and the others one after another.
     Classic members start at any time."""

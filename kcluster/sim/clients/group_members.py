@@ -7,7 +7,7 @@ its partitions. After `stop_member_faults`, all members join and stay.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass
 from random import Random
 from typing import Any
@@ -35,7 +35,15 @@ from kcluster.core.traces import (
 )
 from kcluster.errors import ErrorCode
 from kcluster.sim.clients.application import OnResponse, SimApplication
-from kcluster.sim.clients.raw import RETRY_BACKOFF_MS, SimClient, SimRequest, Sleep, Step, Task
+from kcluster.sim.clients.raw import (
+    RETRY_BACKOFF_MS,
+    ClientFactory,
+    SimClient,
+    SimRequest,
+    Sleep,
+    Step,
+    Task,
+)
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import SimProcess
 from kcluster.sim.scheduler import MS
@@ -67,12 +75,9 @@ class GroupPlan:
 
     @staticmethod
     def draw(group: str, choice: Random) -> GroupPlan:
-        return GroupPlan(
-            group,
-            choice.choice([1, 2, 3]),
-            choice.choice([RANGE, COOPERATIVE_STICKY]),
-            choice.choice([0.1, 0.3, 0.6]),
-        )
+        members = choice.choice([1, 2, 3])
+        assignor = choice.choice([RANGE, COOPERATIVE_STICKY])
+        return GroupPlan(group, members, assignor, restless=choice.choice([0.1, 0.3, 0.6]))
 
 
 class CoordinatorTracker:
@@ -282,7 +287,9 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
         asked, commits = self._history.next_moment(), self._record_commit_attempts(request)
 
         def on_response(response: Any, is_old: bool) -> Any:
-            self._record_response(request, response, asked, commits, is_old)
+            if isinstance(response, oc.OffsetCommitResponse):
+                record_commits(self._history, response, commits)
+            self._record_response(request, response, asked, is_old)
             return response
 
         return on_response
@@ -305,36 +312,22 @@ class SimGroupMember(SimApplication[GroupConsumerCore]):
     def _record_commit_attempts(self, request: Any) -> dict[TopicPartition, CommitAttempt]:
         if not isinstance(request, oc.OffsetCommitRequest):
             return {}
-        return {
-            tp: self._history.record_commit(
-                self._group_partition(tp),
-                request.member_id,
-                request.generation_id_or_member_epoch,
-                partition.committed_offset,
-            )
-            for topic in request.topics
-            for partition in topic.partitions
-            for tp in [TopicPartition(topic.name, partition.partition_index)]
-        }
+        member, generation = request.member_id, request.generation_id_or_member_epoch
+        attempts = {}
+        for topic in request.topics:
+            for partition in topic.partitions:
+                tp = TopicPartition(topic.name, partition.partition_index)
+                key, offset = self._group_partition(tp), partition.committed_offset
+                attempts[tp] = self._history.record_commit(key, member, generation, offset)
+        return attempts
 
-    def _record_response(
-        self,
-        request: Any,
-        response: Any,
-        asked: int,
-        commits: dict[TopicPartition, CommitAttempt],
-        is_old: bool,
-    ) -> None:
+    def _record_response(self, request: Any, response: Any, asked: int, is_old: bool) -> None:
         history = self._history
         if isinstance(response, sg.SyncGroupResponse) and not response.error_code:
             partitions = decode_assignment(response.assignment)
             generation, member = request.generation_id, request.member_id
-            self.client.cluster.log_line(
-                f"{self.client.name} generation {generation}: {partitions}"
-            )
+            self.client.log_line(f"generation {generation}: {partitions}")
             history.record_assignment(self.plan.group, generation, member, partitions, asked)
-        elif isinstance(response, oc.OffsetCommitResponse):
-            record_commits(history, response, commits)
         elif isinstance(response, of.OffsetFetchResponse) and not is_old:
             record_fetched_offsets(history, self.plan.group, self.client.name, response, asked)
 
@@ -351,6 +344,15 @@ CERTAINLY_REFUSED = frozenset(
     }
 )
 """Errors after which an offset commit was certainly not accepted."""
+
+
+def commit_request(
+    group: str, tp: TopicPartition, commit: CommitAttempt, generation: int
+) -> oc.OffsetCommitRequest:
+    """Build the request for one commit, with this generation or member epoch."""
+    partition = oc.OffsetCommitRequestPartition(tp.partition, commit.offset)
+    topic = oc.OffsetCommitRequestTopic(name=tp.topic, partitions=[partition])
+    return oc.OffsetCommitRequest(group, generation, commit.member, topics=[topic])
 
 
 def record_commits(
@@ -415,7 +417,7 @@ class GroupLoad:
         self.members.append(member)
         self._cluster.scheduler.after(after_ms * MS, member.start)
 
-    def start_classic_group(self, plan: GroupPlan, make_client: Callable[[str], SimClient]) -> None:
+    def start_classic_group(self, plan: GroupPlan, make_client: ClientFactory) -> None:
         """Start the first member at once, and the others one after another."""
         for number in range(plan.members):
             client = make_client(f"{plan.group}/{number}")
@@ -474,16 +476,8 @@ class GroupLoad:
         if not old or coordinator is None:
             return
         tp, was = client.random.choice(old)
-        part = oc.OffsetCommitRequestPartition(
-            partition_index=tp.partition, committed_offset=was.offset
-        )
-        request = oc.OffsetCommitRequest(
-            group_id=group,
-            generation_id_or_member_epoch=was.generation,
-            member_id=was.member,
-            topics=[oc.OffsetCommitRequestTopic(name=tp.topic, partitions=[part])],
-        )
         commit = history.record_commit((group, tp), was.member, was.generation, was.offset)
+        request = commit_request(group, tp, commit, was.generation)
         response = yield SimRequest(coordinator, request, 9)
         if response is not None:
             record_commits(history, response, {tp: commit})
@@ -498,10 +492,8 @@ class GroupLoad:
             of.OffsetFetchRequestTopics(name=topic, partition_indexes=list(range(count)))
             for topic, count in sorted(self.topics.items())
         ]
-        request = of.OffsetFetchRequest(
-            groups=[of.OffsetFetchRequestGroup(group_id=group, topics=topics)]
-        )
-        response = yield SimRequest(coordinator, request, 8)
+        wanted = of.OffsetFetchRequestGroup(group_id=group, topics=topics)
+        response = yield SimRequest(coordinator, of.OffsetFetchRequest(groups=[wanted]), 8)
         if response is None or response.groups[0].error_code:
             return False
         if not self.coordinators.is_deposed(coordinator, group):

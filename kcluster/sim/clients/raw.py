@@ -14,11 +14,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from kcluster.basics.model import ZERO_TOPIC_ID, TopicId, TopicPartition
 from kcluster.check.history import FAIL, OK, ClientHistory, SentRecord
 from kcluster.client_core.exchange import ASK_AGAIN, broker_of_connection
+from kcluster.client_core.operations import metadata_request
 from kcluster.errors import ErrorCode
 from kcluster.sim.cluster import SimCluster
 from kcluster.sim.process import Asked
@@ -28,7 +30,6 @@ from kcluster.wire.apis import APIS
 from kcluster.wire.codec import frame as framing
 from kcluster.wire.codec.message import Message, decode
 from kcluster.wire.messages import init_producer_id as ipi
-from kcluster.wire.messages import metadata as m
 from kcluster.wire.messages import produce as p
 from kcluster.wire.records.batches import Record, build_batch
 
@@ -112,6 +113,10 @@ class SimClient:
         self._waiting: dict[tuple[int, int], _InFlightRequest] = {}
         self._correlation = 0
 
+    def log_line(self, text: str) -> None:
+        """Write a line that begins with the client's name to the journal."""
+        self.cluster.log_line(f"{self.name} {text}")
+
     # --- tasks ----------------------------------------------------------------------------
 
     def run_task(self, task: Task) -> None:
@@ -132,18 +137,15 @@ class SimClient:
             self._send_all_requests(step, task)
 
     def _send_all_requests(self, calls: list[SimRequest], task: Task) -> None:
-        outcomes: list[Any] = [None] * len(calls)
-        left = len(calls)
+        outcomes: dict[int, Any] = {}
 
         def on_response(index: int, outcome: Any) -> None:
-            nonlocal left
             outcomes[index] = outcome
-            left -= 1
-            if left == 0:
-                self._resume_task(task, outcomes)
+            if len(outcomes) == len(calls):
+                self._resume_task(task, [outcomes[number] for number in sorted(outcomes)])
 
         for index, call in enumerate(calls):
-            self.call(call, lambda outcome, index=index: on_response(index, outcome))  # type: ignore[misc]
+            self.call(call, partial(on_response, index))
 
     def call(self, call: SimRequest, done: Callable[[Any], None]) -> None:
         if call.late_ms:
@@ -163,21 +165,21 @@ class SimClient:
             self._waiting[connection, correlation] = _InFlightRequest(call, done)
         else:
             self.cluster.scheduler.after(MS, lambda: done(None))
-        parts = framing.request_frame(call.request, call.version, correlation, self.name)
-        data = b"".join(parts)
-        self.cluster.connections.send_request(connection, data[4:])
-        self.cluster.scheduler.after(
-            call.timeout_ms * MS, lambda: self._on_request_timeout(connection, correlation)
-        )
+        self.cluster.connections.send_request(connection, self._encode_request(call, correlation))
+        on_timeout = partial(self._on_request_timeout, connection, correlation)
+        self.cluster.scheduler.after(call.timeout_ms * MS, on_timeout)
 
     def _send_delayed_request(self, call: SimRequest) -> None:
         connection = self.cluster.connections.connect(broker_of_connection(call.broker), self)
         if connection is not None:
-            parts = framing.request_frame(call.request, call.version, 0, self.name)
-            data = b"".join(parts)[4:]
-            self.cluster.scheduler.after(
-                call.late_ms * MS, lambda: self.cluster.connections.send_request(connection, data)
-            )
+            frame = self._encode_request(call, 0)
+            send = partial(self.cluster.connections.send_request, connection, frame)
+            self.cluster.scheduler.after(call.late_ms * MS, send)
+
+    def _encode_request(self, call: SimRequest, correlation: int) -> bytes:
+        """Return the frame of a request without its length prefix."""
+        parts = framing.request_frame(call.request, call.version, correlation, self.name)
+        return b"".join(parts)[4:]
 
     def _on_request_timeout(self, connection: int, correlation: int) -> None:
         if (connection, correlation) in self._waiting:
@@ -230,15 +232,12 @@ class SimClient:
 
     def refresh_metadata(self, topic: str) -> Generator[Step, Any, None]:
         """Request metadata from any broker. Without a reply, the cached metadata stays."""
-        response = yield SimRequest(self.random_broker(), metadata_request(topic), 12, 1000)
+        response = yield SimRequest(self.random_broker(), metadata_request([topic]), 12, 1000)
         if response is None:
             return
         for described in response.topics:
-            if (
-                described.error_code
-                or described.name is None
-                or described.topic_id in self.deleted_topics
-            ):
+            is_deleted = described.topic_id in self.deleted_topics
+            if described.error_code or described.name is None or is_deleted:
                 continue
             if self.topic_ids.get(described.name) != described.topic_id:
                 self.topic_ids[described.name] = described.topic_id
@@ -269,10 +268,8 @@ class SimClient:
         self.leaders.pop(tp, None)
 
 
-def metadata_request(topic: str) -> m.MetadataRequest:
-    return m.MetadataRequest(
-        topics=[m.MetadataRequestTopic(name=topic)], allow_auto_topic_creation=False
-    )
+ClientFactory = Callable[[str], SimClient]
+"""Creates a client with the given name."""
 
 
 # --- producers ------------------------------------------------------------------------------
@@ -339,7 +336,7 @@ class SimProducer:
             yield Sleep(RETRY_BACKOFF_MS)
 
     def _next_batch(self) -> _ProducerBatch:
-        client = self.client
+        client, tp = self.client, self.label or self.tp
         batch = _ProducerBatch([], self.next_sequence)
         for _ in range(client.random.randint(1, self.records_max)):
             if self.values:
@@ -350,9 +347,7 @@ class SimProducer:
                 value = f"{client.name}/{self.tp.partition}/{self.sent}".encode()
             self.sent += 1
             key = b"%d" % client.random.randrange(self.keys) if self.keys else None
-            sent = SentRecord(
-                client.name, self.label or self.tp, value, self.acks, self.is_idempotent, key
-            )
+            sent = SentRecord(client.name, tp, value, self.acks, self.is_idempotent, key)
             sent.is_tombstone = key is not None and client.random.random() < TOMBSTONES
             client.history.sends.append(sent)
             batch.sends.append(sent)
@@ -365,13 +360,10 @@ class SimProducer:
             leader = yield from client.find_leader(self.tp)
             if leader < 0:
                 return
-            calls = [
-                SimRequest(
-                    leader, self._build_produce_request(batch), self.version, 4000, self.acks != 0
-                )
-                for batch in window
+            responses = yield [
+                SimRequest(leader, request, self.version, 4000, has_response=self.acks != 0)
+                for request in map(self._build_produce_request, window)
             ]
-            responses = yield calls
             kept: list[_ProducerBatch] = []
             for batch, response in zip(window, responses, strict=True):
                 if not self._record_outcome(batch, response, is_first=not kept):

@@ -78,13 +78,7 @@ def read_in_sessions(client: SimClient, parts: list[SimConsumer], version: int) 
 def _partition_results(part: SimConsumer, response: f.FetchResponse) -> list[f.PartitionData]:
     """Return the data for this consumer's partition in a Fetch response; the list is empty if there
     is none."""
-    id = part.client.topic_ids[part.tp.topic]
-    topics = [
-        topic
-        for topic in response.responses
-        if topic.topic == part.tp.topic or topic.topic_id == id
-    ]
-    index = part.tp.partition
-    return [
-        result for topic in topics for result in topic.partitions if result.partition_index == index
-    ]
+    name, index = part.tp
+    id = part.client.topic_ids[name]
+    topics = [topic for topic in response.responses if topic.topic == name or topic.topic_id == id]
+    return [data for topic in topics for data in topic.partitions if data.partition_index == index]

@@ -17,7 +17,7 @@ from kcluster.sim.checks.share_watch import STATE_PARTITIONS, ShareClient, Share
 from kcluster.sim.checks.watch import ClusterObserver
 from kcluster.sim.clients.admin import alter_config, create_topic
 from kcluster.sim.clients.group_members import find_coordinator
-from kcluster.sim.clients.raw import SimClient, SimRequest, Sleep, Step, Task
+from kcluster.sim.clients.raw import ClientFactory, SimClient, SimRequest, Sleep, Step, Task
 from kcluster.sim.clients.share_members import ShareMember, SharePlan
 from kcluster.wire.messages import alter_share_group_offsets as alter
 from kcluster.wire.messages import delete_share_group_offsets as delete
@@ -48,13 +48,10 @@ class ShareLoad:
     """The share groups of a simulation. Each reads all topics that have producers."""
 
     def __init__(self, count: int, choice: Random) -> None:
-        lock_ms, deliveries, locks = self._limits = [
-            choice.choice(values) for values in LIMITS.values()
-        ]
+        lock_ms, deliveries, locks = (choice.choice(values) for values in LIMITS.values())
+        self._limits = lock_ms, deliveries, locks
         self.plans = [
-            SharePlan.draw(
-                f"shares-{number}", choice, (lock_ms, deliveries, locks), number >= PLAIN_GROUPS
-            )
+            SharePlan.draw(f"shares-{number}", choice, self._limits, number >= PLAIN_GROUPS)
             for number in range(count)
         ]
         self._members: list[ShareMember] = []
@@ -92,7 +89,7 @@ class ShareLoad:
         rare: RareStates,
         topics: list[str],
         partitions: Callable[[], list[TopicPartition]],
-        make_client: Callable[[str], SimClient],
+        make_client: ClientFactory,
     ) -> list[SimClient]:
         """Start the members one after another. Returns their clients. The administrators have
         clients of `make_client`, and change the offsets of `partitions`."""
@@ -140,6 +137,7 @@ class ShareLoad:
     ) -> Task:
         """Repeatedly stop the members, reset or delete offsets or the group, and restart the
         members."""
+        group = members[0].plan.group
         while True:
             yield Sleep(client.random.randint(500, 5000))
             if client.is_stopped:
@@ -148,11 +146,7 @@ class ShareLoad:
                 member.suspend_membership()
             until_ms = client.cluster.now_ms + EMPTY_WITHIN_MS
             while client.cluster.now_ms < until_ms:
-                if (
-                    yield from self._reset_or_delete_offsets(
-                        client, members[0].plan.group, partitions()
-                    )
-                ):
+                if (yield from self._reset_or_delete_offsets(client, group, partitions())):
                     break
                 yield Sleep(200)
             for member in members:

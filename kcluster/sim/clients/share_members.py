@@ -47,11 +47,10 @@ class SharePlan:
     ) -> SharePlan:
         """Choose the properties of a group at random. `limits` are the first three fields of
         `ShareGroupSettings`, which all groups have in common."""
+        is_earliest, is_read_committed = choice.random() < 0.6, choice.random() < 0.5
         return SharePlan(
             group,
-            ShareGroupSettings(
-                *limits, choice.random() < 0.6, choice.random() < 0.5, has_dead_letters
-            ),
+            ShareGroupSettings(*limits, is_earliest, is_read_committed, has_dead_letters),
             choice.choice([1, 2, 3, 4]),
             choice.choice([0.05, 0.3, 0.6]),
             choice.choice([0.02, 0.1, 0.4]),
@@ -127,10 +126,8 @@ class ShareMember(SimApplication[ShareConsumerCore]):
             buffer_bytes=chance.choice([2_000, 1 << 20]),
             close_ms=2_000,
         )
-        id = f"{self.client.name}/{self._starts}"
-        self.core = ShareConsumerCore(
-            self._new_exchange(), self.plan.group, self._topics, id, settings
-        )
+        exchange, id = self._new_exchange(), f"{self.client.name}/{self._starts}"
+        self.core = ShareConsumerCore(exchange, self.plan.group, self._topics, id, settings)
         self.core.join(self._now_ms)
         self._run_pending_work()
 

@@ -8,7 +8,7 @@ compare its commits with the offsets that the group returns.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from typing import Any, Final
 
 from kcluster.basics.model import OFFSETS_TOPIC, TopicPartition
@@ -28,7 +28,7 @@ from kcluster.sim.clients.group_members import (
     SimGroupMember,
     find_coordinator,
 )
-from kcluster.sim.clients.raw import SimClient, SimRequest, Sleep, Step, Task
+from kcluster.sim.clients.raw import ClientFactory, SimClient, SimRequest, Sleep, Step, Task
 from kcluster.sim.clients.streams_members import HEARTBEAT_MS, OUTAGES, StreamsMember
 from kcluster.sim.process import SimProcess
 from kcluster.wire.messages import streams_group_heartbeat as h
@@ -68,19 +68,15 @@ class StreamsLoad(GroupLoad):
         watch.cluster.watchers.append(self._on_turn_end)
 
     def _on_turn_end(self, process: SimProcess, events: list[Event]) -> None:
-        if self._watch.state(self._log) is not None:
-            log = self._watch.ledger.partition(self._watch.topic_id(self._log), self._log)
-            for batch in log.committed[self._batches_read :]:
-                self._batches_read += 1
-                self._truth.check_records(() if batch.is_transactional else batch.records)
+        for batch in self._watch.committed_batches(self._log)[self._batches_read :]:
+            self._batches_read += 1
+            self._truth.check_records(() if batch.is_transactional else batch.records)
 
     def _on_trace(self, process: SimProcess, trace: Any) -> None:
         if self.members:
             super()._on_trace(process, trace)
 
-    def run(
-        self, client: SimClient, topics: dict[str, int], make_client: Callable[[str], SimClient]
-    ) -> Task:
+    def run(self, client: SimClient, topics: dict[str, int], make_client: ClientFactory) -> Task:
         """Start the application, and cause outages until `client` is stopped. A classic group from
         before the migration reads `topics`."""
         choice, group = self._choice, self._truth.group
@@ -108,7 +104,7 @@ class StreamsLoad(GroupLoad):
         for member in members:
             member.restless = 0.0
 
-    def _start_members(self, make_client: Callable[[str], SimClient]) -> list[StreamsMember]:
+    def _start_members(self, make_client: ClientFactory) -> list[StreamsMember]:
         group, (source, repartition) = self._truth.group, self._inputs.values()
         counting = h.Subtopology(
             "1",

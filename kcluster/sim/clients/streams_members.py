@@ -16,10 +16,14 @@ from kcluster.check.streams_groups import StreamsGroupChecker, TasksByRole
 from kcluster.check.streams_groups import Task as StreamsTask
 from kcluster.client_core.consumer_membership import JOINS, LEAVES
 from kcluster.errors import RETRIABLE, ErrorCode, error_name
-from kcluster.sim.clients.group_members import CoordinatorTracker, find_coordinator, record_commits
+from kcluster.sim.clients.group_members import (
+    CoordinatorTracker,
+    commit_request,
+    find_coordinator,
+    record_commits,
+)
 from kcluster.sim.clients.raw import SimClient, SimRequest, Sleep, Step, Task
 from kcluster.wire.codec.message import Message
-from kcluster.wire.messages import offset_commit as oc
 from kcluster.wire.messages import streams_group_heartbeat as h
 
 CLOSES, DIES, STANDS_STILL = OUTAGES = ("closes", "dies", "stands still")
@@ -129,23 +133,17 @@ class StreamsMember:
             self.client.unexpected_errors.append(f"{self._id}: {response.error_message}")
         else:
             self._epoch, self._reported = response.member_epoch, self.owned
-            for task in self.owned.active:
-                self._history.ownership.record_claim(
-                    self._input_partition(task), self._id, asked, responded
-                )
-            if response.active_tasks is not None:
-                self._assigned = new = TasksByRole.of(response)
-                self.client.cluster.log_line(
-                    f"{self._id} epoch {self._epoch}: {[*map(sorted, new)]}"
-                )
-                for task in sorted(new.active - self.owned.active):
-                    self._history.ownership.record_assignment(
-                        self._input_partition(task), self._id, asked, responded
-                    )
-                    self._since[task] = self._epoch
-                self.owned = TasksByRole(
-                    self.owned.active | new.active, self.owned.standby | new.standby
-                )
+            ownership, (active, standby) = self._history.ownership, self.owned
+            for partition in map(self._input_partition, active):
+                ownership.record_claim(partition, self._id, asked, responded)
+            if response.active_tasks is None:
+                return
+            self._assigned = new = TasksByRole.of(response)
+            self.client.cluster.log_line(f"{self._id} epoch {self._epoch}: {[*map(sorted, new)]}")
+            for task in sorted(new.active - active):
+                ownership.record_assignment(self._input_partition(task), self._id, asked, responded)
+                self._since[task] = self._epoch
+            self.owned = TasksByRole(active | new.active, standby | new.standby)
 
     def _commit_offset(self, task: StreamsTask) -> Task:
         """Commit an offset for the input partition of a task, with the current member epoch or the
@@ -154,9 +152,7 @@ class StreamsMember:
         place, since = self._input_partition(task), self._since[task]
         commit = self._history.record_commit(place, self._id, since, self._history.next_moment())
         epoch, (group, tp) = self.client.random.choice([since, self._epoch]), place
-        part = oc.OffsetCommitRequestPartition(tp.partition, commit.offset)
-        topics = [oc.OffsetCommitRequestTopic(name=tp.topic, partitions=[part])]
-        request = oc.OffsetCommitRequest(group, epoch, self._id, topics=topics)
+        request = commit_request(group, tp, commit, epoch)
         if (response := (yield from self._send_to_coordinator(request, 9))) is not None:
             record_commits(self._history, response, {tp: commit})
             is_stale = response.topics[0].partitions[0].error_code == ErrorCode.STALE_MEMBER_EPOCH

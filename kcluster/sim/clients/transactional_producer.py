@@ -116,14 +116,13 @@ class SimTransactionalProducer(ProducerApplication):
         """Whether the program aborts the current transaction while a late request is under way."""
         self._number = 0
         """The next number of the input to process."""
-        core = self._create_core(
-            ProducerSettings(
-                delivery_ms=plan.delivery_ms,
-                request_ms=REQUEST_MS,
-                transactional_id=plan.id,
-                transaction_timeout_ms=plan.timeout_ms,
-            )
+        settings = ProducerSettings(
+            delivery_ms=plan.delivery_ms,
+            request_ms=REQUEST_MS,
+            transactional_id=plan.id,
+            transaction_timeout_ms=plan.timeout_ms,
         )
+        core = self._create_core(settings)
         assert core.transactions is not None
         self._transactions: ProducerTransactions = core.transactions
 
@@ -163,9 +162,8 @@ class SimTransactionalProducer(ProducerApplication):
         for _ in range(chance.choice([1, 1, 2, 3])):
             if transactions.must_drop_records or self._gives_up or self.has_stopped:
                 break
-            for tp in sorted(
-                chance.sample(plan.partitions, chance.randint(1, len(plan.partitions)))
-            ):
+            count = chance.randint(1, len(plan.partitions))
+            for tp in sorted(chance.sample(plan.partitions, count)):
                 for _ in range(chance.choice([1, 1, 3])):
                     has_number = plan.has_input and not self._sends
                     mark = MARK + b"%d" % self._number if has_number else b""
@@ -189,9 +187,8 @@ class SimTransactionalProducer(ProducerApplication):
         elif chance.random() < OPEN_LONGER:
             yield Sleep(chance.randint(0, plan.timeout_ms // 2))
         if not self.has_stopped:
-            yield from self._end_transaction(
-                core, commits=not self._gives_up and chance.random() > plan.aborts
-            )
+            commits = not self._gives_up and chance.random() > plan.aborts
+            yield from self._end_transaction(core, commits=commits)
 
     def _end_transaction(self, core: ProducerCore, *, commits: bool) -> Generator[Step, Any, None]:
         transactions = self._transactions
@@ -225,9 +222,8 @@ class SimTransactionalProducer(ProducerApplication):
         if self.core is None:
             return
         place = self.plan.partitions[0]
-        running = AdminCore(self.core.exchange).start(
-            committed(self.plan.id, [place], require_stable=True), self._now_ms, FOR_EVER_MS
-        )
+        operation = committed(self.plan.id, [place], require_stable=True)
+        running = AdminCore(self.core.exchange).start(operation, self._now_ms, FOR_EVER_MS)
         self._run_pending_work()
         yield from self._wait_until(lambda: running.is_done)
         if running.error is not None:
@@ -257,9 +253,9 @@ class SimTransactionalProducer(ProducerApplication):
             for sent in self._sends:
                 sent.outcome = UNKNOWN
         # A leader may still ask the previous coordinator, which does not know this transaction.
-        is_unsure = isinstance(request, ProduceRequest) and not self._coordinators[
-            TRANSACTION
-        ].broker_knows_coordinator(outgoing.broker_id, self.plan.id)
+        knows_coordinator = self._coordinators[TRANSACTION].broker_knows_coordinator
+        is_produce = isinstance(request, ProduceRequest)
+        is_unsure = is_produce and not knows_coordinator(outgoing.broker_id, self.plan.id)
 
         def on_response(response: Any, is_old: bool) -> Any:
             match response:
@@ -271,9 +267,8 @@ class SimTransactionalProducer(ProducerApplication):
                 case InitProducerIdResponse(error_code=0):
                     self._record_producer_epoch(response)
                 case EndTxnResponse(error_code=0):
-                    self._owners.check_not_fenced(
-                        (request.producer_id, request.producer_epoch), asked_us
-                    )
+                    producer = request.producer_id, request.producer_epoch
+                    self._owners.check_not_fenced(producer, asked_us)
                     if response.producer_id >= 0:
                         self._record_producer_epoch(response)
             for code in response_error_codes(response) - RETRIABLE:
@@ -290,10 +285,9 @@ class SimTransactionalProducer(ProducerApplication):
     def _record_producer_epoch(self, response: InitProducerIdResponse | EndTxnResponse) -> None:
         """Record the producer id and epoch that the response has for the next transaction."""
         producer = response.producer_id, response.producer_epoch
-        self._owners.check_init_response(
-            producer, self.client.name, self.client.cluster.scheduler.now_us
-        )
-        self.client.cluster.log_line(f"{self.client.name} is {producer}")
+        now_us = self.client.cluster.scheduler.now_us
+        self._owners.check_init_response(producer, self.client.name, now_us)
+        self.client.log_line(f"is {producer}")
 
     @property
     def _may_be_fenced(self) -> bool:

@@ -7,7 +7,6 @@ fenced. Consumers with read_committed read all records.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from random import Random
@@ -19,7 +18,7 @@ from kcluster.client_core.coordination import GROUP, TRANSACTION
 from kcluster.core.coordinators.transactions import transaction
 from kcluster.sim.clients.admin import alter_config
 from kcluster.sim.clients.group_members import CoordinatorTracker
-from kcluster.sim.clients.raw import SimClient, Sleep, Task
+from kcluster.sim.clients.raw import ClientFactory, SimClient, Sleep, Task
 from kcluster.sim.clients.transactional_producer import SimTransactionalProducer, TransactionPlan
 from kcluster.sim.mutants.mutant import Patch
 
@@ -48,9 +47,8 @@ class TransactionLoad:
     def __init__(self, count: int, choice: Random, keys: int) -> None:
         """Choose the behaviour of `count` transactional ids at random. `keys` is the number of
         different record keys; with 0, records have none."""
-        self.partitions = [
-            TopicPartition(PAYMENTS, index) for index in range(PARTITIONS * bool(count))
-        ]
+        indexes = range(PARTITIONS if count else 0)
+        self.partitions = [TopicPartition(PAYMENTS, index) for index in indexes]
         self.owners = EpochOwners()
         self._coordinators: dict[int, CoordinatorTracker] = {}
         """The true coordinators, by key type."""
@@ -87,21 +85,18 @@ class TransactionLoad:
             return {}
         return TRANSACTION_SETTINGS | {MIN_ISR: min_isr, EXPIRATION: self._expiration_ms}
 
-    def start_producers(
-        self, make_client: Callable[[str], SimClient], groups: CoordinatorTracker
-    ) -> None:
+    def start_producers(self, make_client: ClientFactory, groups: CoordinatorTracker) -> None:
         self._coordinators[GROUP] = groups
         for plan in self.plans:
             client = make_client(plan.id)
             if TRANSACTION not in self._coordinators:
-                self._coordinators[TRANSACTION] = CoordinatorTracker(
-                    client.cluster, TRANSACTIONS_TOPIC, TOPIC_PARTITIONS
-                )
+                tracker = CoordinatorTracker(client.cluster, TRANSACTIONS_TOPIC, TOPIC_PARTITIONS)
+                self._coordinators[TRANSACTION] = tracker
             client.run_task(self._run_producers(plan, client, make_client))
             for name, value in MANY_SEGMENTS.items():
                 client.run_task(alter_config(client, TRANSACTIONS_TOPIC, name, value))
 
-    def commit_final_transactions(self, make_client: Callable[[str], SimClient]) -> None:
+    def commit_final_transactions(self, make_client: ClientFactory) -> None:
         """Let each transactional id commit one more transaction, now that all faults have ended."""
         for plan in self.plans:
             last = replace(plan, aborts=0.0, stalls=0.0, delivery_ms=60_000, commits_max=1)
@@ -109,7 +104,7 @@ class TransactionLoad:
             client.run_task(self._commit_once(last, make_client))
 
     def _new_producer(
-        self, plan: TransactionPlan, make_client: Callable[[str], SimClient]
+        self, plan: TransactionPlan, make_client: ClientFactory
     ) -> SimTransactionalProducer:
         """Create a producer. It and the previous one with its transactional id may fence each
         other."""
@@ -122,7 +117,7 @@ class TransactionLoad:
         )
         return self._latest[plan.id]
 
-    def _commit_once(self, plan: TransactionPlan, make_client: Callable[[str], SimClient]) -> Task:
+    def _commit_once(self, plan: TransactionPlan, make_client: ClientFactory) -> Task:
         """Start producers until one has committed a transaction. A late request of an earlier
         producer may fence the first one."""
         commits = 0
@@ -132,10 +127,7 @@ class TransactionLoad:
             commits = producer.commits
 
     def _run_producers(
-        self,
-        plan: TransactionPlan,
-        client: SimClient,
-        make_client: Callable[[str], SimClient],
+        self, plan: TransactionPlan, client: SimClient, make_client: ClientFactory
     ) -> Task:
         """Start one producer after another, until `client` is stopped."""
         while not client.is_stopped:

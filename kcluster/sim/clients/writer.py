@@ -48,9 +48,8 @@ class ProducerApplication(SimApplication[ProducerCore]):
         is_tombstone = key is not None and not mark and chance.random() < TOMBSTONES
         value = f"{client.name}/{self._count}".encode() + mark
         self._count += 1
-        sent = SentRecord(
-            client.name, tp, value, self.core.settings.acks, key=key, is_tombstone=is_tombstone
-        )
+        acks = self.core.settings.acks
+        sent = SentRecord(client.name, tp, value, acks, key=key, is_tombstone=is_tombstone)
         client.history.sends.append(sent)
         self.core.send(
             tp.topic,
@@ -124,11 +123,8 @@ class SimTopicWriter(ProducerApplication):
         def on_response(response: Any, is_old: bool) -> Any:
             if isinstance(response, ProduceResponse):
                 # The client recovers from OUT_OF_ORDER_SEQUENCE_NUMBER, which must not happen here.
-                for code in (
-                    produce_error_codes(response)
-                    - ASK_AGAIN
-                    - {ErrorCode.DUPLICATE_SEQUENCE_NUMBER}
-                ):
+                expected = ASK_AGAIN | {ErrorCode.DUPLICATE_SEQUENCE_NUMBER}
+                for code in produce_error_codes(response) - expected:
                     self.client.unexpected_errors.append(f"{self.client.name} got {code.name}")
             return response
 

@@ -36,13 +36,14 @@ from typing import Any
 
 from kcluster.basics.model import COORDINATOR
 from kcluster.check.history import ClientHistory
+from kcluster.client_core.operations import metadata_request
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.core.traces import GroupsLoaded, MemberTrace, ReadingBegun
 from kcluster.errors import ErrorCode
 from kcluster.sim.checks.watch import ClusterObserver, observe_replica, read_log_batches
 from kcluster.sim.clients.admin import create_topic, delete_topic, reassign
 from kcluster.sim.clients.consumer import SimConsumer
-from kcluster.sim.clients.raw import SimClient, SimProducer, SimRequest, Task, metadata_request
+from kcluster.sim.clients.raw import SimClient, SimProducer, SimRequest, Task
 from kcluster.sim.cluster import NotReached, SimCluster
 from kcluster.sim.cores import make_broker, make_controller
 from kcluster.sim.network import MessageLoss, NetworkConditions
@@ -364,7 +365,7 @@ class Script:
 
         def task() -> Task:
             asked_ms = self.cluster.now_ms
-            response = yield SimRequest(int(words[2]), metadata_request(tp.topic), 12)
+            response = yield SimRequest(int(words[2]), metadata_request([tp.topic]), 12)
             waited = "at once" if self.cluster.now_ms - asked_ms <= 5 else "held a while"
             partitions = response.topics[0].partitions if response is not None else []
             leaders = [p.leader_id for p in partitions if p.partition_index == tp.partition]
