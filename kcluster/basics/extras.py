@@ -50,9 +50,8 @@ EXTRAS: Final = {
 
 def missing_requirements(extra: str) -> list[str]:
     """Return the requirements of this extra that are not installed."""
-    return [
-        wanted for wanted, module in EXTRAS[extra].modules.items() if not _module_exists(module)
-    ]
+    modules = EXTRAS[extra].modules
+    return [wanted for wanted, module in modules.items() if not _module_exists(module)]
 
 
 def require_extra(extra: str, subject: str) -> None:
@@ -133,11 +132,8 @@ def _uv_reinstall_command(environment: Path, further: Sequence[str]) -> list[str
         source = path
     else:
         return []
-    extras = {
-        *further,
-        *package.get("extras", ()),
-        *(name for name in EXTRAS if not missing_requirements(name)),
-    }
+    installed = [name for name in EXTRAS if not missing_requirements(name)]
+    extras = {*further, *package.get("extras", ()), *installed}
     options = ["--python", tool["python"]] if "python" in tool else []
     options += ["--editable"] if "editable" in package else []
     return ["uv", "tool", "install", *options, f"{source}[{','.join(sorted(extras))}]"]

@@ -146,12 +146,8 @@ def duration_text(ms: float, *, decimals: int = 1) -> str:
     if round(ms / 1000, decimals) < 60:
         return f"{ms / 1000:.{decimals}f} s"
     minutes, seconds = divmod(round(ms / 1000), 60)
-    parts = [
-        (minutes // 1440, "d"),
-        (minutes // 60 % 24, "h"),
-        (minutes % 60, "min"),
-        (seconds, "s"),
-    ]
+    days, hours = divmod(minutes // 60, 24)
+    parts = [(days, "d"), (hours, "h"), (minutes % 60, "min"), (seconds, "s")]
     first = next(index for index, (count, _) in enumerate(parts) if count)
     return " ".join(f"{count} {unit}" for count, unit in parts[first : first + 2] if count)
 

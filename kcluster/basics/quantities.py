@@ -15,6 +15,7 @@ from kcluster.errors import InvalidInput
 UNITS: Final = {"": 0, "k": 1, "m": 2, "g": 3, "t": 4}
 """Exponent of 1000, or of 1024 for sizes."""
 
+_SIZE_EXAMPLES: Final = "65536, 64k or 1.5M"
 _DIGITS: Final = r"(?:[0-9]+(?:_[0-9]+)*(?:\.[0-9]*)?|\.[0-9]+)(?:e\+?[0-9]{1,3})?"
 _NUMBER: Final = re.compile(rf"([+-]?)({_DIGITS}) ?([kmgt]?)(i?b?)", re.IGNORECASE)
 _PART: Final = re.compile(rf"({_DIGITS}) ?([a-z]*) *", re.IGNORECASE)
@@ -33,7 +34,7 @@ def parse_number(text: str, *, is_size: bool = False) -> int | float:
     with a message for the user, for any other text."""
     match = _NUMBER.fullmatch(text.strip())
     if match is None or (match[4] and not is_size):
-        example = "65536, 64k or 1.5M" if is_size else "1000, 1k or 1.5M"
+        example = _SIZE_EXAMPLES if is_size else "1000, 1k or 1.5M"
         raise ValueError(f"{text!r} is not a number; numbers look like {example}")
     sign, digits, unit, _ = match.groups()
     factor: int = (1024 if is_size else 1000) ** UNITS[unit.lower()]
@@ -64,7 +65,8 @@ def parse_size(text: str, what: str, example: str) -> int:
         if not 1 <= value < 1 << 62:
             raise ValueError("it must be at least 1 and less than 2^62")
     except ValueError as problem:
-        why = str(problem).removeprefix(f"{text!r} is not a number; ")
+        is_number = _NUMBER.fullmatch(text.strip())
+        why = str(problem) if is_number else f"numbers look like {_SIZE_EXAMPLES}"
         raise InvalidInput(f"{what} {text!r} is not a size", why, example).about(text) from None
     return value
 

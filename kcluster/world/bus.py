@@ -230,11 +230,9 @@ class Bus:
             if known is not None and known.incarnation > process.incarnation:
                 continue
             if process.state not in ALIVE or not process.endpoint:
-                if known is None:
-                    self._peers[id] = _Peer(process.incarnation, process.endpoint, None)
-                else:
-                    known.incarnation = process.incarnation
+                if known is not None:
                     self._disconnect_peer(known)
+                self._peers[id] = _Peer(process.incarnation, process.endpoint, None)
             elif (
                 known is None
                 or known.dealer is None

@@ -54,9 +54,8 @@ class BusFaults:
 
     def intercept_request(self, request: Received) -> bool:
         """Take over a client's request if a fault affects it, and return whether one does."""
-        return self.incoming.intercept_message(
-            request.source, request, sum(map(len, request.payload))
-        )
+        size = sum(map(len, request.payload))
+        return self.incoming.intercept_message(request.source, request, size)
 
 
 def _is_client(peer: int) -> bool:

@@ -424,11 +424,8 @@ class RealDisk:
 
         def sync_and_report() -> None:
             errno = sync_files()
-            try:
+            with contextlib.suppress(RuntimeError):  # The loop was closed during the fsync.
                 call_in_loop(self._on_sync_done, operation, names, changes, errno)
-            except RuntimeError:
-                # The loop was closed while the fsync was running.
-                return
 
         if self._threads is None:
             self._threads = ThreadPoolExecutor(SYNC_THREADS, "sync")
@@ -458,21 +455,15 @@ class RealDisk:
             following = queue[0]
             try:
                 self._start_sync(following, self.open(following.path))
+                return
             except OSError as error:
                 queue.popleft()
-                self._notify_synced(
-                    Synced(following.path, following.token, error.errno or errnos.EIO)
-                )
-                continue
-            return
+                errno = error.errno or errnos.EIO
+                self._notify_synced(Synced(following.path, following.token, errno))
         del self._syncs[operation.path]
 
     def _sync_directory_of(self, name: str) -> None:
-        fd = os.open(os.path.dirname(self._prefix + name), os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            platform.sync_file(fd)
-        finally:
-            os.close(fd)
+        platform.sync_directory(os.path.dirname(self._prefix + name))
 
 
 def _unsynced_names(path: str, durable: set[str]) -> Sequence[str]:

@@ -109,8 +109,6 @@ class Failpoints:
                     self._trigger("file.rename", source)
                 case Delete(path, _):
                     self._trigger("file.delete", path)
-                case _:
-                    pass
         except OSError as error:
             return error.errno or errnos.EIO
         return self._perform(operation)
@@ -137,9 +135,8 @@ class Failpoints:
 
         self._trigger("metadata.append" if is_metadata else "log.append", path, write_part)
         errno = self._perform(append)
-        self._trigger(
-            "metadata.after_write" if is_metadata else "log.after_write_before_index", path
-        )
+        point = "metadata.after_write" if is_metadata else "log.after_write_before_index"
+        self._trigger(point, path)
         return errno
 
     def _before_replace(self, path: str, data: Buffer) -> None:
@@ -166,9 +163,8 @@ class Failpoints:
                     due.append(rule)
                     if rule.action == "kill" and hit == rule.times:
                         # Remove the rule, or it would kill each next incarnation as well.
-                        set_failpoints(
-                            self._directory, [other for other in self._rules if other is not rule]
-                        )
+                        others = [other for other in self._rules if other is not rule]
+                        set_failpoints(self._directory, others)
         return due
 
     def _trigger(

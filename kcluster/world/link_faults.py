@@ -112,9 +112,8 @@ class LinkFaults(Generic[T]):
     def _enqueue(
         self, link: _FaultyLink[T], message: T, size: int, delay_s: float, *, may_overtake: bool
     ) -> None:
-        if self._queued and (
-            self._queued >= QUEUED_MAX or self._queued_bytes + size > QUEUED_BYTES_MAX
-        ):
+        is_full = self._queued >= QUEUED_MAX or self._queued_bytes + size > QUEUED_BYTES_MAX
+        if self._queued and is_full:
             self.counts.overflowed += 1
             return
         now = due = self._loop.time()

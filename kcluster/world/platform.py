@@ -121,15 +121,12 @@ def lower_priority() -> None:
     if set_scheduler is not None and hasattr(os, "SCHED_BATCH"):
         with contextlib.suppress(OSError):
             set_scheduler(0, os.SCHED_BATCH, os.sched_param(0))
-    for _ in range(AUTOGROUP_TRIES):
-        try:
-            Path("/proc/self/autogroup").write_text(str(BACKGROUND_NICENESS), "ascii")
-        except BlockingIOError:
+    with contextlib.suppress(OSError):
+        for _ in range(AUTOGROUP_TRIES):
+            with contextlib.suppress(BlockingIOError):
+                Path("/proc/self/autogroup").write_text(str(BACKGROUND_NICENESS), "ascii")
+                return
             time.sleep(AUTOGROUP_PAUSE_S)
-        except OSError:
-            return
-        else:
-            return
 
 
 @contextlib.contextmanager
@@ -287,6 +284,15 @@ def sync_file(fd: int) -> None:
         else:
             return
     os.fsync(fd)
+
+
+def sync_directory(directory: str | Path) -> None:
+    """Make the names in a directory durable."""
+    fd = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        sync_file(fd)
+    finally:
+        os.close(fd)
 
 
 def write_at(

@@ -78,27 +78,21 @@ class PidWatch:
             self._poll = None
 
     def _check_for_exit(self) -> None:
-        status = -1
         try:
             pid, status = os.waitpid(self.pid, os.WNOHANG)
-            if pid == 0:
-                # A kqueue may report the end a moment before the exit status is there. The event
-                # stays in the queue, so the loop calls this method again.
-                self._schedule_poll()
-                return
+            # A kqueue may report the end a moment before the exit status is there. The event stays
+            # in the queue, so the loop calls this method again.
+            is_running = pid == 0
         except ChildProcessError:
-            if self._fd < 0 and is_alive(self.pid):
-                self._schedule_poll()
-                return
-            status = -1
+            status, is_running = -1, self._fd < 0 and is_alive(self.pid)
+        if is_running:
+            if self._fd < 0:
+                self._poll = self._loop.call_later(POLL_S, self._check_for_exit)
+            return
         on_exit = self._on_exit
         self.close()
         if on_exit is not None:
             on_exit(self.pid, status)
-
-    def _schedule_poll(self) -> None:
-        if self._fd < 0:
-            self._poll = self._loop.call_later(POLL_S, self._check_for_exit)
 
 
 def _create_exit_kqueue(pid: int) -> Any:
@@ -130,12 +124,16 @@ def is_alive(pid: int) -> bool:
     return True
 
 
+def _stat_fields(pid: int) -> list[str]:
+    """The fields of proc_pid_stat(5) after the name, which may contain spaces. Raises OSError."""
+    return Path(f"/proc/{pid}/stat").read_text("ascii", "replace").rpartition(")")[2].split()
+
+
 def is_stopped(pid: int, *, portable: bool = False) -> bool:
     """Whether the process is stopped, by a signal or a debugger."""
     if not portable:
         try:
-            fields = Path(f"/proc/{pid}/stat").read_text("ascii", "replace").rpartition(")")[2]
-            return fields.split()[0] in ("T", "t")
+            return _stat_fields(pid)[0] in ("T", "t")
         except (OSError, IndexError):
             if IS_LINUX:
                 return False
@@ -179,9 +177,7 @@ def cpu_ms(pid: int, *, portable: bool = False) -> int:
     """The user and system time that a process has used, or 0 when it has exited."""
     if not portable:
         try:
-            # The process name in parentheses may contain spaces.
-            fields = Path(f"/proc/{pid}/stat").read_text("ascii", "replace").rpartition(")")[2]
-            ticks = sum(map(int, fields.split()[11:13]))
+            ticks = sum(map(int, _stat_fields(pid)[11:13]))
             return ticks * 1000 // os.sysconf("SC_CLK_TCK")
         except (OSError, IndexError, ValueError):
             if IS_LINUX:

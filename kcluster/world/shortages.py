@@ -32,9 +32,8 @@ def find_shortages(server: KafkaServer, volume: Volume) -> list[ResourceShortage
     """The current shortages of a broker, the worst first."""
     shortages = []
     if 0 <= volume.usable_bytes < DISK_BYTES:
-        shortages.append(
-            ResourceShortage("disk", volume.total_bytes - volume.usable_bytes, volume.total_bytes)
-        )
+        used_bytes = volume.total_bytes - volume.usable_bytes
+        shortages.append(ResourceShortage("disk", used_bytes, volume.total_bytes))
     limit = platform.file_limit()
     count, most = len(server.connections), server.connections_max()
     room = server.descriptors_max()

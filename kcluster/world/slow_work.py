@@ -5,17 +5,10 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Protocol
+from typing import Any
 
 from kcluster.core.turn import Event
 from kcluster.world.epoll_loop import Loop
-
-
-class BackgroundWork(Protocol):
-    """An event that needs some work before the state machine can take it."""
-
-    def run(self) -> None:
-        """Do the work. It must not touch the state machine."""
 
 
 class SlowWorkThread:
@@ -30,7 +23,8 @@ class SlowWorkThread:
         self._thread = ThreadPoolExecutor(1, "slow-work")
 
     def begin(self, event: Any) -> None:
-        """Run this `BackgroundWork` in the thread, and then post it to the state machine."""
+        """Call `event.run()` in the thread, and then post the event to the state machine. `run`
+        must not touch the state machine."""
         self._thread.submit(self._run_and_post, event)
 
     def _run_and_post(self, event: Any) -> None:

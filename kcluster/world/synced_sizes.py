@@ -14,6 +14,7 @@ files have other reasons to be on disk, or to be lost.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import struct
 import zlib
@@ -43,17 +44,14 @@ class SyncedSizes:
 
     def __init__(self, directory: str | Path, *, portable: bool = False) -> None:
         self._fd = -1
-        try:
-            self._fd = os.open(
-                Path(directory, SYNCED_FILE), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644
-            )
+        path = Path(directory, SYNCED_FILE)
+        with contextlib.suppress(OSError):
+            self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
             boot = zlib.crc32(platform.boot_id(portable=portable).encode())
             header = _RECORD.pack(os.fstat(self._fd).st_ino, boot)
             if os.pread(self._fd, _RECORD.size, 0) != header:
                 os.ftruncate(self._fd, 0)
                 os.pwrite(self._fd, header, 0)
-        except OSError:
-            return
 
     def __del__(self) -> None:
         if self._fd >= 0:
@@ -63,11 +61,9 @@ class SyncedSizes:
         key = crc64.xz(path.encode())
         try:
             record = os.pread(self._fd, _RECORD.size, _record_position(key))
-        except OSError:
+            stored_key, size = _RECORD.unpack(record)
+        except (OSError, struct.error):  # The table may end before this record.
             return WHOLE
-        if len(record) < _RECORD.size:
-            return WHOLE
-        stored_key, size = _RECORD.unpack(record)
         return size if stored_key == key else WHOLE
 
     def set(self, path: str, size: int) -> None:

@@ -90,7 +90,7 @@ class TurnDriver:
         state machine can open its logs and send its first messages."""
         self._loop.set_exception_handler(self._on_callback_error)
         if begin is not None:
-            self._call_catching_bugs(lambda: self._run_first_turn(begin))
+            self._run_first_turn(begin)
         self._alive_at = self._loop.time()
         self._world.start(self.post)
         if self._stood_still_s:
@@ -141,13 +141,10 @@ class TurnDriver:
             self._on_bug(error)
 
     def _run_first_turn(self, begin: Callable[[Turn], None]) -> None:
-        run_turn(_FirstTurnCore(self._core, begin), [Timer()], self._turn, self._world)
-        if self._after_turn is not None:
-            self._after_turn()
-
-    def _call_catching_bugs(self, call: Callable[[], None]) -> None:
         try:
-            call()
+            run_turn(_FirstTurnCore(self._core, begin), [Timer()], self._turn, self._world)
+            if self._after_turn is not None:
+                self._after_turn()
         except Exception as error:
             self._on_bug(error)
 
@@ -155,9 +152,8 @@ class TurnDriver:
         interval_s = self._stood_still_s / TICKS_PER_GAP
         if self._loop.time() >= self._alive_at + interval_s:
             self._detect_stall()
-        self._tick_handle = self._loop.call_at(
-            self._alive_at + interval_s, self._check_stall_periodically
-        )
+        due = self._alive_at + interval_s
+        self._tick_handle = self._loop.call_at(due, self._check_stall_periodically)
 
     def _detect_stall(self) -> None:
         now = self._loop.time()

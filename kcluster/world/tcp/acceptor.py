@@ -158,11 +158,7 @@ class Acceptor:
             # The listening sockets stay readable, so without a pause the loop would be busy here.
             for paused, _ in self._sockets:
                 self._loop.remove_reader(paused.fileno())
-            self._pause = self._loop.call_later(ACCEPT_PAUSE_S, self._accept_again)
-
-    def _accept_again(self) -> None:
-        self._reserve = _spare_descriptor()
-        self._watch_sockets()
+            self._pause = self._loop.call_later(ACCEPT_PAUSE_S, self.start)
 
 
 def _spare_descriptor() -> int:

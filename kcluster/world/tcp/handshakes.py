@@ -205,9 +205,8 @@ class HandshakeRunner(msgspec.Struct, eq=False):
             return  # the broker ends
         if problem is not None and is_failed:
             self._failed(handshake.origin, describe_tls_error(problem))
-        if self._send_handshake_bytes(
-            handshake
-        ):  # also the alert that tells the client of a failure
+        # After a failure, these bytes are the alert that tells the client.
+        if self._send_handshake_bytes(handshake):
             if is_failed:
                 self._abort_handshake(handshake)
             elif problem is None:
@@ -273,9 +272,8 @@ class HandshakeRunner(msgspec.Struct, eq=False):
     def expire(self) -> None:
         """Close the connections whose clients have taken too long."""
         oldest = self._loop.time() - LIMITS.handshake_ms / 1000
-        self._abort_timed_out(
-            deque(takewhile(lambda pending: pending.since <= oldest, self._all.values()))
-        )
+        late = takewhile(lambda handshake: handshake.since <= oldest, self._all.values())
+        self._abort_timed_out(deque(late))
 
     def _abort_timed_out(self, late: deque[Handshake]) -> None:
         """Close the first of these connections that still waits for its client. The next iteration

@@ -341,18 +341,14 @@ class KafkaServer:
 
     # --- the end --------------------------------------------------------------------------
 
-    def stop_accepting(self) -> None:
-        """Close the listening sockets. Connections stay open."""
-        self.acceptor.close()
-
     def close(self) -> None:
         """Close everything at once, without events for the broker. May be called twice."""
-        self.stop_accepting()
+        self.acceptor.close()
         if self._sweep_handle is not None:
             self._sweep_handle.cancel()
         if self._relief_handle is not None:
             self._relief_handle.cancel()
-        self.post = _ignore_event
+        self.post = lambda event: None
         if self._handshakes is not None:
             self._handshakes.close()
         for connection in list(self.connections.values()):
@@ -361,7 +357,3 @@ class KafkaServer:
 
 def _fail_before_start(event: Event) -> None:
     raise AssertionError("an event came before the server was started")
-
-
-def _ignore_event(event: Event) -> None:
-    return

@@ -14,6 +14,7 @@ another one. All keep these rules:
 
 from __future__ import annotations
 
+import contextlib
 import os
 import socket
 from collections import deque
@@ -53,7 +54,7 @@ Parts = deque[Buffer | FileRange]
 
 class ByteStream(Protocol):
     """The non-blocking bytes of one client connection. The module's docstring has the rules, and
-    `SocketStream` says what each method does."""
+    `SocketStream` and its base class say what each method does."""
 
     is_reading: bool
     is_writing: bool
@@ -88,6 +89,11 @@ class WatchedSocket:
         self.is_reading = False
         self.is_writing = False
 
+    def start_reading(self, readable: Callable[[], None]) -> None:
+        """Call `readable` in each iteration of the loop in which there is something to receive."""
+        self.is_reading = True
+        self._loop.add_reader(self._fd, readable)
+
     def stop_reading(self) -> None:
         if self.is_reading:
             self.is_reading = False
@@ -102,6 +108,19 @@ class WatchedSocket:
         if self.is_writing:
             self.is_writing = False
             self._loop.remove_writer(self._fd)
+
+    def discard_unread(self) -> None:
+        """Receive and ignore the bytes that have arrived. Closing a socket with unread bytes resets
+        the connection, and the client would lose replies that it has not read yet."""
+        with contextlib.suppress(OSError):
+            for _ in range(DISCARDS):
+                if not self._socket.recv(DISCARD_BYTES):
+                    return
+
+    def close(self) -> None:
+        self.stop_reading()
+        self.stop_writing()
+        self._socket.close()
 
 
 class SocketStream(WatchedSocket):
@@ -169,24 +188,3 @@ class SocketStream(WatchedSocket):
         if not part.size:
             parts.popleft()
         return sent
-
-    def start_reading(self, readable: Callable[[], None]) -> None:
-        """Call `readable` in each iteration of the loop in which there is something to receive."""
-        self.is_reading = True
-        self._loop.add_reader(self._fd, readable)
-
-    def discard_unread(self) -> None:
-        """Receive and ignore the bytes that have arrived. Closing a socket with unread bytes resets
-        the connection, and the client would lose replies that it has not read yet."""
-        waste = memoryview(bytearray(DISCARD_BYTES))
-        try:
-            for _ in range(DISCARDS):
-                if not self.receive(waste):
-                    return
-        except OSError:
-            return
-
-    def close(self) -> None:
-        self.stop_reading()
-        self.stop_writing()
-        self._socket.close()

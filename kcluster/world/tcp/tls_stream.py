@@ -26,8 +26,6 @@ from typing import Final
 from kcluster.core.turn import Buffer
 from kcluster.world.epoll_loop import Loop
 from kcluster.world.tcp.socket_stream import (
-    DISCARD_BYTES,
-    DISCARDS,
     MORE,
     FileRange,
     Parts,
@@ -81,7 +79,7 @@ class TlsStream(WatchedSocket):
         """What the socket has not taken yet."""
         self._plain_size = 0
         """The size of the parts that `_ciphertext` was made of."""
-        self._readable: Callable[[], None] = _do_nothing
+        self._readable: Callable[[], None] = lambda: None
 
     # --- in -------------------------------------------------------------------------------
 
@@ -148,8 +146,7 @@ class TlsStream(WatchedSocket):
 
     def start_reading(self, readable: Callable[[], None]) -> None:
         self._readable = readable
-        self.is_reading = True
-        self._loop.add_reader(self._fd, readable)
+        super().start_reading(readable)
         if self._is_ahead:
             self._schedule_buffered_read()
 
@@ -220,22 +217,12 @@ class TlsStream(WatchedSocket):
 
     # --- the end --------------------------------------------------------------------------
 
-    def discard_unread(self) -> None:
-        try:
-            for _ in range(DISCARDS):
-                if not self._socket.recv_into(self._received[:DISCARD_BYTES]):
-                    return
-        except OSError:
-            return
-
     def close(self) -> None:
         """Close the connection. The client is told that this is its end, and not an attack that cut
         the connection (RFC 8446, section 6.1)."""
-        self.stop_reading()
-        self.stop_writing()
         if not self._ciphertext:
             send_close_notify(self._socket, self._tls, self._outgoing)
-        self._socket.close()
+        super().close()
 
 
 def send_close_notify(sock: socket.socket, tls: ssl.SSLObject, outgoing: ssl.MemoryBIO) -> None:
@@ -245,7 +232,3 @@ def send_close_notify(sock: socket.socket, tls: ssl.SSLObject, outgoing: ssl.Mem
     if outgoing.pending:
         with contextlib.suppress(OSError):
             sock.send(outgoing.read())
-
-
-def _do_nothing() -> None:
-    return
