@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
-from kcluster.basics.model import COORDINATOR, pluralize
+from kcluster.basics.model import pluralize
 from kcluster.errors import UsageError
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.snapshot import ClusterSnapshot
@@ -42,10 +42,9 @@ def check_cluster(name: str) -> Iterator[DoctorFinding]:
         yield DoctorFinding(what, WRONG, f"{error.what}: {error.why}", error.hint)
         return
     if stored is None and is_data_missing(name):
-        error_info = data_missing_error(name)
-        yield DoctorFinding(
-            what, WRONG, f"its data in {directory} is missing; {error_info.why}", error_info.hint
-        )
+        missing = data_missing_error(name)
+        text = f"its data in {directory} is missing; {missing.why}"
+        yield DoctorFinding(what, WRONG, text, missing.hint)
     elif stored is None:
         others = [other for other, _ in list_clusters()]
         text = f"does not exist; others are {', '.join(others)}" if others else "does not exist yet"
@@ -54,18 +53,18 @@ def check_cluster(name: str) -> Iterator[DoctorFinding]:
         yield from _check_running(name, pid)
     else:
         yield from _check_stopped(name, directory, stored)
-    if stored is not None and stored.security.has_tls:
-        yield from _check_certificate(name, security_dir(directory), is_running=pid is not None)
+    if stored is not None and stored.security.has_tls and pid is not None:
+        yield from _check_certificate(name, security_dir(directory))
     if stale := find_legacy_sockets():
         text = f"{len(stale)} socket directories of supervisors that have ended"
         yield DoctorFinding("leftovers", WARNING, text, f"rm -r {shlex.join(map(str, stale))}")
 
 
-def _check_certificate(name: str, directory: Path, *, is_running: bool) -> Iterator[DoctorFinding]:
+def _check_certificate(name: str, directory: Path) -> Iterator[DoctorFinding]:
     """Warn if the brokers of a running cluster have a certificate that is invalid or expires soon.
     A stopped cluster is not checked, because its next start replaces such a certificate."""
     certificate = certificates.read_certificate_info(directory)
-    if certificate is None or not is_running:
+    if certificate is None:
         return
     if certificate.kind != "good":
         text = f"brokers show {certificates.KINDS[certificate.kind]}"
@@ -119,7 +118,7 @@ def _check_stopped(name: str, directory: Path, stored: ClusterFile) -> Iterator[
     else:
         brokers = pluralize(len(stored.brokers), "broker")
         yield DoctorFinding(what, OK, f"stopped, {brokers}, in {directory}")
-    for id in (COORDINATOR, *(broker.id for broker in stored.brokers)):
+    for id in stored.server_ids:
         place = directory / process_name(id)
         if is_locked(place):
             pid = lock_holder_pid(place)
@@ -135,15 +134,10 @@ def _check_stopped(name: str, directory: Path, stored: ClusterFile) -> Iterator[
         # The check listens on the ports for a moment, which would fail the start of a cluster that
         # has reserved them.
         with closing(PortReservations()) as kept:
-            reserved = [
-                port for port in listener_ports(stored, broker.port) if not kept.reserve(port)
-            ]
-            if reserved:
-                problem: str | None = f"port {reserved[0]} is in use by another cluster"
-            else:
-                problem = broker_port_problem(stored, broker.port)
-        if problem is not None:
-            taken.append(f"broker {broker.id}: {problem}")
+            if reserved := kept.reserve_each(listener_ports(stored, broker.port)):
+                taken.append(f"broker {broker.id}: port {reserved[0]} is in use by another cluster")
+            elif problem := broker_port_problem(stored, broker.port):
+                taken.append(f"broker {broker.id}: {problem}")
     if taken:
         hint = f"end that program, or kcluster up -c {name} --any-port"
         yield DoctorFinding("ports", WRONG, "; ".join(taken), hint)

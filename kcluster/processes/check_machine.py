@@ -67,9 +67,8 @@ def check_python(version: tuple[int, ...]) -> DoctorFinding:
     text = ".".join(map(str, version)) + f" ({sys.executable})"
     if version[:2] < PYTHON_MIN:
         wanted = ".".join(map(str, PYTHON_MIN))
-        return DoctorFinding(
-            "python", WRONG, f"{text}: older than {wanted}", f"install {wanted} or newer"
-        )
+        hint = f"install {wanted} or newer"
+        return DoctorFinding("python", WRONG, f"{text}: older than {wanted}", hint)
     return DoctorFinding("python", OK, text)
 
 
@@ -77,20 +76,18 @@ def check_kernel() -> DoctorFinding:
     text = f"{python_platform.system()} {python_platform.release()}"
     if sys.platform != "linux":
         if sys.platform == "darwin":
-            return DoctorFinding(
-                "kernel", OK, f"{text}: tested only by imitation, please report faults"
-            )
+            text += ": tested only by imitation, please report faults"
+            return DoctorFinding("kernel", OK, text)
         return DoctorFinding("kernel", WARNING, f"{text}: not tested", "use Linux, macOS or WSL 2")
     if not hasattr(os, "pidfd_open"):  # conda builds Python with the headers of an old kernel
         late = f"the end of a broker is noticed up to {POLL_S * 1000:.0f} ms later"
-        return DoctorFinding(
-            "kernel", OK, f"{text}; this Python was built without pidfd, so {late}"
-        )
+        text += f"; this Python was built without pidfd, so {late}"
+        return DoctorFinding("kernel", OK, text)
     try:
         os.close(os.pidfd_open(os.getpid()))
     except OSError as error:
-        return DoctorFinding("kernel", WARNING, f"{text}: no pidfd ({error.strerror})",
-                       "use Linux 5.3 or newer; a sandbox may forbid pidfd")  # fmt: skip
+        hint = "use Linux 5.3 or newer; a sandbox may forbid pidfd"
+        return DoctorFinding("kernel", WARNING, f"{text}: no pidfd ({error.strerror})", hint)
     return DoctorFinding("kernel", OK, f"{text}, pidfd")
 
 
@@ -120,9 +117,8 @@ def check_extra(name: str) -> DoctorFinding:
     # The command of uv removes the extras that it does not name, so each hint names all.
     finding = check_dependencies(list(extra.modules), *EXTRAS)
     verdict = OK if finding.verdict == OK else WARNING
-    return DoctorFinding(
-        "extra", verdict, f"{name}, for {extra.purpose}: {finding.text}", finding.hint
-    )
+    text = f"{name}, for {extra.purpose}: {finding.text}"
+    return DoctorFinding("extra", verdict, text, finding.hint)
 
 
 def check_dependencies(wanted: list[str], *extras: str) -> DoctorFinding:
@@ -143,9 +139,8 @@ def check_dependencies(wanted: list[str], *extras: str) -> DoctorFinding:
     if problems:
         hint = install_command(missing, *extras)
         return DoctorFinding("dependencies", WRONG, "; ".join(problems), hint)
-    return DoctorFinding(
-        "dependencies", OK, ", ".join(present) or "the list of dependencies is missing"
-    )
+    text = ", ".join(present) or "the list of dependencies is missing"
+    return DoctorFinding("dependencies", OK, text)
 
 
 def satisfies_bounds(version: str, bounds: str) -> bool:
@@ -174,13 +169,12 @@ def _parse_version(version: str) -> list[int]:
 def check_open_file_limit(soft: int, hard: int) -> DoctorFinding:
     """Check the limits of open files. Servers raise the soft limit to the hard one."""
     text = f"{_format_limit(soft)}, servers raise it to {_format_limit(hard)}"
+    hint = "ulimit -Hn 65536"
     if 0 <= hard < FILES_MIN:
-        return DoctorFinding(
-            "descriptors", WRONG, f"{text}: too few for a broker", "ulimit -Hn 65536"
-        )
+        return DoctorFinding("descriptors", WRONG, f"{text}: too few for a broker", hint)
     if 0 <= hard < FILES_LOW:
-        return DoctorFinding("descriptors", WARNING, f"{text}: enough for few segments and clients",
-                       "ulimit -Hn 65536, as root or in limits.conf")  # fmt: skip
+        text += ": enough for few segments and clients"
+        return DoctorFinding("descriptors", WARNING, text, f"{hint}, as root or in limits.conf")
     return DoctorFinding("descriptors", OK, text)
 
 
@@ -190,15 +184,14 @@ def _format_limit(number: int) -> str:
 
 def check_disk(data: Path) -> Iterator[DoctorFinding]:
     existing = next(place for place in (data, *data.absolute().parents) if place.exists())
+    other_directory = "kcluster up --dir PATH"
     try:
         usage = shutil.disk_usage(existing)
     except OSError as error:
-        yield DoctorFinding(
-            "disk", WRONG, f"{existing}: {error.strerror}", "kcluster up --dir PATH"
-        )
+        yield DoctorFinding("disk", WRONG, f"{existing}: {error.strerror}", other_directory)
         return
     text = f"{_format_size(usage.free)} free of {_format_size(usage.total)} at {existing}"
-    hint = "delete what is not needed: kcluster ls, kcluster purge; or kcluster up --dir PATH"
+    hint = f"delete what is not needed: kcluster ls, kcluster purge; or {other_directory}"
     if usage.free < DISK_MIN:
         yield DoctorFinding("disk", WRONG, f"{text}: nearly full", hint)
     elif usage.free < DISK_LOW:
@@ -206,9 +199,7 @@ def check_disk(data: Path) -> Iterator[DoctorFinding]:
     else:
         yield DoctorFinding("disk", OK, text)
     if not existing.is_dir() or not os.access(existing, os.W_OK | os.X_OK):
-        yield DoctorFinding(
-            "data", WRONG, f"{existing} cannot be written to", "kcluster up --dir PATH"
-        )
+        yield DoctorFinding("data", WRONG, f"{existing} cannot be written to", other_directory)
 
 
 def check_memory() -> Iterator[DoctorFinding]:
@@ -217,27 +208,25 @@ def check_memory() -> Iterator[DoctorFinding]:
     free = psutil.virtual_memory().available
     text = f"{_format_size(free)} available"
     if free < MEMORY_LOW:
-        yield DoctorFinding("memory", WARNING, f"{text}: a broker needs 60 MB or more",
-                      "kcluster up --brokers 1, or end another program")  # fmt: skip
+        hint = "kcluster up --brokers 1, or end another program"
+        yield DoctorFinding("memory", WARNING, f"{text}: a broker needs 60 MB or more", hint)
     else:
         yield DoctorFinding("memory", OK, text)
 
 
 def check_sockets() -> Iterator[DoctorFinding]:
     """Check that there is a usable directory for the unix sockets of servers."""
+    hint = "KCLUSTER_SOCKETS=/a/short/path"
     for base in socket_parent_dirs():
         if len(os.fsencode(base)) + 10 > SOCKET_PATH_MAX:
-            yield DoctorFinding("sockets", WARNING, f"{base} is too long a path for a unix socket",
-                          "TMPDIR=/tmp, or KCLUSTER_SOCKETS=/a/short/path")  # fmt: skip
+            text = f"{base} is too long a path for a unix socket"
+            yield DoctorFinding("sockets", WARNING, text, f"TMPDIR=/tmp, or {hint}")
         elif not os.access(base, os.W_OK | os.X_OK):
-            yield DoctorFinding("sockets", WARNING, f"{base} cannot be written to",
-                          "KCLUSTER_SOCKETS=/a/short/path")  # fmt: skip
+            yield DoctorFinding("sockets", WARNING, f"{base} cannot be written to", hint)
         else:
             yield DoctorFinding("sockets", OK, f"in {base}")
             return
-    yield DoctorFinding(
-        "sockets", WRONG, "no directory for unix sockets", "KCLUSTER_SOCKETS=/a/short/path"
-    )
+    yield DoctorFinding("sockets", WRONG, "no directory for unix sockets", hint)
 
 
 def _format_size(count: int) -> str:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 from kcluster.basics import clock
-from kcluster.basics.model import COORDINATOR
 from kcluster.errors import UsageError
 from kcluster.processes.datadir.directories import remove_orphaned_cluster
 from kcluster.processes.datadir.workdir import Workdir, process_name
@@ -26,7 +25,7 @@ def kill_cluster(name: str, directory: Path) -> bool:
     if cluster is None:
         return False
     has_killed = _kill_lock_holder(directory)
-    for id in (COORDINATOR, *(broker.id for broker in cluster.brokers)):
+    for id in cluster.server_ids:
         has_killed |= _kill_lock_holder(directory / process_name(id))
     if has_killed:
         # The lock ends a moment after /proc no longer shows the open file.

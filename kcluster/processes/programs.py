@@ -131,20 +131,14 @@ class ProgramRunner:
 
     def rss_bytes(self) -> int:
         """The memory of all processes of the programs."""
-        return sum(
-            _map_live_processes(
-                _find_marked_processes(self._mark), lambda process: process.memory_info().rss
-            )
-        )
+        processes = _find_marked_processes(self._mark)
+        return sum(_map_live_processes(processes, lambda process: process.memory_info().rss))
 
     def cpu_time_s(self) -> float:
         """The processor time that the running processes of the programs have used, with that of
         their children that have ended."""
-        return sum(
-            _map_live_processes(
-                _find_marked_processes(self._mark), lambda process: sum(process.cpu_times()[:4])
-            )
-        )
+        processes = _find_marked_processes(self._mark)
+        return sum(_map_live_processes(processes, lambda process: sum(process.cpu_times()[:4])))
 
     def close(self) -> None:
         """Kill all programs that run, and all processes of those in the background. Delete the
@@ -167,11 +161,9 @@ class ProgramRunner:
 
     def _send_pids_to_guard(self) -> None:
         assert self._guard.stdin is not None
-        pids = " ".join(
-            str(pid) for process in self._marks for pid in self._signal_targets(process)
-        )
+        pids = [str(pid) for process in self._marks for pid in self._signal_targets(process)]
         with contextlib.suppress(BrokenPipeError):  # somebody has killed the guard
-            os.write(self._guard.stdin.fileno(), f"{pids}\n".encode())
+            os.write(self._guard.stdin.fileno(), f"{' '.join(pids)}\n".encode())
 
 
 def shell_exit_code(status: int) -> int:
@@ -196,10 +188,8 @@ def _find_marked_processes(mark: str) -> list[psutil.Process]:
     `mark`."""
     import psutil  # noqa: PLC0415 - see `_map_live_processes`
 
-    marks = _map_live_processes(
-        _map_live_processes(psutil.pids(), psutil.Process),
-        lambda process: (process, process.environ().get(MARK)),
-    )
+    processes = _map_live_processes(psutil.pids(), psutil.Process)
+    marks = _map_live_processes(processes, lambda process: (process, process.environ().get(MARK)))
     return [process for process, value in marks if value and value.startswith(mark)]
 
 
@@ -228,9 +218,8 @@ def _clean_up_programs(directory: str, mark: str, *pids: str) -> None:
     has died. A program in the foreground gets only SIGTERM, so it decides by itself how it
     exits."""
     targets = [*map(int, pids)]
-    _map_live_processes(
-        [pid for pid in targets if pid > 0], lambda pid: os.kill(pid, signal.SIGTERM)
-    )
+    in_foreground = [pid for pid in targets if pid > 0]
+    _map_live_processes(in_foreground, lambda pid: os.kill(pid, signal.SIGTERM))
     _kill_marked_processes(mark, [pid for pid in targets if pid < 0])
     shutil.rmtree(directory, ignore_errors=True)
 

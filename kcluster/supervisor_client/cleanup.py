@@ -127,10 +127,8 @@ def _why_records_are_kept(log: CleanedLog) -> str:
                 f" newest record there is {value} old, and retention.ms is {limit}"
             )
         case KeepReason.YOUNG:
-            return (
-                f"the newest record in its oldest segment is {value} old, and retention.ms is"
-                f" {limit}"
-            )
+            age = f"the newest record in its oldest segment is {value} old"
+            return f"{age}, and retention.ms is {limit}"
         case KeepReason.SMALL:
             return f"it has {log.value:,} bytes, and retention.bytes is {log.limit:,}"
         case KeepReason.NOT_REPLICATED:

@@ -130,10 +130,8 @@ class ClientSettings:
         if self.ca_file:
             settings["ssl.ca.location"] = self.ca_file
         if self.certificate:
-            settings |= {
-                "ssl.certificate.location": self.certificate,
-                "ssl.key.location": self.certificate,
-            }
+            settings["ssl.certificate.location"] = self.certificate
+            settings["ssl.key.location"] = self.certificate
         if self.key_password:
             settings["ssl.key.password"] = self.key_password
         if not self.checks_host:
@@ -156,22 +154,18 @@ class ClientSettings:
             settings["ssl.key.password"] = self.key_password
         if not self.checks_host:
             settings["ssl.endpoint.identification.algorithm"] = ""
+        if self.mechanism:
+            settings["sasl.mechanism"] = self.mechanism
         package = "org.apache.kafka.common.security"
         if self.mechanism == TOKENS:
-            settings |= {
-                "sasl.mechanism": self.mechanism,
-                "sasl.jaas.config": f"{package}.oauthbearer.OAuthBearerLoginModule required;",
-                "sasl.login.callback.handler.class": f"{package}.oauthbearer."
-                "OAuthBearerLoginCallbackHandler",
-            }
+            login = f"{package}.oauthbearer.OAuthBearerLogin"
+            settings["sasl.jaas.config"] = f"{login}Module required;"
+            settings["sasl.login.callback.handler.class"] = f"{login}CallbackHandler"
         elif self.mechanism:
             kind = "scram.Scram" if self.mechanism.startswith("SCRAM") else "plain.Plain"
-            settings |= {
-                "sasl.mechanism": self.mechanism,
-                "sasl.jaas.config": f"{package}.{kind}LoginModule required"
-                f" username={_quote_for_jaas(self.user)}"
-                f" password={_quote_for_jaas(self.password)};",
-            }
+            user, password = _quote_for_jaas(self.user), _quote_for_jaas(self.password)
+            options = f"username={user} password={password}"
+            settings["sasl.jaas.config"] = f"{package}.{kind}LoginModule required {options};"
         return settings
 
     @property
@@ -235,15 +229,13 @@ def client_settings(
         password = password or _require_password(secrets, user, cluster.name)
         return replace(settings, mechanism=with_password[0], user=user, password=password)
     if user is not None and not settings.certificate:
-        raise NotFound(
-            f"cluster {cluster.name} has neither a password nor a certificate for user {user}",
-            "its clients authenticate with tokens, which kcluster does not make"
-            if security.mechanisms
-            else "its clients do not authenticate",
-            f"kcluster cert client {shlex.quote(user)} -c {cluster.name}"
-            if security.has_tls and not security.mechanisms
-            else f"kcluster up -c {cluster.name} --auth scram",
-        )
+        what = f"cluster {cluster.name} has neither a password nor a certificate for user {user}"
+        why, hint = "its clients do not authenticate", f"kcluster up -c {cluster.name} --auth scram"
+        if security.mechanisms:
+            why = "its clients authenticate with tokens, which kcluster does not make"
+        elif security.has_tls:
+            hint = f"kcluster cert client {shlex.quote(user)} -c {cluster.name}"
+        raise NotFound(what, why, hint)
     return replace(settings, mechanism=TOKENS) if security.mechanisms else settings
 
 
@@ -258,15 +250,12 @@ def _require_password(security_dir: Path, user: str, cluster: str) -> str:
         ) from None
     if not password:
         names = [unquote(path.name) for path in (security_dir / "passwords").glob("*")]
-        near = [name for name in names if name.casefold() == user.casefold()]
-        if near:
-            raise NotFound(
-                f"the password of user {user} is not known here",
-                f"there is one of {near[0]}, and names differ by their letter case",
-                f"--user {shlex.quote(near[0])}",
-            )
+        what = f"the password of user {user} is not known here"
+        if near := [name for name in names if name.casefold() == user.casefold()]:
+            why = f"there is one of {near[0]}, and names differ by their letter case"
+            raise NotFound(what, why, f"--user {shlex.quote(near[0])}")
         raise UnknownPassword(
-            f"the password of user {user} is not known here",
+            what,
             "only those that kcluster has made or was given are kept in the cluster's directory."
             " If another program has made the user, `kcluster user password` gives it a new one",
             f"kcluster user add {shlex.quote(user)} -c {cluster}",

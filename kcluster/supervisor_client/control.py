@@ -191,7 +191,7 @@ class ControlClient(ZmqClient):
         while True:
             now = clock.monotonic()
             if now - sent_at > FOLLOW_AGAIN_S:
-                self._socket.send(self._encoder.encode(c.NumberedRequest(number, c.Follow(after))))
+                self._send(number, c.Follow(after))
                 sent_at = now
             silent_s = now - received_at
             if silent_s > 3 * FOLLOW_AGAIN_S or (silent_s > 1 and _is_stopped(self._pid)):
@@ -219,10 +219,13 @@ class ControlClient(ZmqClient):
         with self._lock:
             return self._send_and_receive(command, timeout_ms)
 
+    def _send(self, number: int, command: c.Command) -> None:
+        self._socket.send(self._encoder.encode(c.NumberedRequest(number, command)))
+
     def _send_and_receive(self, command: c.Command, timeout_ms: int) -> c.Response:
         self._check_running()
         number = next(self._numbers)
-        self._socket.send(self._encoder.encode(c.NumberedRequest(number, command)))
+        self._send(number, command)
         received_at = clock.monotonic()
         deadline = received_at + timeout_ms / 1000
         while True:
@@ -230,31 +233,24 @@ class ControlClient(ZmqClient):
             if not self._socket.poll(max(0, min(int(left_ms) + 1, CHECK_MS))):
                 self._check_running()
                 silent_s = clock.monotonic() - received_at
-                if silent_s > SILENT_S or _is_stopped(self._pid):
+                is_late = left_ms <= 0
+                if silent_s > SILENT_S or (is_late and silent_s >= 1) or _is_stopped(self._pid):
                     raise no_response_error(self.name, self._pid)
-                if left_ms <= 0:
-                    raise (
-                        self._command_timeout_error(timeout_ms)
-                        if silent_s < 1
-                        else no_response_error(self.name, self._pid)
-                    )
+                if is_late:
+                    raise self._command_timeout_error(timeout_ms)
                 # While the supervisor carries out a long command, it still responds to this one.
-                self._socket.send(
-                    self._encoder.encode(c.NumberedRequest(next(self._numbers), c.Describe()))
-                )
+                self._send(next(self._numbers), c.Describe())
                 continue
             received_at = clock.monotonic()
             envelope = RESPONSES.decode(self._socket.recv())
             if envelope.number != number:
                 continue
+            if isinstance(envelope.answer, c.Refused):
+                raise envelope.answer.to_error()
             if not isinstance(envelope.answer, c.Working):
-                break
+                return envelope.answer
             deadline = clock.monotonic() + timeout_ms / 1000
             self.on_working(envelope.answer)
-        response = envelope.answer
-        if isinstance(response, c.Refused):
-            raise response.to_error()
-        return response
 
     def _check_running(self) -> None:
         if self._holder is not None and self._holder() is None:
@@ -372,7 +368,6 @@ class BusClient(ZmqClient):
 
     def _socket_for(self, process: bus.ProcessState) -> zmq.Socket[bytes]:
         key = (process.id, process.incarnation)
-        socket = self._sockets.get(key)
-        if socket is None:
-            socket = self._sockets[key] = make_dealer(self._context, process.endpoint)
-        return socket
+        if key not in self._sockets:
+            self._sockets[key] = make_dealer(self._context, process.endpoint)
+        return self._sockets[key]

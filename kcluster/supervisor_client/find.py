@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from kcluster.basics.model import format_address
+from kcluster.basics.model import COORDINATOR, format_address
 from kcluster.config.releases import LIKE_KAFKA
 from kcluster.errors import InvalidInput, NotRunning, UsageError
 from kcluster.supervisor_client.listeners import OtherListener, local_host
@@ -34,6 +34,10 @@ MEMORY = "/dev/shm"
 """A directory in memory, which Linux has."""
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]{0,63}")
+NAME_RULE = (
+    "a name has letters, digits, '.', '_' and '-', at most 64, and starts with one of the first two"
+)
+"""Explains which names clusters and snapshots may have."""
 _EPHEMERAL = re.compile(r"kcluster-[a-zA-Z0-9._-]+-[a-z0-9_]{8}")
 """Names that `tempfile.mkdtemp` gives to the directories of ephemeral clusters."""
 
@@ -100,6 +104,11 @@ class ClusterFile(msgspec.Struct):
         return Settings(self.settings).int("broker.session.timeout.ms")
 
     @property
+    def server_ids(self) -> list[int]:
+        """The ids of the coordinator and of all brokers."""
+        return [COORDINATOR, *(broker.id for broker in self.brokers)]
+
+    @property
     def hosts(self) -> list[str]:
         """The addresses of `host` as a list."""
         return self.host.split(",")
@@ -149,12 +158,7 @@ def check_cluster_name(name: str) -> str:
     if not is_valid_cluster_name(name):
         from kcluster.supervisor_client.option_names import start_command  # noqa: PLC0415 - rarely needed
 
-        raise InvalidInput(
-            f"invalid cluster name {name!r}",
-            "a name has letters, digits, '.', '_' and '-', at most 64, and starts with one of"
-            " the first two",
-            start_command(name="dev"),
-        )
+        raise InvalidInput(f"invalid cluster name {name!r}", NAME_RULE, start_command(name="dev"))
     return name
 
 
@@ -180,12 +184,11 @@ def locate(name: str) -> Path:
     links that `--dir` creates."""
     default = data_home() / check_cluster_name(name)
     spare = fallback_home()
-    for link in (default, spare / name if spare is not None else None):
+    for link in [default] if spare is None else [default, spare / name]:
         # An OSError means that there is no link. The link of an ephemeral cluster may disappear at
         # any time.
-        if link is not None:
-            with contextlib.suppress(OSError):
-                return link.parent / os.readlink(link)  # noqa: PTH115
+        with contextlib.suppress(OSError):
+            return link.parent / os.readlink(link)  # noqa: PTH115
     return default
 
 
@@ -225,11 +228,8 @@ def read_cluster(directory: Path) -> ClusterFile | None:
     try:
         return _DECODER.decode(data)
     except msgspec.DecodeError as error:
-        raise UsageError(
-            f"{path} is damaged",
-            str(error),
-            f"repair the file, or delete the cluster with rm -r {shlex.quote(str(directory))}",
-        ) from error
+        hint = f"repair the file, or delete the cluster with rm -r {shlex.quote(str(directory))}"
+        raise UsageError(f"{path} is damaged", str(error), hint) from error
 
 
 def has_cluster(directory: Path) -> bool:
@@ -253,11 +253,8 @@ def is_data_missing(name: str) -> bool:
     """Whether a link leads to the data of this cluster, but the data is missing there: a disk is
     not mounted, or the directory was moved or deleted."""
     directory = locate(name)
-    if (
-        directory == data_home() / name
-        or has_cluster(directory)
-        or is_ephemeral_directory(directory)
-    ):
+    is_linked = directory != data_home() / name
+    if not is_linked or has_cluster(directory) or is_ephemeral_directory(directory):
         return False
     # Older versions created the link before the files, so a refused start could leave a link to a
     # directory that has only a lock file.
@@ -266,9 +263,8 @@ def is_data_missing(name: str) -> bool:
 
 def is_ephemeral_directory(directory: Path) -> bool:
     """Whether `up --ephemeral` has created the directory, so that its data may be missing."""
-    return bool(_EPHEMERAL.fullmatch(directory.name)) and any(
-        directory.is_relative_to(base) for base in ephemeral_bases()
-    )
+    has_such_name = _EPHEMERAL.fullmatch(directory.name) is not None
+    return has_such_name and any(map(directory.is_relative_to, ephemeral_bases()))
 
 
 def ephemeral_bases() -> list[str]:
@@ -290,9 +286,7 @@ def data_missing_error(name: str, hint: str = "") -> UsageError:
 
 def list_clusters() -> list[tuple[str, Path]]:
     """Names and directories of all clusters whose data exists."""
-    return [
-        (name, directory) for name, directory in list_recorded_clusters() if has_cluster(directory)
-    ]
+    return [(name, path) for name, path in list_recorded_clusters() if has_cluster(path)]
 
 
 def list_recorded_clusters() -> list[tuple[str, Path]]:
@@ -344,26 +338,18 @@ def recorded_cluster(name: str) -> tuple[Path, ClusterFile]:
     """Return the directory and the content of cluster.json, whether the cluster runs or not. Raises
     NotRunning when there is no cluster with this name."""
     directory = locate(name)
-    cluster = read_cluster(directory)
-    if cluster is None and is_data_missing(name):
+    if (cluster := read_cluster(directory)) is not None:
+        return directory, cluster
+    if is_data_missing(name):
         raise data_missing_error(name)
-    if cluster is None:
-        require_local_name(name)
-        if (renamed := _find_new_name(name)) is not None:
-            raise NotRunning(
-                f"the directory of cluster {name} is called {renamed} now",
-                "the name of a cluster is that of its directory",
-                f"kcluster up -c {renamed}",
-            )
-        names = [other for other, _ in list_clusters()]
-        raise NotRunning(
-            f"there is no cluster {name}",
-            f"clusters on this machine: {', '.join(names)}"
-            if names
-            else "none has been started here",
-            f"kcluster up -c {name}",
-        )
-    return directory, cluster
+    require_local_name(name)
+    if (renamed := _find_new_name(name)) is not None:
+        what = f"the directory of cluster {name} is called {renamed} now"
+        why = "the name of a cluster is that of its directory"
+        raise NotRunning(what, why, f"kcluster up -c {renamed}")
+    names = ", ".join(other for other, _ in list_clusters())
+    why = f"clusters on this machine: {names}" if names else "none has been started here"
+    raise NotRunning(f"there is no cluster {name}", why, f"kcluster up -c {name}")
 
 
 def _find_new_name(name: str) -> str | None:
@@ -381,11 +367,8 @@ def running_cluster(name: str) -> ClusterFile:
     does not run."""
     directory, cluster = recorded_cluster(name)
     if lock_holder_pid(directory) is None or not cluster.control_endpoint:
-        raise NotRunning(
-            f"cluster {name} is not running",
-            f"its data is in {directory}",
-            f"kcluster up -c {name}",
-        )
+        why = f"its data is in {directory}"
+        raise NotRunning(f"cluster {name} is not running", why, f"kcluster up -c {name}")
     return cluster
 
 

@@ -16,9 +16,8 @@ def parse_like_kafka(version: str | None) -> str | None:
     if (release := parse_release(version)) is None:
         known = [*map(format_release, RELEASES)]
         # The hint has 3.9 for kafka_2.13-3.9.1, and the oldest release for an older one.
-        near = next(
-            (name for name in known if name in version), known[0 if version < known[0] else -1]
-        )
+        oldest_or_newest = known[0] if version < known[0] else known[-1]
+        near = next((name for name in known if name in version), oldest_or_newest)
         raise InvalidInput(
             f"{option_name('like_kafka')} cannot be {version!r}",
             f"kcluster can be like Apache Kafka {', '.join(known)}",

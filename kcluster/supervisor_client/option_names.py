@@ -104,15 +104,13 @@ def start_command(**values: object) -> str:
     Values that are None are left out, and `timeout` is in seconds."""
     options = {name: value for name, value in values.items() if value is not None}
     reader = _reader.get() if all(OPTIONS[name].text for name in options) else "up"
+    if reader == "python":
+        pairs = [f"{k}={v}" if isinstance(v, int) else f'{k}="{v}"' for k, v in options.items()]
+        return f"Cluster({', '.join(pairs)})"
     words = []
     for name, value in options.items():
-        if reader == "python":
-            words.append(f"{name}={value}" if isinstance(value, int) else f'{name}="{value}"')
-        else:
-            text = f"{value}s" if name == "timeout" else shlex.quote(str(value))
-            words += [getattr(OPTIONS[name], reader), text]
-    if reader == "python":
-        return f"Cluster({', '.join(words)})"
+        text = f"{value}s" if name == "timeout" else shlex.quote(str(value))
+        words += [getattr(OPTIONS[name], reader), text]
     return " ".join(["kcluster", reader, *words]) + (" -- COMMAND" if reader == "run" else "")
 
 

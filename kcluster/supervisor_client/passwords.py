@@ -9,7 +9,6 @@ and people on this machine that authenticate.
 from __future__ import annotations
 
 import codecs
-import contextlib
 import os
 from pathlib import Path
 
@@ -112,5 +111,4 @@ def write_password(security_dir: Path, user: str, password: str) -> None:
 
 
 def delete_password(security_dir: Path, user: str) -> None:
-    with contextlib.suppress(FileNotFoundError):
-        password_file(security_dir, user).unlink()
+    password_file(security_dir, user).unlink(missing_ok=True)

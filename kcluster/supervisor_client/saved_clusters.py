@@ -83,6 +83,5 @@ def require_writable(name: str, what: str, hint: str = "kcluster ls") -> None:
 
 
 def saved_names() -> list[str]:
-    return sorted(
-        file.stem for file in data_home().glob(".saved/*.json") if is_valid_cluster_name(file.stem)
-    )
+    names = (file.stem for file in data_home().glob(".saved/*.json"))
+    return sorted(filter(is_valid_cluster_name, names))

@@ -58,18 +58,15 @@ def issue_for_brokers(
     """Replace the certificate of the brokers by one of this kind (`certificates.KINDS`), and create
     the CA if there is none. The name of this machine is added to `hosts` if it resolves to one of
     the `addresses` on which brokers listen."""
-    end = _now() + _REMAINING
-    if kind == "expired":
-        end = _now() - _DAY
+    end = _now() - _DAY if kind == "expired" else _now() + _REMAINING
+    name = socket.gethostname()
     if kind == "wrong-host":
         hosts = [OTHER_HOST]
-    elif (
-        addresses and (name := socket.gethostname()) not in hosts and _resolves_to(name, addresses)
-    ):
+    elif addresses and name not in hosts and _resolves_to(name, addresses):
         hosts = [*hosts, name]
     ca = _new_ca("another CA") if kind == "other-ca" else _load_or_create_ca(directory)
     san = x509.SubjectAlternativeName([_general_name(host) for host in hosts])
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "kcluster broker")])
+    subject = _subject_with_name("kcluster broker")
     certificate, key = _sign_certificate(ca, subject, end, ExtendedKeyUsageOID.SERVER_AUTH, san)
     issued = BrokerCertificate(kind, list(hosts), int(end.timestamp()))
     text = DESCRIPTION + msgspec.json.encode(issued) + b"\n"
@@ -98,14 +95,9 @@ def issue_for_client(directory: Path, user: str, path: Path) -> str:
     """Write a certificate and its key to one file, and return its subject. `user` is the whole
     subject, such as `CN=alice,OU=Dev`, or only its common name. Raises ValueError when it can be
     neither."""
-    if "=" in user:
-        name = x509.Name.from_rfc4514_string(user)
-    else:
-        name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, user)])
-    end = _now() + _REMAINING
-    certificate, key = _sign_certificate(
-        _load_or_create_ca(directory), name, end, ExtendedKeyUsageOID.CLIENT_AUTH
-    )
+    name = x509.Name.from_rfc4514_string(user) if "=" in user else _subject_with_name(user)
+    end, ca = _now() + _REMAINING, _load_or_create_ca(directory)
+    certificate, key = _sign_certificate(ca, name, end, ExtendedKeyUsageOID.CLIENT_AUTH)
     write_secret(path, certificate.public_bytes(Encoding.PEM) + _encode_key_pem(key))
     return subject_of(certificate.public_bytes(Encoding.DER))
 
@@ -124,7 +116,7 @@ def _load_or_create_ca(directory: Path) -> Issued:
 def _new_ca(name: str) -> Issued:
     key = ec.generate_private_key(ec.SECP256R1())
     # A name has at most 64 characters (RFC 5280, ub-common-name).
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name[:64])])
+    subject = _subject_with_name(name[:64])
     builder = _certificate_builder(subject, subject, key, key, _now() + CA_DAYS * _DAY)
     builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
     builder = builder.add_extension(_key_usage(is_ca=True), critical=True)
@@ -141,9 +133,8 @@ def _sign_certificate(
     ca_certificate, ca_key = ca
     key = ec.generate_private_key(ec.SECP256R1())
     builder = _certificate_builder(subject, ca_certificate.subject, key, ca_key, end)
-    builder = builder.add_extension(
-        x509.BasicConstraints(ca=False, path_length=None), critical=True
-    )
+    constraints = x509.BasicConstraints(ca=False, path_length=None)
+    builder = builder.add_extension(constraints, critical=True)
     builder = builder.add_extension(_key_usage(is_ca=False), critical=True)
     for extension in (x509.ExtendedKeyUsage([purpose]), *extensions):
         builder = builder.add_extension(extension, critical=False)
@@ -159,6 +150,7 @@ def _certificate_builder(
 ) -> x509.CertificateBuilder:
     """Return a builder with the fields that every certificate has. Python 3.13 refuses certificates
     without key identifiers (ssl.VERIFY_X509_STRICT)."""
+    issuer_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key())
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -169,11 +161,12 @@ def _certificate_builder(
         .not_valid_before(min(_now(), end) - _DAY)
         .not_valid_after(end)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-        .add_extension(
-            x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key()),
-            critical=False,
-        )
+        .add_extension(issuer_id, critical=False)
     )
+
+
+def _subject_with_name(common_name: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
 def _key_usage(*, is_ca: bool) -> x509.KeyUsage:

@@ -15,9 +15,9 @@ because the import takes 140 ms and much memory.
 
 from __future__ import annotations
 
-import datetime
 import socket
 import subprocess
+import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -68,12 +68,8 @@ class BrokerCertificate(msgspec.Struct, frozen=True):
     """In seconds since 1970."""
 
     def is_good_for(self, hosts: Sequence[str]) -> bool:
-        renewed_at = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=RENEWED_DAYS)
-        return (
-            self.kind == "good"
-            and set(self.hosts).issuperset(hosts)
-            and self.expires_s > renewed_at.timestamp()
-        )
+        expires_soon = self.expires_s <= time.time() + RENEWED_DAYS * 86_400
+        return self.kind == "good" and set(self.hosts).issuperset(hosts) and not expires_soon
 
 
 def read_certificate_info(directory: Path) -> BrokerCertificate | None:
@@ -91,12 +87,8 @@ def certificate_hosts(cluster: ClusterFile) -> list[str]:
     from kcluster.processes.network.listeners import local_addresses  # noqa: PLC0415 - slows the issuer down
 
     hosts = dict.fromkeys(COMMON_NAMES)
-    for host in (
-        *cluster.hosts,
-        *cluster.bridges,
-        cluster.advertise,
-        *(name for other in cluster.listeners for name in (other.host, other.advertise)),
-    ):
+    of_listeners = [name for other in cluster.listeners for name in (other.host, other.advertise)]
+    for host in (*cluster.hosts, *cluster.bridges, cluster.advertise, *of_listeners):
         if host in WILDCARDS:
             hosts |= dict.fromkeys([*local_addresses(), socket.gethostname()])
         elif host:
@@ -121,9 +113,8 @@ def ensure_certificate(
     Nothing happens when they have one, or one of the user's own. Raises UsageError when a
     certificate cannot be made."""
     certificate = read_certificate_info(directory)
-    if (directory / "broker.pem").exists() and (
-        certificate is None or certificate.is_good_for(hosts)
-    ):
+    is_users_own = certificate is None and (directory / "broker.pem").exists()
+    if is_users_own or (certificate is not None and certificate.is_good_for(hosts)):
         return
     result = subprocess.run(
         interpreter.python_command(ISSUER, str(directory), " ".join(addresses), *hosts),

@@ -48,9 +48,8 @@ def choose_directory(
     is_recorded = wanted is not None and is_same_directory(wanted, recorded)
     if is_data_missing(name) and not (is_recorded and was_deleted(name)):
         if wanted is not None and not is_recorded and not has_cluster(wanted):
-            raise data_missing_error(
-                name, start_command(name=suggest_unused_name(name), directory=wanted)
-            )
+            hint = start_command(name=suggest_unused_name(name), directory=wanted)
+            raise data_missing_error(name, hint)
         moved = "" if wanted is None else f" && {start_command(name=name, directory=wanted)}"
         raise data_missing_error(name, f"kcluster forget -c {name}{moved}")
     if is_recorded:
@@ -69,10 +68,9 @@ def choose_directory(
 def check_owner(name: str, directory: Path, stored: ClusterFile) -> None:
     """Raise UsageError if this directory belongs to a cluster with another name."""
     if stored.name != name and is_same_directory(locate(stored.name), directory):
+        what = f"{directory} belongs to cluster {stored.name}"
         raise UsageError(
-            f"{directory} belongs to cluster {stored.name}",
-            f"it cannot hold cluster {name} too",
-            start_command(name=stored.name),
+            what, f"it cannot hold cluster {name} too", start_command(name=stored.name)
         )
 
 
@@ -101,22 +99,16 @@ def check_directory_usable(name: str, directory: Path) -> None:
     if not directory.exists():
         return
     if not directory.is_dir():
-        raise UsageError(
-            f"{directory} is not a directory",
-            "a file has that name",
-            start_command(name=name, directory=directory.with_name(f"{directory.name}.d")),
-        )
+        hint = start_command(name=name, directory=directory.with_name(f"{directory.name}.d"))
+        raise UsageError(f"{directory} is not a directory", "a file has that name", hint)
     names = {entry.name for entry in directory.iterdir()}
     ours = {"lock", "logs", "cluster.json.tmp"}
     if "lock" in names:
         ours.add("security")  # without the lock file, somebody else has created it
-    foreign = sorted(names - ours)
-    if foreign:
-        raise UsageError(
-            f"{directory} is not empty and has no cluster",
-            f"it contains {', '.join(foreign[:3])}",
-            start_command(name=name, directory=directory / name),
-        )
+    if foreign := sorted(names - ours):
+        why = f"it contains {', '.join(foreign[:3])}"
+        hint = start_command(name=name, directory=directory / name)
+        raise UsageError(f"{directory} is not empty and has no cluster", why, hint)
 
 
 def remove_orphaned_cluster(name: str) -> bool:

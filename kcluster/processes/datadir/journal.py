@@ -74,11 +74,8 @@ class _RotatingFile:
     def append(self, data: bytes) -> None:
         if self._size and self._size + len(data) > self._file_bytes:
             self._rotate()
-        try:
+        with contextlib.suppress(OSError):  # A full disk must not stop the supervisor.
             self._size += os.write(self._fd, data)
-        except OSError:
-            # A full disk must not stop the supervisor.
-            return
 
     def close(self) -> None:
         os.close(self._fd)
@@ -134,10 +131,8 @@ def read_events(directory: Path) -> Iterator[ClusterEvent]:
 def groups_in_journal(directory: Path) -> set[str]:
     """Return the ids of the consumer groups that appear in the journal. Events of other types are
     not decoded."""
-    groups = (
-        event.fields.get("group")
-        for event in _read_event_files(directory, FILES, b'"type":"group"')
-    )
+    events = _read_event_files(directory, FILES, b'"type":"group"')
+    groups = (event.fields.get("group") for event in events)
     return {name for name in groups if isinstance(name, str)}
 
 
@@ -145,11 +140,7 @@ def _read_event_files(
     directory: Path, names: Sequence[str], containing: bytes = b""
 ) -> Iterator[ClusterEvent]:
     for name in names:
-        try:
-            file = (directory / name).open("rb")
-        except FileNotFoundError:
-            continue
-        with file:
+        with contextlib.suppress(FileNotFoundError), (directory / name).open("rb") as file:
             for line in file:
                 try:
                     if containing in line:

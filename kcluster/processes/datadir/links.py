@@ -45,11 +45,8 @@ def record_link(name: str, directory: Path) -> None:
                 _create_link(spare, name, directory)
     recorded = locate(name)
     if has_cluster(recorded) and not is_same_directory(recorded, directory):
-        raise ClusterInUse(
-            f"cluster {name} is in {recorded}",
-            "it was started there a moment ago",
-            f"kcluster status -c {name}",
-        )
+        why = "it was started there a moment ago"
+        raise ClusterInUse(f"cluster {name} is in {recorded}", why, f"kcluster status -c {name}")
 
 
 def _create_link(home: Path, name: str, directory: Path) -> None:

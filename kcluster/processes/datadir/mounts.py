@@ -42,9 +42,7 @@ def disk_of(directory: Path) -> MountedDisk:
     try:
         lines = MOUNTS.read_text("utf-8", "surrogateescape").splitlines()
     except OSError:  # not on Linux
-        return MountedDisk(
-            str(next(path for path in (place, *place.parents) if os.path.ismount(path)))
-        )
+        return MountedDisk(str(next(filter(os.path.ismount, (place, *place.parents)))))
     mount_point, device = "/", ""
     for line in lines:
         mount, _, file_system = line.partition(" - ")

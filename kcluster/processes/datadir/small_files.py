@@ -7,7 +7,7 @@ import fcntl
 import os
 from pathlib import Path
 
-from kcluster.world.platform import sync_file
+from kcluster.world.platform import sync_directory, sync_file
 
 LOG_BYTES_MAX = 8 << 20
 """A log file that is larger than this is renamed when its process starts."""
@@ -44,14 +44,6 @@ def write_secret(path: Path, data: bytes) -> None:
     """Replace a file that only its owner may read, in a directory that only its owner may enter."""
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     replace_file(path, data, mode=0o600)
-
-
-def sync_directory(directory: Path) -> None:
-    fd = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        sync_file(fd)
-    finally:
-        os.close(fd)
 
 
 def open_log(path: Path) -> int:

@@ -24,10 +24,9 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import shutil
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -43,7 +42,12 @@ from kcluster.errors import CorruptLogError, InvalidInput, NotFound
 from kcluster.observe.files.checked_replica import ReadOnlyFiles
 from kcluster.processes.datadir.small_files import make_private, replace_file
 from kcluster.processes.servers.shutdown_marker import BOOT_ID_FILE
-from kcluster.supervisor_client.find import BrokerEntry, security_dir
+from kcluster.supervisor_client.find import (
+    NAME_RULE,
+    BrokerEntry,
+    is_valid_cluster_name,
+    security_dir,
+)
 from kcluster.world.failpoints_file import FAILPOINTS_FILE
 from kcluster.world.platform import copy_file
 from kcluster.world.synced_sizes import SYNCED_FILE
@@ -52,7 +56,6 @@ SNAPSHOTS: Final = "snapshots"
 COORDINATOR_NAME: Final = "coordinator"
 PASSWORDS: Final = "passwords"
 _NEW, _NEXT, _READY, _OLD = ".new", ".next", ".ready", ".old"
-_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]{0,63}")
 _OF_FAULTS: Final = (FAILPOINTS_FILE, SYNCED_FILE)
 """The state files of fault injection. They describe the live files of a process, so they are not
 copied."""
@@ -82,13 +85,9 @@ class Snapshot(msgspec.Struct, frozen=True):
 
 def check_snapshot_name(name: str) -> None:
     """Raises UsageError when a snapshot cannot have this name."""
-    if not _NAME.fullmatch(name):
-        raise InvalidInput(
-            f"invalid snapshot name {name!r}",
-            "a name has letters, digits, '.', '_' and '-', at most 64, and starts with one of"
-            " the first two",
-            "kcluster snapshot save before-the-test",
-        )
+    if not is_valid_cluster_name(name):
+        hint = "kcluster snapshot save before-the-test"
+        raise InvalidInput(f"invalid snapshot name {name!r}", NAME_RULE, hint)
 
 
 def list_snapshots(cluster: Path) -> list[Snapshot]:
@@ -97,7 +96,7 @@ def list_snapshots(cluster: Path) -> list[Snapshot]:
     for path in (cluster / SNAPSHOTS).glob("*/snapshot.json"):
         # A snapshot may be deleted at any time.
         with contextlib.suppress(OSError, msgspec.DecodeError):
-            if _NAME.fullmatch(path.parent.name):
+            if is_valid_cluster_name(path.parent.name):
                 snapshots.append(msgspec.json.decode(path.read_bytes(), type=Snapshot))
     return sorted(snapshots, key=lambda snapshot: (snapshot.saved_ms, snapshot.name))
 
@@ -143,7 +142,7 @@ def copy_cluster(cluster: Path, names: Sequence[str], trusted: Sequence[str]) ->
     need to check only the last segment of each log again, because a snapshot does not change."""
     target = cluster / SNAPSHOTS / _NEW
     _delete_directory(target)
-    try:
+    with _deleted_on_error(target):
         target.mkdir(parents=True)
         for name in names:
             if (cluster / name).is_dir():
@@ -151,21 +150,15 @@ def copy_cluster(cluster: Path, names: Sequence[str], trusted: Sequence[str]) ->
                 if name in trusted:
                     _advance_recovery_points(target / name, ends)
         _copy_passwords(security_dir(cluster) / PASSWORDS, target / PASSWORDS)
-    except OSError:
-        _delete_directory(target)
-        raise
     return target
 
 
 def finish_save(copied: Path, snapshot: Snapshot) -> None:
     """Turn the result of `copy_cluster` into a snapshot: write snapshot.json, and rename the
     directory. Raises OSError."""
-    try:
+    with _deleted_on_error(copied):
         replace_file(copied / "snapshot.json", msgspec.json.encode(snapshot), durable=True)
         copied.rename(copied.with_name(snapshot.name))
-    except OSError:
-        _delete_directory(copied)
-        raise
 
 
 def _copy_data(source: Path, target: Path) -> dict[TopicPartition, int]:
@@ -232,7 +225,7 @@ def prepare_restore(cluster: Path, snapshot: Snapshot, boot_id: str) -> None:
     nothing behind then."""
     source, target = cluster / SNAPSHOTS / snapshot.name, cluster / SNAPSHOTS / _NEXT
     _delete_directory(target)
-    try:
+    with _deleted_on_error(target):
         _copy_passwords(source / PASSWORDS, target / PASSWORDS)
         for entry in source.iterdir():
             if entry.is_dir() and entry.name != PASSWORDS:
@@ -240,9 +233,6 @@ def prepare_restore(cluster: Path, snapshot: Snapshot, boot_id: str) -> None:
                 if entry.name.startswith("broker-"):
                     replace_file(target / entry.name / GAPS_FILE, b"")
                     _renew_boot_id(target / entry.name / BOOT_ID_FILE, snapshot.boot_id, boot_id)
-    except OSError:
-        _delete_directory(target)
-        raise
 
 
 def _renew_boot_id(path: Path, saved_under: str, boot_id: str) -> None:
@@ -260,7 +250,7 @@ def commit_restore(cluster: Path, snapshot: Snapshot) -> None:
     when that is not possible; the cluster then keeps its present data."""
     saved = cluster / SNAPSHOTS / snapshot.name / COORDINATOR_NAME
     following = cluster / SNAPSHOTS / _NEXT
-    try:
+    with _deleted_on_error(following):
         files = restored_files(ReadOnlyFiles(saved), ReadOnlyFiles(cluster / COORDINATOR_NAME))
         _delete_directory(following / COORDINATOR_NAME / METADATA)
         (following / COORDINATOR_NAME / METADATA).mkdir()
@@ -268,9 +258,6 @@ def commit_restore(cluster: Path, snapshot: Snapshot) -> None:
             # Without its metadata log, the cluster could not start after a power failure.
             replace_file(following / COORDINATOR_NAME / name, content, durable=True)
         following.rename(cluster / SNAPSHOTS / _READY)
-    except (OSError, CorruptLogError):
-        _delete_directory(following)
-        raise
     _finish_restore(cluster)
 
 
@@ -313,6 +300,16 @@ def _move_to_trash(cluster: Path, directory: Path) -> None:
     old = cluster / SNAPSHOTS / _OLD
     old.mkdir(exist_ok=True)
     directory.rename(old / f"{directory.name}.{time.time_ns()}")
+
+
+@contextlib.contextmanager
+def _deleted_on_error(directory: Path) -> Iterator[None]:
+    """Delete the directory if the block fails to fill it."""
+    try:
+        yield
+    except (OSError, CorruptLogError):
+        _delete_directory(directory)
+        raise
 
 
 def _delete_directory(directory: Path) -> None:

@@ -18,7 +18,6 @@ import fcntl
 import os
 import re
 import shutil
-import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -134,11 +133,8 @@ class Workdir:
             check_owner(name, directory, stored)
         begins_anew = is_data_missing(name)
         created = [place for place in (directory, *directory.parents) if not place.exists()]
-        self = cls(
-            directory,
-            ClusterFile(name, is_ephemeral=is_ephemeral),
-            _create_and_lock(name, directory),
-        )
+        lock_fd = _create_and_lock(name, directory)
+        self = cls(directory, ClusterFile(name, is_ephemeral=is_ephemeral), lock_fd)
         self._made = [directory] if is_ephemeral else created
         if begins_anew:
             self.notes.append(f"the data of cluster {name} was deleted, so it begins anew")
@@ -170,17 +166,15 @@ class Workdir:
     def _await_servers(self, stored: ClusterFile) -> None:
         """Wait until the servers of a killed supervisor have exited. The kernel kills them, but
         that takes a moment, in which they still use their data and their ports."""
-        deadline = time.monotonic() + SERVERS_END_S
-        for id in (COORDINATOR, *(broker.id for broker in stored.brokers)):
-            data_dir = self.data_dir(id)
-            while is_locked(data_dir):
-                if time.monotonic() > deadline:
-                    raise UsageError(
-                        f"{data_dir} is in use",
-                        f"a {process_name(id)} whose supervisor was killed still runs",
-                        f"kcluster down --force -c {self.cluster.name}",
-                    )
-                time.sleep(0.005)
+
+        def running_servers() -> list[int]:
+            return [id for id in stored.server_ids if is_locked(self.data_dir(id))]
+
+        clock.wait_until(lambda: not running_servers(), SERVERS_END_S)
+        if running := running_servers():
+            why = f"a {process_name(running[0])} whose supervisor was killed still runs"
+            hint = f"kcluster down --force -c {self.cluster.name}"
+            raise UsageError(f"{self.data_dir(running[0])} is in use", why, hint)
         if port := stored.registry_port:  # After the timeout, another program has the port.
             clock.wait_until(lambda: is_registry_port_free(stored, port), REGISTRY_END_S)
 
@@ -242,13 +236,9 @@ class Workdir:
         stored = self._cluster_before
         if len(stored.brokers) < len(self.cluster.brokers):
             stored = self.cluster  # the new brokers may hold replicas already
-        self._save_and_unlock(
-            msgspec.structs.replace(
-                stored,
-                is_ephemeral=self.cluster.is_ephemeral,
-                incarnations_reserved=self.cluster.incarnations_reserved,
-            )
-        )
+        stored.is_ephemeral = self.cluster.is_ephemeral
+        stored.incarnations_reserved = self.cluster.incarnations_reserved
+        self._save_and_unlock(stored)
 
     def _save_and_unlock(self, remembered: ClusterFile) -> None:
         is_in_place = self.is_at_original_path()
@@ -427,11 +417,8 @@ def _create_and_lock(name: str, directory: Path) -> int:
             os.close(fd)
             if (pid := lock_holder_pid(directory)) is None:
                 continue  # Another process has only probed the lock, as `lock_holder_pid` does.
-            raise ClusterInUse(
-                f"{directory} is in use (pid {pid})",
-                f"a supervisor of cluster {name} uses it",
-                f"kcluster status -c {name}",
-            ) from None
+            why, hint = f"a supervisor of cluster {name} uses it", f"kcluster status -c {name}"
+            raise ClusterInUse(f"{directory} is in use (pid {pid})", why, hint) from None
         if os.fstat(fd).st_nlink:
             os.ftruncate(fd, 0)
             os.pwrite(fd, str(os.getpid()).encode(), 0)

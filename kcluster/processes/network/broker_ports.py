@@ -7,6 +7,7 @@ runs or not.
 from __future__ import annotations
 
 import contextlib
+import math
 from collections import Counter
 from collections.abc import Sequence
 
@@ -63,18 +64,14 @@ class BrokerPorts:
             ids.append(max(ids, default=cluster.first_id - 1) + 1)
         others = self.other_clusters_ports(cluster)
         if wants_others:
-            for broker in brokers:
-                others.update(listener_ports(cluster, broker.port))
+            others |= _all_broker_ports(cluster)
             for other in cluster.listeners:
                 other.advertised_port = 0  # traffic to this port is forwarded to the other cluster
         ports: list[int] = []
         if port is not None:
             if not 1 <= port <= 65536 - count:
-                raise InvalidInput(
-                    f"port {port} leaves no room for {pluralize(count, 'broker')}",
-                    "ports end at 65535",
-                    start_command(port=FIRST_PORT),
-                )
+                what = f"port {port} leaves no room for {pluralize(count, 'broker')}"
+                raise InvalidInput(what, "ports end at 65535", start_command(port=FIRST_PORT))
             reset_port_mapping(cluster)
             ports = [port + index for index in range(count)]
         elif brokers and not wants_others:
@@ -105,13 +102,10 @@ class BrokerPorts:
         """Add a broker on the next free port. With None for `rack`, it gets the rack that has the
         fewest brokers."""
         brokers = cluster.brokers
-        broker = BrokerEntry(
-            max(broker.id for broker in brokers) + 1,
-            self._reserve_next_port(cluster, max(broker.port for broker in brokers)),
-            _least_used_rack(brokers) if rack is None else rack,
-        )
-        brokers.append(broker)
-        return broker
+        id = max(broker.id for broker in brokers) + 1
+        port = self._reserve_next_port(cluster, max(broker.port for broker in brokers))
+        brokers.append(BrokerEntry(id, port, _least_used_rack(brokers) if rack is None else rack))
+        return brokers[-1]
 
     def restore(self, cluster: ClusterFile, saved: Sequence[BrokerEntry]) -> None:
         """Give the cluster the brokers that it had when a snapshot was saved.
@@ -145,15 +139,9 @@ class BrokerPorts:
         map_listener_ports(cluster, ports[0])
         check_ports_distinct(cluster, ports)
         for id, port in zip(ids, ports, strict=True):
-            refused = [
-                number
-                for number in listener_ports(cluster, port)
-                if not self._kept_ports.reserve(number)
-            ]
-            if refused:
-                holder = describe_port_owner(refused[0])
+            if refused := self._kept_ports.reserve_each(listener_ports(cluster, port)):
                 state = "belongs to another cluster, whose broker does not run now"
-                if holder:
+                if holder := describe_port_owner(refused[0]):
                     state = f"is in use{holder}"
                 problem: str | None = f"port {refused[0]} {state}"
             else:
@@ -171,17 +159,13 @@ class BrokerPorts:
                 self._kept_ports.release(number)
 
     def _reserve_free_block(self, cluster: ClusterFile, count: int, others: set[int]) -> list[int]:
-        start = FIRST_PORT
-        while start + count <= 65536:
+        step = PORT_BLOCK * math.ceil(count / PORT_BLOCK)
+        for start in range(FIRST_PORT, 65536 - count + 1, step):
             block = range(start, start + count)
             if others.isdisjoint(block) and self._try_reserve_all(cluster, block):
                 return list(block)
-            start += PORT_BLOCK * -(-count // PORT_BLOCK)
-        raise UsageError(
-            f"the cluster needs {count} consecutive ports, and no such range is free",
-            f"all ports from {FIRST_PORT} on were tried",
-            "kcluster ls",
-        )
+        what = f"the cluster needs {count} consecutive ports, and no such range is free"
+        raise UsageError(what, f"all ports from {FIRST_PORT} on were tried", "kcluster ls")
 
     def _move_other_listeners(self, cluster: ClusterFile, count: int, taken: set[int]) -> None:
         """Move each additional listener (`--listen`) to the next `count` consecutive ports that are
@@ -199,16 +183,11 @@ class BrokerPorts:
                     self._kept_ports.release(port)
 
     def _reserve_next_port(self, cluster: ClusterFile, port: int) -> int:
-        taken = self.other_clusters_ports(cluster)
-        for broker in cluster.brokers:
-            taken.update(listener_ports(cluster, broker.port))
+        taken = self.other_clusters_ports(cluster) | _all_broker_ports(cluster)
         for candidate in range(port + 1, 65536):
             ports = listener_ports(cluster, candidate)
-            if (
-                max(ports) < 65536
-                and taken.isdisjoint(ports)
-                and self._try_reserve_all(cluster, [candidate])
-            ):
+            is_unused = max(ports) < 65536 and taken.isdisjoint(ports)
+            if is_unused and self._try_reserve_all(cluster, [candidate]):
                 return candidate
         raise UsageError(f"no free port above {port}", "", ANY_PORT.text)
 
@@ -225,14 +204,14 @@ class BrokerPorts:
         """The ports that other clusters have stored, whether they run or not."""
         ports = set()
         for name, directory in list_clusters():
-            if name != cluster.name:
-                with contextlib.suppress(UsageError):
-                    other = read_cluster(directory)
-                    if other is not None:
-                        ports.add(other.registry_port)
-                        for broker in other.brokers:
-                            ports.update(listener_ports(other, broker.port))
+            with contextlib.suppress(UsageError):
+                if name != cluster.name and (other := read_cluster(directory)) is not None:
+                    ports |= {other.registry_port, *_all_broker_ports(other)}
         return ports
+
+
+def _all_broker_ports(cluster: ClusterFile) -> set[int]:
+    return {port for broker in cluster.brokers for port in listener_ports(cluster, broker.port)}
 
 
 def _least_used_rack(brokers: Sequence[BrokerEntry]) -> str:

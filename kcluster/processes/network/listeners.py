@@ -40,19 +40,16 @@ def broker_binds(cluster: ClusterFile, port: int) -> list[Bind]:
     """All sockets of the broker whose first listener has this port."""
     sockets = _listener_binds([*cluster.hosts, *cluster.bridges], port, cluster.advertise, 0)
     for other in _listeners_with_ports(cluster):
-        distance = other.port - other.first_port
+        other_port = port + other.port - other.first_port
         advertised_distance = (other.advertised_port or other.port) - other.first_port
-        sockets += _listener_binds(
-            [other.host], port + distance, other.advertise, advertised_distance
-        )
+        sockets += _listener_binds([other.host], other_port, other.advertise, advertised_distance)
     return sockets
 
 
 def all_hosts(cluster: ClusterFile) -> list[str]:
     """The addresses on which any listener of the brokers listens."""
-    return _expand_hosts(
-        [*cluster.hosts, *cluster.bridges, *(other.host for other in cluster.listeners)]
-    )
+    others = [other.host for other in cluster.listeners]
+    return _expand_hosts([*cluster.hosts, *cluster.bridges, *others])
 
 
 def _listener_binds(
@@ -88,10 +85,8 @@ def _expand_hosts(hosts: Sequence[str]) -> list[str]:
 
 def listener_ports(cluster: ClusterFile, port: int) -> list[int]:
     """All ports of the broker whose first listener has this port."""
-    return [
-        port,
-        *(port + other.port - other.first_port for other in _listeners_with_ports(cluster)),
-    ]
+    others = [port + other.port - other.first_port for other in _listeners_with_ports(cluster)]
+    return [port, *others]
 
 
 def _listeners_with_ports(cluster: ClusterFile) -> list[OtherListener]:
@@ -180,10 +175,9 @@ def apply_listener_options(cluster: ClusterFile, up: Up) -> None:
 
 def check_hosts(cluster: ClusterFile) -> None:
     """Raises UsageError when a listener has an address that this machine does not have."""
-    for name, host in (
-        *(("host", host) for host in cluster.hosts),
-        *(("listen", other.host) for other in cluster.listeners),
-    ):
+    options = [("host", host) for host in cluster.hosts]
+    options += [("listen", other.host) for other in cluster.listeners]
+    for name, host in options:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         try:
             with socket.socket(family, socket.SOCK_STREAM) as probe:
@@ -195,12 +189,10 @@ def check_hosts(cluster: ClusterFile) -> None:
                 why = f"its addresses are {', '.join(local_addresses())}"
             else:
                 why = error.strerror or str(error)
-            raise UsageError(
-                f"{option_name(name)} {host}: that is not an address of this machine",
-                why,
-                f"{start_command(host='127.0.0.1')}, or {option_name('host')}"
-                " 0.0.0.0 for all addresses",
-            ) from None
+            what = f"{option_name(name)} {host}: that is not an address of this machine"
+            wildcard = f"{option_name('host')} 0.0.0.0 for all addresses"
+            hint = f"{start_command(host='127.0.0.1')}, or {wildcard}"
+            raise UsageError(what, why, hint) from None
 
 
 def local_addresses() -> list[str]:
@@ -232,9 +224,8 @@ def _interface_addresses() -> Iterator[tuple[str, str]]:
     interfaces = psutil.net_if_addrs()
     for name in sorted(interfaces, key=lambda name: (name.startswith("br-"), name)):
         for address in interfaces[name]:
-            if address.family == socket.AF_INET or (
-                address.family == socket.AF_INET6 and "%" not in address.address
-            ):
+            is_usable_ipv6 = address.family == socket.AF_INET6 and "%" not in address.address
+            if address.family == socket.AF_INET or is_usable_ipv6:
                 yield name, address.address
 
 
@@ -295,14 +286,11 @@ def _security_warnings(cluster: ClusterFile, who: str) -> list[str]:
     if "OAUTHBEARER" in security.mechanisms and cluster.options.get(unsigned) == "true":
         warnings.append(f"{who} can authenticate as any user, also as admin: {unsigned} is true")
     readable = [name for name in ("PLAIN", "OAUTHBEARER") if name in security.mechanisms]
-    if readable and not security.has_tls:
-        warnings.append(
-            f"without --tls, the network can read credentials that are sent with {readable[0]}"
-        )
-    if cluster.registry_port and not security.has_tls:
-        warnings.append(
-            "without --tls, the network can read the credentials of the registry's clients"
-        )
+    exposed = [f"credentials that are sent with {readable[0]}"] if readable else []
+    if cluster.registry_port:
+        exposed.append("the credentials of the registry's clients")
+    if not security.has_tls:
+        warnings += [f"without --tls, the network can read {what}" for what in exposed]
     return warnings
 
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import fcntl
 import os
 import socket
+from collections.abc import Iterable
 from pathlib import Path
 from typing import BinaryIO
 
@@ -37,6 +39,10 @@ class PortReservations:
         except OSError as error:
             return error.errno not in (errno.EADDRINUSE, errno.EWOULDBLOCK)
         return True
+
+    def reserve_each(self, ports: Iterable[int]) -> list[int]:
+        """Reserve as many of these ports as possible. Returns those that other clusters have."""
+        return [port for port in ports if not self.reserve(port)]
 
     def release(self, port: int) -> None:
         if port in self._kept:
@@ -116,12 +122,10 @@ def _bind_error(host: str, port: int) -> OSError | None:
 
 def describe_port_owner(port: int) -> str:
     """The process that uses the port, as " (pid 812, java)". Empty when that cannot be found."""
-    try:
+    with contextlib.suppress(Exception):  # the error message is useful without it, too
         import psutil  # noqa: PLC0415 - takes 36 ms
 
         for connection in psutil.net_connections("tcp"):
             if connection.status == "LISTEN" and connection.laddr.port == port and connection.pid:
                 return f" (pid {connection.pid}, {psutil.Process(connection.pid).name()})"
-    except Exception:  # the error message is useful without it, too
-        return ""
     return ""

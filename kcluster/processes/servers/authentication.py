@@ -25,12 +25,8 @@ def require_authentication(core: BrokerCore, runtime: ServerRuntime, security_di
     except OSError as error:  # the broker also has to start on a full disk
         runtime.write_log(f"salts for unknown users will change at the next start: {error}")
         secret = os.urandom(SECRET_BYTES)
-    core.require_authentication(
-        SystemRandom(),
-        SlowWorkThread(runtime.loop, runtime.post).begin,
-        TokenKeys(url, runtime.write_log).read,
-        secret.hex(),
-    )
+    thread, keys = SlowWorkThread(runtime.loop, runtime.post), TokenKeys(url, runtime.write_log)
+    core.require_authentication(SystemRandom(), thread.begin, keys.read, secret.hex())
 
 
 def load_salt_secret(security_dir: Path) -> bytes:

@@ -32,7 +32,7 @@ def run(arguments: ServerArguments) -> int:
     restart = detect_restart_kind(data_dir, boot_id)
     settings = Settings(arguments.options)
     world = runtime.world
-    world.server = KafkaServer(
+    server = world.server = KafkaServer(
         arguments.binds,
         runtime.loop,
         world.disk,
@@ -50,15 +50,15 @@ def run(arguments: ServerArguments) -> int:
     if arguments.follows_silent_end:
         # The broker may have to wait for seconds until it can register. Its ports refuse
         # connections meanwhile, so that clients go on to other brokers.
-        world.server.acceptor.close()
+        server.acceptor.close()
     if arguments.security.has_tls:
-        _use_tls(world.server, arguments, settings)
+        _use_tls(server, arguments, settings)
     settings.identity = identity_settings(arguments)
     core = BrokerCore(
         arguments.id,
         arguments.incarnation,
         arguments.advertise,
-        world.server.port,
+        server.port,
         runtime.endpoint,
         world,
         settings,
@@ -68,7 +68,7 @@ def run(arguments: ServerArguments) -> int:
         stopwatch=time.perf_counter_ns,
         follows_silent_end=arguments.follows_silent_end,
     )
-    core.on_registered = world.server.acceptor.reopen
+    core.on_registered = server.acceptor.reopen
     # CPU time, because elapsed time would include other programs on a busy machine.
     core.admission.stopwatch = time.thread_time_ns
     core.state.security = arguments.security
@@ -76,16 +76,11 @@ def run(arguments: ServerArguments) -> int:
         from kcluster.processes.servers.authentication import require_authentication  # noqa: PLC0415 - rarely needed
 
         require_authentication(core, runtime, Path(arguments.security_dir))
-    server = world.server
     core.status.meter = lambda: (server.meter.read(), len(server.connections))
     core.status.shortages = lambda: find_shortages(server, world.volume())
-    if server.absent:
-        runtime.write_log(
-            f"does not listen on {', '.join(server.absent)}: not an address of this machine"
-        )
-    runtime.write_log(
-        f"broker {arguments.id} starts after a {restart} end, on port {world.server.port}"
-    )
+    if absent := ", ".join(server.absent):
+        runtime.write_log(f"does not listen on {absent}: not an address of this machine")
+    runtime.write_log(f"broker {arguments.id} starts after a {restart} end, on port {server.port}")
 
     def check_registration() -> None:
         if core.epoch >= 0:
@@ -98,16 +93,14 @@ def run(arguments: ServerArguments) -> int:
 
     def start_core(turn: Turn) -> None:
         def report_recovery(done_bytes: int, total_bytes: int) -> None:
-            runtime.send_to_supervisor(
-                Recovering(arguments.id, arguments.incarnation, done_bytes, total_bytes)
-            )
+            progress = Recovering(arguments.id, arguments.incarnation, done_bytes, total_bytes)
+            runtime.send_to_supervisor(progress)
 
         with recovering.report_progress(world.disk, data_dir, report_recovery):
             core.start(turn)
 
-    return runtime.run(
-        core, begin=start_core, stood_still_ms=settings.int("broker.session.timeout.ms")
-    )
+    session_ms = settings.int("broker.session.timeout.ms")
+    return runtime.run(core, begin=start_core, stood_still_ms=session_ms)
 
 
 def _use_tls(server: KafkaServer, arguments: ServerArguments, settings: Settings) -> None:

@@ -28,9 +28,8 @@ def run(arguments: ServerArguments) -> int:
     if arguments.security.mechanisms:
         from kcluster.processes.servers import first_user  # noqa: PLC0415 - rarely needed
 
-        core.first_users = lambda image: first_user.missing_admin_records(
-            image, Path(arguments.security_dir)
-        )
+        security_dir = Path(arguments.security_dir)
+        core.first_users = lambda image: first_user.missing_admin_records(image, security_dir)
     # The first turn loads the metadata log, so there is nothing to begin with.
     return runtime.run(core, begin=lambda turn: None, stood_still_ms=tolerated_stall_ms(settings))
 

@@ -122,20 +122,10 @@ class ServerRuntime:
         self._locks = lock, acquire_lock_file(directory / "lock")
         self.loop = new_loop()
         self.log = TraceLog(arguments.log_path)
-        self.bus = Bus(
-            arguments.id,
-            arguments.incarnation,
-            arguments.endpoint,
-            self.loop,
-            supervisor=arguments.supervisor,
-        )
-        self.world = RealWorld(
-            arguments.data_dir,
-            self.loop,
-            bus=self.bus,
-            log=self.log,
-            disk_type=_disk_type(arguments),
-        )
+        id, incarnation, supervisor = arguments.id, arguments.incarnation, arguments.supervisor
+        self.bus = Bus(id, incarnation, arguments.endpoint, self.loop, supervisor=supervisor)
+        root, disk_type = arguments.data_dir, _disk_type(arguments)
+        self.world = RealWorld(root, self.loop, bus=self.bus, log=self.log, disk_type=disk_type)
         if isinstance(self.world.disk, FaultyDisk):
             self.world.disk.follow_failpoints()
         self.world.on_traces = self._send_traces
@@ -156,10 +146,7 @@ class ServerRuntime:
         self.log.write(self.world.clock()[1], [text])
 
     def run(
-        self,
-        core: StoppableCore,
-        begin: Callable[[Turn], None] | None,
-        stood_still_ms: int,
+        self, core: StoppableCore, begin: Callable[[Turn], None] | None, stood_still_ms: int
     ) -> int:
         """Run the server's state machine until it has stopped, close the files and sockets, and
         return the exit code. An unexpected error in the state machine exits the process at once."""

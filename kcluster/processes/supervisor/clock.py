@@ -49,32 +49,25 @@ class ClockCommands:
         deadline = now_ms() + command.timeout_ms
         if coordinator.state not in ALIVE:
             repair = "resume-broker" if coordinator.state == "paused" else "start-broker"
-            raise UsageError(
-                "the clock was not moved",
-                f"the coordinator keeps it, and is {coordinator.state}",
-                f"kcluster {repair} --coordinator -c {name}",
-            )
+            why = f"the coordinator keeps it, and is {coordinator.state}"
+            hint = f"kcluster {repair} --coordinator -c {name}"
+            raise UsageError("the clock was not moved", why, hint)
         async with self._lock:
             last_event = supervisor.recorder.next_seq - 1
             # The first response says how far the clock is ahead already.
             is_silent = await self._send_until_confirmed([COORDINATOR], 0, deadline)
             ahead_ms = coordinator.ahead_ms + command.by_ms
             if ahead_ms > MOST_MS:
-                raise InvalidInput(
-                    "the clock was not moved", "it can be at most 100 years ahead",
-                    f"kcluster clock advance 7d -c {name}",
-                )  # fmt: skip
+                why = "it can be at most 100 years ahead"
+                hint = f"kcluster clock advance 7d -c {name}"
+                raise InvalidInput("the clock was not moved", why, hint)
             if is_silent or await self._send_until_confirmed([COORDINATOR], ahead_ms, deadline):
                 raise UsageError(
                     "the clock may not have been moved",
                     f"the coordinator has not responded; it is {coordinator.state}",
                     f"kcluster status -c {name}",
                 )
-            running = [
-                id
-                for id, process in supervisor.processes.items()
-                if id != COORDINATOR and process.state == "running"
-            ]
+            running = [broker.id for broker in supervisor.running_brokers()]
             # In the second round, followers delete what their leaders have deleted in the first,
             # and offsets expire that were in a transaction of another broker.
             unfinished = await self._send_until_confirmed(running, ahead_ms, deadline)
@@ -86,19 +79,12 @@ class ClockCommands:
     ) -> list[int]:
         """Send `MoveClock` to these processes until all have responded. Brokers that exit meanwhile
         do not count. Returns the ids of those that have not responded in time."""
-        supervisor = self._supervisor
+        supervisor, processes = self._supervisor, self._supervisor.processes
         self._number += 1
         while True:
-            waiting = [
-                id
-                for id in ids
-                if id in supervisor.processes
-                and supervisor.processes[id].clock_moved != self._number
-                and (id == COORDINATOR or supervisor.processes[id].state == "running")
-            ]
-            is_lost = (
-                COORDINATOR in waiting and supervisor.processes[COORDINATOR].state not in ALIVE
-            )
+            alive = [processes[COORDINATOR], *supervisor.running_brokers()]
+            waiting = [p.id for p in alive if p.id in ids and p.clock_moved != self._number]
+            is_lost = COORDINATOR in waiting and processes[COORDINATOR].state not in ALIVE
             if not waiting or is_lost or now_ms() >= deadline:
                 return waiting
             supervisor.send(waiting, MoveClock(self._number, ahead_ms))

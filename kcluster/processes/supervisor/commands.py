@@ -120,20 +120,13 @@ class CommandHandler:
     def startup_progress(self) -> c.Working:
         """Return the progress of the starting brokers that recover their logs, or wait for their
         previous session with the controller to expire."""
-        supervisor = self._supervisor
-        running = [process for process in supervisor.processes.values() if process.has_process]
-        return c.Working(
-            [
-                c.BrokerRecovery(broker.id, *broker.recovered)
-                for broker in running
-                if broker.recovered
-            ],
-            {
-                broker.id: left_ms
-                for broker in running
-                if (left_ms := supervisor.session_left_ms(broker))
-            },
-        )
+        recoveries, sessions_left_ms = [], {}
+        for process in self._supervisor.processes.values():
+            if process.has_process and process.recovered:
+                recoveries.append(c.BrokerRecovery(process.id, *process.recovered))
+            if process.has_process and (left_ms := self._supervisor.session_left_ms(process)):
+                sessions_left_ms[process.id] = left_ms
+        return c.Working(recoveries, sessions_left_ms)
 
     def describe(self) -> c.Description:
         supervisor = self._supervisor
@@ -185,11 +178,9 @@ class CommandHandler:
         if command.loses_power:
             self._check_faulty_disks()
         if command.is_silent and command.ids == [COORDINATOR]:
-            raise InvalidInput(
-                "only a broker can be killed silently",
-                "no process acts on the end of the coordinator",
-                self._command_hint("kill-broker --coordinator"),
-            )
+            why = "no process acts on the end of the coordinator"
+            hint = self._command_hint("kill-broker --coordinator")
+            raise InvalidInput("only a broker can be killed silently", why, hint)
         paused = [processes[id] for id in command.paused if processes[id].state == "running"]
         if not paused:
             return await self._signal_processes(command)
@@ -280,9 +271,7 @@ class CommandHandler:
         that miss the deadline. A process that another command has started again is not waited
         for."""
         waiting = self._supervisor.waiting
-        return await waiting.wait_for_all(
-            processes, lambda process: not process.is_ending, deadline
-        )
+        return await waiting.wait_for_all(processes, lambda server: not server.is_ending, deadline)
 
     async def _stop_processes(self, command: c.Stop, fields: Fields | None = None) -> c.Done:
         """Stop processes. `fields` are added to the event about each of them."""
@@ -334,9 +323,8 @@ class CommandHandler:
     async def _heal_faults(self, command: c.Heal, how: str = "healed") -> c.Done:
         supervisor = self._supervisor
         faults = supervisor.faults
-        if unknown := [
-            number for number in command.numbers if not 0 < number <= faults.last_number
-        ]:
+        unknown = [number for number in command.numbers if not 0 < number <= faults.last_number]
+        if unknown:
             active = ", ".join(str(fault.number) for fault in faults.shown)
             why = f"active faults: {active}" if active else "no fault is active"
             hint = self._command_hint("fault ls")
@@ -394,15 +382,14 @@ class CommandHandler:
             raise UsageError("the last broker cannot be removed", why, self._command_hint("purge"))
         done = await self._stop_processes(c.Stop(command.ids, command.timeout_ms))
         # Removing a broker deletes its data, so metadata must say first that it has no replicas.
-        held = await supervisor.metadata.partitions_on_brokers(
-            command.ids, now_ms() + command.timeout_ms
-        )
-        if held is None or held:
-            named = ", ".join(map(str, command.ids))
-            why = "the coordinator does not respond"
-            if held:
-                why = f"it still has a replica of {held[0]}"
-            raise UsageError(f"broker {named} cannot be removed", why, self._command_hint("status"))
+        deadline = now_ms() + command.timeout_ms
+        held = await supervisor.metadata.partitions_on_brokers(command.ids, deadline)
+        what = f"broker {', '.join(map(str, command.ids))} cannot be removed"
+        hint = self._command_hint("status")
+        if held is None:
+            raise UsageError(what, "the coordinator does not respond", hint)
+        if held:
+            raise UsageError(what, f"it still has a replica of {held[0]}", hint)
         for id in command.ids:
             supervisor.remove_broker(id)
         return done
@@ -440,12 +427,10 @@ class CommandHandler:
     def _check_faulty_disks(self) -> None:
         """Raises UsageError when the disks of this cluster cannot have faults."""
         if not has_faulty_disks(self._supervisor.workdir.cluster.options):
-            raise UsageError(
-                "the disks of this cluster cannot have faults",
-                f"it was started with {FAULT_INJECTION}=false",
-                f"{self._command_hint('down')}, then {self._command_hint('up')}"
-                f" -X {FAULT_INJECTION}=true",
-            )
+            why = f"it was started with {FAULT_INJECTION}=false"
+            down, up = self._command_hint("down"), self._command_hint("up")
+            hint = f"{down}, then {up} -X {FAULT_INJECTION}=true"
+            raise UsageError("the disks of this cluster cannot have faults", why, hint)
 
     def _start_failure_response(self, failed: StartFailed) -> c.Refused:
         """Return the response for a process that did not start. A broker has to register with the
@@ -463,9 +448,8 @@ class CommandHandler:
         if process is coordinator or coordinator.state == "running":
             return c.Refused(what, failed.reason, f"tail {supervisor.workdir.log_path(process.id)}")
         why = f"{failed.reason}: it cannot register, because the coordinator is {coordinator.state}"
-        return c.Refused(
-            what, why, self._command_hint(format_process_command(c.Start([COORDINATOR])))
-        )
+        hint = self._command_hint(format_process_command(c.Start([COORDINATOR])))
+        return c.Refused(what, why, hint)
 
 
 def _event_timestamp(event: str, process: ServerProcess) -> c.ProcessEvent:

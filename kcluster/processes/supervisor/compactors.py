@@ -16,6 +16,7 @@ import contextlib
 import os
 import signal
 from collections.abc import Callable, Iterable
+from functools import partial
 
 import msgspec
 
@@ -74,15 +75,12 @@ class CompactorPool(msgspec.Struct, eq=False):
     async def fork(self, id: int, arguments: ServerArguments) -> None:
         """Start the compactor process, after `on_begin` was called for this broker."""
         compactor = self._running[id]
+        on_exit = partial(self._on_process_exit, id)
         try:
-            compactor.pid = await self.spawner.spawn(
-                ENTRIES["compactor"],
-                arguments,
-                lambda status: self._on_process_exit(id, compactor, status),
-            )
+            compactor.pid = await self.spawner.spawn(ENTRIES["compactor"], arguments, on_exit)
         except OSError:
             # The system cannot create another process now. The supervisor goes on.
-            self._finish_job(id, compactor, EXIT_NOT_STARTED)
+            self._finish_job(id, EXIT_NOT_STARTED)
             return
         if compactor.is_cancelled:
             self._kill(compactor)
@@ -107,12 +105,11 @@ class CompactorPool(msgspec.Struct, eq=False):
         while running := [id for id in ids if id in self._running]:
             await self.waiting.wait(running, None)
 
-    def _on_process_exit(self, id: int, compactor: CompactorProcess, status: int) -> None:
-        code = os.waitstatus_to_exitcode(status) if status >= 0 else -signal.SIGKILL
-        self._finish_job(id, compactor, code)
+    def _on_process_exit(self, id: int, status: int) -> None:
+        self._finish_job(id, os.waitstatus_to_exitcode(status) if status >= 0 else -signal.SIGKILL)
 
-    def _finish_job(self, id: int, compactor: CompactorProcess, code: int) -> None:
-        del self._running[id]
+    def _finish_job(self, id: int, code: int) -> None:
+        compactor = self._running.pop(id)
         self._last[id] = compactor.incarnation, compactor.number, code
         self.on_end(id, compactor.incarnation, compactor.number, code)
         self._start_queued()

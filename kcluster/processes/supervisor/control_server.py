@@ -192,8 +192,6 @@ class ControlServer:
         finally:
             if reports is not None:
                 reports.cancel()
-        self._socket.send_multipart(
-            [identity, self._encoder.encode(c.NumberedResponse(request.number, response))]
-        )
+        self._send_response(identity, request.number, response)
         # Sending resets the descriptor, so messages that arrived in the meantime are read here.
         self._drain_socket()

@@ -46,12 +46,9 @@ class DeletionWatch(msgspec.Struct, eq=False, dict=True):
         if not is_in_place and not self._was_in_place:  # for a second now
             supervisor.spawn(self._stop_cluster())
         self._was_in_place = is_in_place
-        servers = [
-            process.endpoint for process in supervisor.processes.values() if process.endpoint
-        ]
-        is_reachable = all(
-            map(is_bound, [self._control.endpoint, supervisor.bus.endpoint, *servers])
-        )
+        endpoints = [self._control.endpoint, supervisor.bus.endpoint]
+        endpoints += [process.endpoint for process in supervisor.processes.values()]
+        is_reachable = all(is_bound(endpoint) for endpoint in endpoints if endpoint)
         if not is_reachable and self._was_reachable:
             supervisor.log("sockets were deleted: binding them again")
         if not is_reachable and supervisor.workdir.restore_sockets():
@@ -63,11 +60,9 @@ class DeletionWatch(msgspec.Struct, eq=False, dict=True):
     async def _stop_cluster(self) -> None:
         self._handle.cancel()
         workdir = self._supervisor.workdir
-        self.problem = Refused(
-            f"cluster {workdir.cluster.name} was stopped",
-            f"its directory {workdir.directory} was moved or deleted",
-            "kcluster ls",
-        )
-        self._supervisor.log(f"{self.problem.what}: {self.problem.why}")
+        what = f"cluster {workdir.cluster.name} was stopped"
+        why = f"its directory {workdir.directory} was moved or deleted"
+        self.problem = Refused(what, why, "kcluster ls")
+        self._supervisor.log(f"{what}: {why}")
         await self._supervisor.down(0, is_forced=True)
         self._commands.ended.set()

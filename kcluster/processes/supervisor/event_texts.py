@@ -56,10 +56,7 @@ CAUSES = {
 """Why the controller fenced a broker or removed a replica, by the `cause` of the trace. Other
 causes are shown as they are."""
 
-RESTARTS = {
-    "crash": "after a crash",
-    "lossy": "after a restart that may have lost records",
-}
+RESTARTS = {"crash": "after a crash", "lossy": "after a restart that may have lost records"}
 
 
 class EventRecorder:
@@ -196,10 +193,8 @@ def describe_trace(trace: t.Trace) -> tuple[str, str] | None:
         case t.LogCompacted(_, _, end, before, after):
             return "compaction", f"compacted up to offset {end}: {before} → {after} bytes"
         case t.ClockAdvanced(by, ahead):
-            return (
-                "clock",
-                f"moved forward by {format_duration(by)}, now {format_duration(ahead)} ahead",
-            )
+            text = f"moved forward by {format_duration(by)}, now {format_duration(ahead)} ahead"
+            return "clock", text
         case t.TopicCreated(_, partitions, replicas):
             count_text = pluralize(partitions, "partition")
             return "topic", f"created: {count_text}, replication factor {replicas}"
@@ -207,9 +202,8 @@ def describe_trace(trace: t.Trace) -> tuple[str, str] | None:
             added = pluralize(partitions - before, "partition")
             return "topic", f"{added} added, {partitions:,} in total"
         case t.ReadingBegun(client, topic, _, offset, partitions):
-            what = (
-                f"from offset {offset}" if partitions == 1 else pluralize(partitions, "partition")
-            )
+            several = pluralize(partitions, "partition")
+            what = f"from offset {offset}" if partitions == 1 else several
             if not topic:
                 what += " of several topics"
             who = f"client {client}" if client else "a client without an id"
@@ -254,15 +248,11 @@ def describe_trace(trace: t.Trace) -> tuple[str, str] | None:
             joined = pluralize(members, "member")
             return "group", f"{group} now uses the {protocol} protocol, {joined}"
         case t.ShareGroupChanged(group, epoch, members):
-            joined = pluralize(members, "member")
-            return (
-                "group",
-                f"{group} starts epoch {epoch}, {joined}: {describe_share_change(trace)}",
-            )
+            joined, change = pluralize(members, "member"), describe_share_change(trace)
+            return "group", f"{group} starts epoch {epoch}, {joined}: {change}"
         case t.RecordsReturned(_, _, group, first, last, count, limit, member, cause, is_archived):
-            what = (
-                f"{format_offset_range(first, last)} {'archived' if is_archived else 'came back'}"
-            )
+            outcome = "archived" if is_archived else "came back"
+            what = f"{format_offset_range(first, last)} {outcome}"
             why = describe_return_cause(cause, member)
             return "share", f"{group}: {what} after delivery {count} of {limit}: {why}"
         case t.DeadLettersWritten(_, _, group):

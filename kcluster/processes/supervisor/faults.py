@@ -92,9 +92,8 @@ class FaultRegistry(msgspec.Struct, eq=False):
         )  # fmt: skip
         until = "" if for_ms is None else f", for {for_ms / 1000:g} s"
         is_slow_disk = isinstance(fault, DiskFault) and fault.delay_ms > 0
-        self.record(
-            "FaultSet", shown.text + until, _event_fields(shown) | {"is_slow_disk": is_slow_disk}
-        )
+        fields = _event_fields(shown) | {"is_slow_disk": is_slow_disk}
+        self.record("FaultSet", shown.text + until, fields)
         timer = None
         if for_ms is not None:
             timer = self.loop.call_later(for_ms / 1000, lambda: self.on_over(number))
@@ -145,12 +144,9 @@ class FaultRegistry(msgspec.Struct, eq=False):
     def send_changed_faults(self) -> None:
         """Send all processes their faults, if these have changed since the last time."""
         self._revision += 1
+        faults = {number: active.fault for number, active in self._active.items()}
         for id, process in self.processes.items():
-            relevant = {
-                number: active.fault
-                for number, active in self._active.items()
-                if active.fault.is_for(id)
-            }
+            relevant = {number: fault for number, fault in faults.items() if fault.is_for(id)}
             known = process.faults.faults if process.faults is not None else {}
             if process.endpoint and relevant != known:
                 process.faults = SetFaults(self._revision, relevant)

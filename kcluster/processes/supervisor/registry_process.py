@@ -124,18 +124,16 @@ class RegistryProcess:
         """Send the listening sockets to the new registry process, mark it as running when it
         reports that it is ready, and keep the connection open until this task is cancelled."""
         inbox.setblocking(False)
-        with contextlib.suppress(
-            OSError
-        ):  # the process has ended, which `_run_process` learns, too
+        # An OSError means that the process has exited, which `_run_process` learns, too.
+        with contextlib.suppress(OSError):
             connection, _ = await self._loop.sock_accept(inbox)
             with connection:
                 socket.send_fds(connection, [b"."], [sock.fileno() for sock in listeners])
                 while await self._loop.sock_recv(connection, 1):
                     self.process.was_ready = True
                     self.process.set_state("running", wall_ms())
-                    self._record_event(
-                        "RegistryReady", f"ready at {self._workdir.cluster.registry_url}"
-                    )
+                    url = self._workdir.cluster.registry_url
+                    self._record_event("RegistryReady", f"ready at {url}")
                     self._supervisor.on_ready(self.process)
 
     def _on_process_exit(self, status: int) -> None:

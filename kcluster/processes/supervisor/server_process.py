@@ -160,11 +160,8 @@ class ServerProcess(msgspec.Struct):
         if self.recovered is None:
             return "it was not ready in time"
         done, total = self.recovered
-        percent = 100 * done // max(total, 1)
-        return (
-            f"it had recovered {percent} % of its logs, and made no progress for"
-            f" {patience_ms / 1000:.1f} s"
-        )
+        percent, seconds = 100 * done // max(total, 1), patience_ms / 1000
+        return f"it had recovered {percent} % of its logs, and made no progress for {seconds:.1f} s"
 
     def as_state(self) -> ProcessState:
         """Return the id, address, pid and state of this process, as the supervisor announces them

@@ -61,10 +61,8 @@ class SnapshotCommands:
         directory = supervisor.workdir.directory
         files.check_snapshot_name(name)
         if any(known.name == name for known in files.list_snapshots(directory)):
-            raise UsageError(
-                f"snapshot {name} exists", "a snapshot does not change; choose another name",
-                "kcluster snapshot ls",
-            )  # fmt: skip
+            why = "a snapshot does not change; choose another name"
+            raise UsageError(f"snapshot {name} exists", why, "kcluster snapshot ls")
         await self._await_started(deadline)
         await self._roll_large_segments()
         await self._await_started(deadline)  # another process may have been started meanwhile
@@ -110,11 +108,7 @@ class SnapshotCommands:
         instead of copying them."""
         supervisor = self._supervisor
         self._seals += 1
-        brokers = [
-            process
-            for id, process in supervisor.processes.items()
-            if id != COORDINATOR and process.state == "running"
-        ]
+        brokers = supervisor.running_brokers()
         supervisor.send([process.id for process in brokers], Seal(self._seals, SEALED_BYTES_MIN))
         await supervisor.waiting.wait_for_all(
             brokers, lambda p: not p.has_process or p.sealed >= self._seals, now_ms() + SEAL_MS

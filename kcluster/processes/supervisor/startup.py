@@ -145,22 +145,18 @@ def _run_cluster(up: c.Up, spawner: Spawner, more: bytes) -> int:
 def normalize_request(up: c.Up) -> c.Up:
     """Return the start request with its listener addresses and its Kafka release (`--like-kafka`)
     in canonical form. Raises UsageError when one is invalid."""
-    return msgspec.structs.replace(
-        normalize_listeners(up), like_kafka=parse_like_kafka(up.like_kafka)
-    )
+    up = normalize_listeners(up)
+    return msgspec.structs.replace(up, like_kafka=parse_like_kafka(up.like_kafka))
 
 
 def _os_error_response(up: c.Up, error: OSError) -> c.Refused:
     """The response when the operating system refuses something, for example because the disk is
     full or the directory belongs to another user."""
     where = f" at {error.filename}" if error.filename else ""
-    return c.Refused(
-        f"cluster {up.name} cannot start",
-        f"{error.strerror or error}{where}",
-        "TMPDIR=PATH, a directory on another disk"
-        if up.is_ephemeral
-        else start_command(name=up.name, directory="PATH"),
-    )
+    hint = start_command(name=up.name, directory="PATH")
+    if up.is_ephemeral:
+        hint = "TMPDIR=PATH, a directory on another disk"
+    return c.Refused(f"cluster {up.name} cannot start", f"{error.strerror or error}{where}", hint)
 
 
 def _claim_unless_running(up: c.Up, starter: StarterChannel) -> Workdir | c.Running | None:
@@ -236,11 +232,9 @@ def _claim_and_configure(up: c.Up) -> Workdir:
             extras.require_extra("registry", "the schema registry")
         if cluster.security.has_tls:
             # This can take long, and another program could take a port that was chosen before it.
-            certificates.ensure_certificate(
-                workdir.security_dir,
-                certificates.certificate_hosts(cluster),
-                certificates.listen_addresses(cluster),
-            )
+            hosts = certificates.certificate_hosts(cluster)
+            addresses = certificates.listen_addresses(cluster)
+            certificates.ensure_certificate(workdir.security_dir, hosts, addresses)
         count = up.brokers or len(cluster.brokers) or DEFAULT_BROKERS
         workdir.set_up_brokers(count, up.port, is_any_port=up.is_any_port, racks=up.racks)
         if has_registry:
@@ -303,6 +297,8 @@ def _broker_count_hint(up: c.Up, cluster: ClusterFile) -> str:
 
 def _list_option_differences(up: c.Up, cluster: ClusterFile) -> list[str]:
     first_port = cluster.brokers[0].port if cluster.brokers else None
+    listen = None if up.listen is None else " ".join(up.listen)
+    auth = None if up.mechanisms is None else ",".join(up.mechanisms) or "none"
     pairs: list[tuple[str, object, object]] = [
         ("brokers", up.brokers, len(cluster.brokers)),
         ("first-id", up.first_id, cluster.first_id),
@@ -310,19 +306,11 @@ def _list_option_differences(up: c.Up, cluster: ClusterFile) -> list[str]:
         ("host", up.host, cluster.host),
         ("advertise", up.advertise, cluster.advertise),
         ("containers", up.has_containers, cluster.has_containers),
-        (
-            "listen",
-            None if up.listen is None else " ".join(up.listen),
-            " ".join(other.text for other in cluster.listeners),
-        ),
+        ("listen", listen, " ".join(other.text for other in cluster.listeners)),
         ("restart", up.restart, cluster.restart),
         ("transport", up.transport, cluster.transport),
         ("tls", up.has_tls, cluster.security.has_tls),
-        (
-            "auth",
-            None if up.mechanisms is None else ",".join(up.mechanisms) or "none",
-            ",".join(cluster.security.mechanisms) or "none",
-        ),
+        ("auth", auth, ",".join(cluster.security.mechanisms) or "none"),
         ("acls", up.has_acls, cluster.security.has_acls),
         ("schema-registry", up.has_registry, bool(cluster.registry_port)),
         ("racks", _requested_racks(up), ",".join(broker.rack for broker in cluster.brokers)),
@@ -332,8 +320,7 @@ def _list_option_differences(up: c.Up, cluster: ClusterFile) -> list[str]:
     for key, value in (up.options or {}).items():
         pairs.append((f"-X {key}", value, cluster.options.get(key)))
     return [
-        f"{name}: requested {_format_option_value(requested)}, running with"
-        f" {_format_option_value(current)}"
+        f"{name}: requested {requested}, running with {_format_option_value(current)}"
         for name, requested, current in pairs
         if requested is not None and requested != current
     ]
@@ -381,21 +368,8 @@ async def _supervise(
     stops.handle_stop_lines(more)
     try:
         await starting
-        messages = [
-            *describe_remote_access(cluster),
-            *stored_setting_warnings(cluster.options),
-            *workdir.notes,
-        ]
-        if cluster.security.text:
-            messages.insert(
-                0, f"security: {cluster.security.text}; for clients: kcluster env --help"
-            )
-        if cluster.like_kafka:
-            messages.insert(0, f"like Kafka {cluster.like_kafka}: see docs/guides/like-kafka.md")
-        if cluster.registry_url:
-            messages.insert(0, f"schema registry: {cluster.registry_url}")
-        directory = str(workdir.directory)
-        starter.write(c.Progress("up", text=directory, bootstrap=cluster.bootstrap, notes=messages))
+        directory, notes = str(workdir.directory), _notes_after_start(workdir)
+        starter.write(c.Progress("up", text=directory, bootstrap=cluster.bootstrap, notes=notes))
     except StartFailed as failed:
         refused = _start_failure_response(failed, workdir)
         was_too_slow = failed.process.has_process
@@ -416,14 +390,25 @@ async def _supervise(
         if not workdir.log_path(SUPERVISOR).exists():
             # The files of the cluster are deleted. What is left to examine is the machine.
             longer = start_command(timeout=max(1, up.timeout_ms // 500))
-            refused = msgspec.structs.replace(
-                refused, hint=longer if was_too_slow else "kcluster doctor"
-            )
+            hint = longer if was_too_slow else "kcluster doctor"
+            refused = msgspec.structs.replace(refused, hint=hint)
     if problem := refused or deletion_watch.problem:
         starter.write(problem)
         return 1
     starter.write(c.Progress("stopped"))
     return 0
+
+
+def _notes_after_start(workdir: Workdir) -> list[str]:
+    """Return the lines that the user sees when the cluster is up."""
+    cluster = workdir.cluster
+    notes = [f"schema registry: {cluster.registry_url}"] if cluster.registry_url else []
+    if cluster.like_kafka:
+        notes.append(f"like Kafka {cluster.like_kafka}: see docs/guides/like-kafka.md")
+    if cluster.security.text:
+        notes.append(f"security: {cluster.security.text}; for clients: kcluster env --help")
+    notes += describe_remote_access(cluster)
+    return [*notes, *stored_setting_warnings(cluster.options), *workdir.notes]
 
 
 def _start_failure_response(failed: StartFailed, workdir: Workdir) -> c.Refused:

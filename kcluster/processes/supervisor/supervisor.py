@@ -26,6 +26,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Collection, Coroutine, Iterable, Sequence
+from functools import partial
 from random import Random
 
 import msgspec
@@ -93,10 +94,7 @@ class Supervisor:
         self.workdir = workdir
         self.phase = "starting"
         """starting, up or stopping."""
-        self.processes = {
-            id: ServerProcess(id)
-            for id in (COORDINATOR, *(broker.id for broker in workdir.cluster.brokers))
-        }
+        self.processes = {id: ServerProcess(id) for id in workdir.cluster.server_ids}
         self.started_ms = wall_ms()
         self.on_ready: Callable[[ServerProcess], None] = lambda process: None
         self.on_recovery: Callable[[ServerProcess], None] = lambda process: None
@@ -126,13 +124,10 @@ class Supervisor:
         )
         self._tasks: set[asyncio.Task[None]] = set()
         self.incarnation = workdir.next_incarnation()
-        self.bus = Bus(
-            SUPERVISOR, self.incarnation, workdir.endpoint(SUPERVISOR, self.incarnation), loop
-        )
+        endpoint = workdir.endpoint(SUPERVISOR, self.incarnation)
+        self.bus = Bus(SUPERVISOR, self.incarnation, endpoint, loop)
         self.bus.start(self._on_bus_event)
-        self.registry: RegistryProcess | None = None
-        if workdir.cluster.registry_port:
-            self.registry = RegistryProcess(self, spawner)
+        self.registry = RegistryProcess(self, spawner) if workdir.cluster.registry_port else None
 
     # --- the whole cluster ----------------------------------------------------------------
 
@@ -186,6 +181,10 @@ class Supervisor:
         await self.wait_ended(self.processes)
         await self.compactors.wait_ended(self.processes)
 
+    def running_brokers(self) -> list[ServerProcess]:
+        brokers = (process for id, process in self.processes.items() if id != COORDINATOR)
+        return [broker for broker in brokers if broker.state == "running"]
+
     def _kill_all(self) -> None:
         for process in self.processes.values():
             self.signal(process, signal.SIGKILL)
@@ -209,13 +208,12 @@ class Supervisor:
         arguments = self.server_arguments(process)
         entry = ENTRIES["coordinator" if process.id == COORDINATOR else "broker"]
         process.fork_is_risky = self._spawner.fork_is_risky
+        on_exit = partial(self._on_process_exit, process, incarnation)
         try:
-            process.pid = await self._spawner.spawn(
-                entry, arguments, lambda status: self._on_process_exit(process, incarnation, status)
-            )
+            process.pid = await self._spawner.spawn(entry, arguments, on_exit)
         except OSError as error:
             process.failure = f"no process can be created: {error.strerror}"
-            self._on_process_exit(process, incarnation, EXIT_NOT_STARTED << 8)
+            on_exit(EXIT_NOT_STARTED << 8)
             return
         self.record_event("process", "Started", f"started, pid {process.pid}", process)
         if self.phase == "stopping" or process.commanded_end:
@@ -417,15 +415,11 @@ class Supervisor:
         self._cancel_resume(process.id)
         self.signal(process, signal.SIGSTOP)
         process.set_state("paused", wall_ms())
-        until = f" for {for_ms} ms" if for_ms is not None else ""
-        self.record_event(
-            "chaos", "Paused", f"SIGSTOP sent{until}", process, fields={"for_ms": for_ms or 0}
-        )
+        text = "SIGSTOP sent" if for_ms is None else f"SIGSTOP sent for {for_ms} ms"
+        self.record_event("chaos", "Paused", text, process, fields={"for_ms": for_ms or 0})
         self.announce_processes()
         if for_ms is not None:
-            self._resumes[process.id] = self._loop.call_later(
-                for_ms / 1000, lambda: self.resume(process)
-            )
+            self._resumes[process.id] = self._loop.call_later(for_ms / 1000, self.resume, process)
 
     def resume(self, process: ServerProcess) -> None:
         self._cancel_resume(process.id)
