@@ -119,7 +119,7 @@ def _check_writes(history: ClientHistory, anomalies: Anomalies) -> None:
                 if sent.outcome == OK and sent.is_idempotent and where:
                     before = last.get(sent.producer)
                     if before is not None and before[0] > where[0]:
-                        anomalies.add("reordering", f"{example} stands before {before[1]!r}")
+                        anomalies.add("reordering", f"{example} comes before {before[1]!r}")
                     last[sent.producer] = where[0], sent.value
             for value, offsets in places.items():
                 if value not in sent_values or sent_values[value].tp != tp:

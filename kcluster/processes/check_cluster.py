@@ -56,7 +56,7 @@ def check_cluster(name: str) -> Iterator[DoctorFinding]:
     if stored is not None and stored.security.has_tls and pid is not None:
         yield from _check_certificate(name, security_dir(directory))
     if stale := find_legacy_sockets():
-        text = f"{len(stale)} socket directories of supervisors that have ended"
+        text = f"{len(stale)} socket directories of supervisors that have exited"
         yield DoctorFinding("leftovers", WARNING, text, f"rm -r {shlex.join(map(str, stale))}")
 
 
@@ -113,7 +113,7 @@ def _repair_command(name: str, snapshot: ClusterSnapshot) -> str:
 def _check_stopped(name: str, directory: Path, stored: ClusterFile) -> Iterator[DoctorFinding]:
     what = f"cluster {name}"
     if stored.supervisor_pid or stored.control_endpoint:
-        text = f"its supervisor (pid {stored.supervisor_pid}) ended without a clean stop"
+        text = f"its supervisor (pid {stored.supervisor_pid}) exited without a clean stop"
         yield DoctorFinding(what, WARNING, text, f"kcluster up -c {name}, which recovers the logs")
     else:
         brokers = pluralize(len(stored.brokers), "broker")
@@ -123,7 +123,7 @@ def _check_stopped(name: str, directory: Path, stored: ClusterFile) -> Iterator[
         if is_locked(place):
             pid = lock_holder_pid(place)
             who = f"pid {pid}" if pid else "a process"
-            text = f"{place} is locked by {who}, although its supervisor has ended"
+            text = f"{place} is locked by {who}, although its supervisor has exited"
             yield DoctorFinding(process_name(id), WRONG, text, f"kcluster down --force -c {name}")
     try:
         check_hosts(stored)
@@ -139,7 +139,7 @@ def _check_stopped(name: str, directory: Path, stored: ClusterFile) -> Iterator[
             elif problem := broker_port_problem(stored, broker.port):
                 taken.append(f"broker {broker.id}: {problem}")
     if taken:
-        hint = f"end that program, or kcluster up -c {name} --any-port"
+        hint = f"stop that program, or kcluster up -c {name} --any-port"
         yield DoctorFinding("ports", WRONG, "; ".join(taken), hint)
     else:
         ports = ", ".join(str(broker.port) for broker in stored.brokers)

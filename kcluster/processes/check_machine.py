@@ -76,11 +76,11 @@ def check_kernel() -> DoctorFinding:
     text = f"{python_platform.system()} {python_platform.release()}"
     if sys.platform != "linux":
         if sys.platform == "darwin":
-            text += ": tested only by imitation, please report faults"
+            text += ": tested only by imitation on Linux; please report bugs"
             return DoctorFinding("kernel", OK, text)
         return DoctorFinding("kernel", WARNING, f"{text}: not tested", "use Linux, macOS or WSL 2")
     if not hasattr(os, "pidfd_open"):  # conda builds Python with the headers of an old kernel
-        late = f"the end of a broker is noticed up to {POLL_S * 1000:.0f} ms later"
+        late = f"the exit of a broker is noticed up to {POLL_S * 1000:.0f} ms later"
         text += f"; this Python was built without pidfd, so {late}"
         return DoctorFinding("kernel", OK, text)
     try:
@@ -208,7 +208,7 @@ def check_memory() -> Iterator[DoctorFinding]:
     free = psutil.virtual_memory().available
     text = f"{_format_size(free)} available"
     if free < MEMORY_LOW:
-        hint = "kcluster up --brokers 1, or end another program"
+        hint = "kcluster up --brokers 1, or stop another program"
         yield DoctorFinding("memory", WARNING, f"{text}: a broker needs 60 MB or more", hint)
     else:
         yield DoctorFinding("memory", OK, text)

@@ -46,8 +46,8 @@ def _kill_lock_holder(directory: Path) -> bool:
         return False
     if not clock.wait_until(lambda: not process_table.has_open(pid, lock), ENDS_S):
         raise UsageError(
-            f"process {pid} has not ended, although it was killed",
-            "it waits for a disk or file system, and can only end when that responds",
+            f"process {pid} has not exited, although it was killed",
+            "it waits for a disk or file system, and can only exit when that responds",
             f"ps -o pid,state,wchan,comm -p {pid}",
         )
     return True

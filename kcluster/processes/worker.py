@@ -110,7 +110,7 @@ class Worker(Generic[T]):
             return self._connection.recv()
         except (EOFError, OSError):
             code = self.process.wait()
-            raise WorkerDied(f"the {self._name} ended with exit code {code}") from None
+            raise WorkerDied(f"the {self._name} exited with code {code}") from None
 
 
 def serve() -> None:

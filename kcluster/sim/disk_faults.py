@@ -19,7 +19,7 @@ POWER: Final = "power"
 CORRUPT: Final = "corrupt"
 
 ON_DISKS: Final = {
-    POWER: "a process ends, and unsynced bytes are lost or damaged",
+    POWER: "a process dies, and unsynced bytes are lost or damaged",
     "full disk": "a write is cut short and fails with ENOSPC",
     "torn write": "a write to one log is cut short and fails with EIO",
     "failed fsync": "the next fsync fails with EIO",

@@ -40,7 +40,7 @@ KINDS: Final = {
     "isolate": "a broker is cut off from all other processes",
     "split": "the processes are split into two groups that cannot reach each other",
     "weather": "messages are delayed, lost, repeated or reordered",
-    "hang up": "client connections close, and their requests or replies are lost",
+    "hang up": "client connections close, and their requests or responses are lost",
     "clock jump": "the wall clock of a process jumps forward or back",
     **ON_DISKS,
     **ON_ROLES,

@@ -126,7 +126,7 @@ def _load_outcomes(path: Path, file: IO[bytes], wanted: ResultsHeader) -> dict[i
                 f"another file, or rm {shlex.quote(str(path))}",
             )  # fmt: skip
     elif data and not data.startswith(b'{"code"'):
-        raise InvalidInput(f"{path} holds no results", "it is a file of something else")
+        raise InvalidInput(f"{path} holds no results", "it is another kind of file")
     # Remove the incomplete line of a process that was killed while it wrote.
     file.truncate(whole)
     if not lines:

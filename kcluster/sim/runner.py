@@ -148,7 +148,7 @@ class _WorkerProcess:
     def outcome_of_exit(self) -> TrialOutcome | None:
         """The outcome of the trial of a worker that has exited by itself; None without a trial."""
         code = self._process.wait()
-        how = f"was ended by {signal.Signals(-code).name}" if code < 0 else f"exited with {code}"
+        how = f"was killed by {signal.Signals(-code).name}" if code < 0 else f"exited with {code}"
         stderr = self._error_output()
         self.kill()
         if not self.is_ready:

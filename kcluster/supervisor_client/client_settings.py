@@ -252,7 +252,7 @@ def _require_password(security_dir: Path, user: str, cluster: str) -> str:
         names = [unquote(path.name) for path in (security_dir / "passwords").glob("*")]
         what = f"the password of user {user} is not known here"
         if near := [name for name in names if name.casefold() == user.casefold()]:
-            why = f"there is one of {near[0]}, and names differ by their letter case"
+            why = f"that of {near[0]} is known, and names are case-sensitive"
             raise NotFound(what, why, f"--user {shlex.quote(near[0])}")
         raise UnknownPassword(
             what,

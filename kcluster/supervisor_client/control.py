@@ -255,7 +255,7 @@ class ControlClient(ZmqClient):
     def _check_running(self) -> None:
         if self._holder is not None and self._holder() is None:
             what = f"cluster {self.name} is not running"
-            raise SupervisorEnded(what, "its supervisor has ended", f"kcluster up -c {self.name}")
+            raise SupervisorEnded(what, "its supervisor has exited", f"kcluster up -c {self.name}")
 
     def _command_timeout_error(self, timeout_ms: int) -> ControlTimeout:
         return ControlTimeout(
@@ -269,7 +269,7 @@ def no_response_error(name: str, supervisor_pid: int) -> ControlTimeout:
     """Build the error for a supervisor that does not respond, because it hangs or has exited."""
     process = f"pid {supervisor_pid}" if supervisor_pid else "its process"
     error = ControlTimeout
-    why = f"{process} hangs, is very busy, or has ended"
+    why = f"{process} hangs, is very busy, or has exited"
     if _is_stopped(supervisor_pid):
         error = SupervisorStopped
         why = f"{process} is stopped; kill -CONT {supervisor_pid} continues it"

@@ -35,7 +35,7 @@ MEMORY = "/dev/shm"
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]{0,63}")
 NAME_RULE = (
-    "a name has letters, digits, '.', '_' and '-', at most 64, and starts with one of the first two"
+    "a name has up to 64 letters, digits, '.', '_' and '-', and starts with a letter or digit"
 )
 """Explains which names clusters and snapshots may have."""
 _EPHEMERAL = re.compile(r"kcluster-[a-zA-Z0-9._-]+-[a-z0-9_]{8}")

@@ -40,7 +40,7 @@ def test_an_error_keeps_its_kind_and_its_texts() -> None:
 def test_a_process_that_is_killed_has_no_result() -> None:
     worker = Worker("echo", echo, "hello")
     worker.process.kill()
-    with pytest.raises(WorkerDied, match="the echo ended with exit code -9"):
+    with pytest.raises(WorkerDied, match="the echo exited with code -9"):
         worker.result()
 
 

@@ -77,7 +77,7 @@ def test_requests_from_during_a_gap_must_wait_for_the_controller() -> None:
         sends(client)
         cluster.run(SESSION_MS + 1000)
         cluster.resume(leader.id)
-        with pytest.raises(InvariantViolated, match="asks the coordinator before it serves"):
+        with pytest.raises(InvariantViolated, match="asks the controller before it serves"):
             cluster.run(1000)
 
 
@@ -140,7 +140,7 @@ def test_a_reply_that_waits_for_an_earlier_one_may_have_older_metadata() -> None
     core.peers._dead[leader.id] = leader.incarnation
     checks.check_broker(other, core, [died(leader.id, leader.incarnation)])
     checks.check_response(other.id, m.MetadataRequest(), response, ASKED)
-    with pytest.raises(InvariantViolated, match="known to have ended"):
+    with pytest.raises(InvariantViolated, match="known to have exited"):
         checks.check_response(other.id, m.MetadataRequest(), response, (ASKED[0], ASKED[1] + 1))
 
 

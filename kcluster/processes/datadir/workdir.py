@@ -137,7 +137,7 @@ class Workdir:
         self = cls(directory, ClusterFile(name, is_ephemeral=is_ephemeral), lock_fd)
         self._made = [directory] if is_ephemeral else created
         if begins_anew:
-            self.notes.append(f"the data of cluster {name} was deleted, so it begins anew")
+            self.notes.append(f"the data of cluster {name} was deleted, so it starts empty")
         try:
             self._load_cluster_file(is_fresh=is_fresh)
         except UsageError:

@@ -178,7 +178,7 @@ class CommandHandler:
         if command.loses_power:
             self._check_faulty_disks()
         if command.is_silent and command.ids == [COORDINATOR]:
-            why = "no process acts on the end of the coordinator"
+            why = "no process reacts to the exit of the coordinator"
             hint = self._command_hint("kill-broker --coordinator")
             raise InvalidInput("only a broker can be killed silently", why, hint)
         paused = [processes[id] for id in command.paused if processes[id].state == "running"]

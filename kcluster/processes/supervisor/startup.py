@@ -184,7 +184,7 @@ def _claim_unless_running(up: c.Up, starter: StarterChannel) -> Workdir | c.Runn
                 raise
             if waited_s > TOLD_AFTER_S and not has_told:
                 has_told = True
-                text = f"waiting for pid {pid}, which starts or ends cluster {up.name}"
+                text = f"waiting for pid {pid}, which is starting or stopping cluster {up.name}"
                 starter.write(c.Progress("waiting", text=text))
         if select.select([0], [], [], JOIN_POLL_S)[0]:
             return None  # the starter has written "stop", or has ended

@@ -82,7 +82,7 @@ class TurnChecks:
             if isinstance(event, Received):
                 require(
                     event.source_epoch >= known.get(event.source, 0), "INV-10",
-                    "messages of ended incarnations are ignored",
+                    "messages of dead incarnations are ignored",
                     lambda event=event: f"process {process.id} accepts {event.message} from "  # type: ignore[misc]
                     f"incarnation {event.source_epoch} of {event.source}",
                 )  # fmt: skip
@@ -321,7 +321,7 @@ class TurnChecks:
                     continue
                 if leader.incarnation <= self._dead_before.get(leader.id, -1):
                     raise InvariantViolated(
-                        "REP-9", "metadata names no leader that is known to have ended",
+                        "REP-9", "metadata names no leader that is known to have exited",
                         f"{topic.name}-{partition.partition_index}: broker {broker} names "
                         f"{partition.leader_id}",
                     )  # fmt: skip

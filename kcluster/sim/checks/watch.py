@@ -325,7 +325,7 @@ class ClusterObserver:
         is_new = which in self.cluster.processes[self._at].asked_since_gap
         require(
             self._at not in self._unsure or not is_new, "INV-19",
-            "a broker that stood still asks the coordinator before it serves clients",
+            "a broker that was stalled asks the controller before it serves clients",
             lambda: f"process {self._at} has no response yet on whether it is still a member",
         )  # fmt: skip
 

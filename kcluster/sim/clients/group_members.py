@@ -147,7 +147,7 @@ class EarlyExpiryChecker:
             listened_ms = now_ms - self._resumed_ms.get(process.id, now_ms - self.LEAST_MS)
             require(
                 listened_ms >= self.LEAST_MS, "unheard-member",
-                "a coordinator that stood still waits for heartbeats",
+                "a coordinator that was stalled waits for heartbeats",
                 f"broker {process.id} removed a member after {listened_ms} ms: {trace.cause}",
             )  # fmt: skip
         self._follows_expiry = (

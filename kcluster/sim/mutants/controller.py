@@ -122,7 +122,7 @@ CONTROLLER_MUTANTS = index_by_name(
     ),
     Mutant(
         "takes-messages-of-the-dead",
-        "a process accepts messages for its previous incarnation, or from one that has ended",
+        "a process accepts messages for its previous incarnation, or from one that has exited",
         "INV-10", ("KIP-380", "KAFKA-7235"),
         patch(bus, "accepts_envelope", _accepts_stale_messages),
     ),

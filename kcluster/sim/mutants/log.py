@@ -254,13 +254,13 @@ LOG_MUTANTS = index_by_name(
     ),
     Mutant(
         "serves-after-standing-still",
-        "a broker that stood still for longer than its session serves clients before it asks",
+        "a broker that was stalled for longer than its session serves clients before it asks",
         "INV-19", ("etcd #20418",),
         patch(ControllerChannel, "on_process_stall", always_return(None)),
     ),
     Mutant(
         "names-the-dead",
-        "Metadata gets its response before the election, with a leader that is known to have ended",
+        "Metadata gets its response before the election, with a leader that is known to be dead",
         "REP-9", (),
         patch(Peers, "is_dead", always_return(False))
         + patch(Peers, "has_dead_brokers", always_return(False)),

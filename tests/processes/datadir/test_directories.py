@@ -239,7 +239,7 @@ def test_a_cluster_begins_anew_where_its_directory_was_deleted(
         with pytest.raises(UsageError, match="is not there"):
             start("dev")  # the directory may have been moved
         anew = start("dev", place)
-        assert anew.notes == ["the data of cluster dev was deleted, so it begins anew"]
+        assert anew.notes == ["the data of cluster dev was deleted, so it starts empty"]
         assert not anew.data_dir(1).exists()
         anew.release()
     again = start("dev", place)
