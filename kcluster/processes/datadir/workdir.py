@@ -170,8 +170,8 @@ class Workdir:
         def running_servers() -> list[int]:
             return [id for id in stored.server_ids if is_locked(self.data_dir(id))]
 
-        clock.wait_until(lambda: not running_servers(), SERVERS_END_S)
-        if running := running_servers():
+        have_exited = clock.wait_until(lambda: not running_servers(), SERVERS_END_S)
+        if not have_exited and (running := running_servers()):
             why = f"a {process_name(running[0])} whose supervisor was killed still runs"
             hint = f"kcluster down --force -c {self.cluster.name}"
             raise UsageError(f"{self.data_dir(running[0])} is in use", why, hint)
