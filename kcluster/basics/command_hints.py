@@ -16,65 +16,122 @@ import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
+from typing import NamedTuple
+
+
+class CommandInfo(NamedTuple):
+    """What hints, completion and the loader know about a command without importing its module.
+
+    Tests compare it with the real command. All other properties of a command are declared beside
+    its function; see `kcluster/cli/framework/traits.py`.
+    """
+
+    options: tuple[str, ...] = ()
+    """Those of -c, -b and --registry that the command has. In a group, all commands have them."""
+    module: str = ""
+    """Its module in `kcluster/cli/commands/`, if that does not have the command's name."""
+    is_group: bool = False
+    """Whether it has subcommands, as in `topic create`."""
+    aliased: tuple[str, ...] = ()
+    """Those of its subcommands that have an alias in `_VERB_ALIASES`."""
+    is_hidden: bool = False
+    """Whether help and completion leave it out."""
+
+
+_BY_NAME = ("-c",)
+_ANY_KAFKA = ("-c", "-b")
+_WITH_REGISTRY = ("-c", "-b", "--registry")
 
 SECTIONS = {
-    "Start here": ("up", "top", "kill-broker", "test-app", "learn"),
-    "Clusters": ("run", "down", "ls", "env", "wait", "snapshot", "reset", "forget", "purge"),
-    "Topics and records": (
-        "topic", "produce", "consume", "group", "groups", "transaction", "schema", "copy",
-    ),
-    "Watch and explain": (
-        "status", "events", "why", "clients", "logs", "metrics", "segments", "dump-segment",
-        "verify",
-    ),
-    "Brokers and replicas": (
-        "start-broker", "stop-broker", "restart-broker", "restart", "add-broker", "remove-broker",
-        "reassign", "elect-leaders", "repair",
-    ),
-    "Faults and tests": (
-        "pause-broker", "resume-broker", "fault", "heal", "clock", "load", "chaos", "bench", "sim",
-    ),
-    "Security and quotas": ("user", "acl", "cert", "quota"),
-    "Setup": ("doctor", "config", "completion", "version"),
-}  # fmt: skip
+    "Start here": {
+        "up": CommandInfo(_BY_NAME),
+        "top": CommandInfo(_WITH_REGISTRY),
+        "kill-broker": CommandInfo(_BY_NAME, module="kill"),
+        "test-app": CommandInfo(module="test_app"),
+        "learn": CommandInfo(_BY_NAME),
+    },
+    "Clusters": {
+        "run": CommandInfo(),
+        "down": CommandInfo(_BY_NAME, module="clusters"),
+        "ls": CommandInfo(module="clusters"),
+        "env": CommandInfo(_BY_NAME),
+        "wait": CommandInfo(_BY_NAME, is_group=True),
+        "snapshot": CommandInfo(_BY_NAME, is_group=True, aliased=("ls", "rm")),
+        "reset": CommandInfo(_BY_NAME),
+        "forget": CommandInfo(_BY_NAME, module="clusters"),
+        "purge": CommandInfo(_BY_NAME, module="clusters"),
+    },
+    "Topics and records": {
+        "topic": CommandInfo(_ANY_KAFKA, is_group=True, aliased=("ls", "delete")),
+        "produce": CommandInfo(_WITH_REGISTRY),
+        "consume": CommandInfo(_WITH_REGISTRY),
+        "group": CommandInfo(_ANY_KAFKA, is_group=True, aliased=("ls", "delete")),
+        "groups": CommandInfo(_ANY_KAFKA, module="group_ls_alias", is_hidden=True),
+        "transaction": CommandInfo(_ANY_KAFKA, is_group=True, aliased=("ls",)),
+        "schema": CommandInfo(_WITH_REGISTRY, is_group=True, aliased=("ls", "delete")),
+        "copy": CommandInfo(_BY_NAME),
+    },
+    "Watch and explain": {
+        "status": CommandInfo(_ANY_KAFKA),
+        "events": CommandInfo(_BY_NAME),
+        "why": CommandInfo(_BY_NAME),
+        "clients": CommandInfo(_BY_NAME),
+        "logs": CommandInfo(_BY_NAME),
+        "metrics": CommandInfo(_BY_NAME),
+        "segments": CommandInfo(_BY_NAME),
+        "dump-segment": CommandInfo(module="dump"),
+        "verify": CommandInfo(_BY_NAME),
+    },
+    "Brokers and replicas": {
+        "start-broker": CommandInfo(_BY_NAME, module="brokers"),
+        "stop-broker": CommandInfo(_BY_NAME, module="brokers"),
+        "restart-broker": CommandInfo(_BY_NAME, module="brokers"),
+        "restart": CommandInfo(_BY_NAME),
+        "add-broker": CommandInfo(_BY_NAME, module="brokers"),
+        "remove-broker": CommandInfo(_BY_NAME, module="remove"),
+        "reassign": CommandInfo(_BY_NAME),
+        "elect-leaders": CommandInfo(_BY_NAME, module="elect"),
+        "repair": CommandInfo(_BY_NAME, module="heal"),
+    },
+    "Faults and tests": {
+        "pause-broker": CommandInfo(_BY_NAME, module="brokers"),
+        "resume-broker": CommandInfo(_BY_NAME, module="brokers"),
+        "fault": CommandInfo(_BY_NAME, is_group=True, aliased=("ls",)),
+        "heal": CommandInfo(_BY_NAME),
+        "clock": CommandInfo(_BY_NAME, is_group=True),
+        "load": CommandInfo(_ANY_KAFKA),
+        "chaos": CommandInfo(is_group=True, aliased=("ls",)),
+        "bench": CommandInfo(is_group=True),
+        "sim": CommandInfo(),
+    },
+    "Security and quotas": {
+        "user": CommandInfo(_BY_NAME, is_group=True, aliased=("ls", "rm")),
+        "acl": CommandInfo(_ANY_KAFKA, is_group=True, aliased=("ls", "rm")),
+        "cert": CommandInfo(_BY_NAME, is_group=True),
+        "quota": CommandInfo(_BY_NAME, is_group=True, aliased=("ls",)),
+    },
+    "Setup": {
+        "doctor": CommandInfo(_BY_NAME),
+        "config": CommandInfo(is_group=True),
+        "completion": CommandInfo(),
+        "version": CommandInfo(module="clusters"),
+    },
+}
 """The headings of `kcluster --help`, and the commands under each."""
 
-COMMANDS = tuple(name for names in SECTIONS.values() for name in names)
-"""All commands, in the order of `--help`. The list is also used to distinguish a command line from
-a sentence such as "kcluster has no TLS"."""
+COMMANDS = {name: info for section in SECTIONS.values() for name, info in section.items()}
+"""All commands, in the order of `--help`. Their names also distinguish a command line from a
+sentence such as "kcluster has no TLS"."""
 
-GROUPS = frozenset({
-    "fault", "clock", "topic", "group", "transaction", "user", "quota", "acl", "cert", "snapshot",
-    "chaos", "bench", "config", "schema", "wait",
-})  # fmt: skip
-"""The commands that have subcommands, as in `topic create`."""
+_VERB_ALIASES = {"ls": "list", "rm": "delete", "delete": "rm"}
 
-SYNONYMS = {
-    "list": "ls",
-    **{
-        f"{group} list": f"{group} ls"
-        for group in GROUPS - {"clock", "cert", "bench", "config", "wait"}
-    },
-    **{f"{group} rm": f"{group} delete" for group in ("topic", "group", "schema")},
-    **{f"{group} delete": f"{group} rm" for group in ("user", "acl", "snapshot")},
+SYNONYMS = {"list": "ls"} | {
+    f"{group} {_VERB_ALIASES[verb]}": f"{group} {verb}"
+    for group, info in COMMANDS.items()
+    for verb in info.aliased
 }
 """Aliases of commands. `resolve_aliases` replaces them before anything reads the command line, so
 guards, config files, variables and hints know only one name of each command."""
-
-WITHOUT_CLUSTER = frozenset({
-    "run", "test-app", "ls", "version", "sim", "config", "completion", "dump-segment", "bench",
-    "chaos",
-})  # fmt: skip
-"""Commands without the option -c. A command group is listed if one of its commands lacks it."""
-
-WITH_BOOTSTRAP = frozenset({
-    "top", "topic", "group", "groups", "transaction", "acl", "produce", "consume", "load", "status",
-    "schema",
-})  # fmt: skip
-"""Commands with the option -b. A command group is listed if all its commands have it."""
-
-WITH_REGISTRY = frozenset({"schema", "produce", "consume", "top"})
-"""Commands that have the option --registry and the options that begin with `--registry`."""
 
 PROJECT_FILE = "kcluster.toml"
 PROJECT_TABLES = ("brokers", "topics", "users", "acls", "quotas", "schemas")
@@ -132,7 +189,8 @@ def remember_command_line(arguments: Sequence[str]) -> None:
     _is_saved = False
     _connection = _registry = ()
     command = next((word for word in arguments if not word.startswith("-")), "")
-    for index, word in enumerate(arguments if command in WITH_BOOTSTRAP else ()):
+    has_bootstrap = command in COMMANDS and "-b" in COMMANDS[command].options
+    for index, word in enumerate(arguments if has_bootstrap else ()):
         if word.partition("=")[0] in CONNECTION_OPTIONS:
             has_value = word != "--tls" and "=" not in word
             _connection += tuple(arguments[index : index + 1 + has_value])
@@ -236,33 +294,28 @@ def _add_cluster_options(name: str, command: str) -> str:
     with the command name `name`."""
     end = len(name)
     options = command.partition(" -- ")[0]  # a name after `--` may look like an option
-    if name in GROUPS:
+    if COMMANDS[name].is_group:
         below = re.match(r" [a-z-]+", command[end:])
         end += below.end() if below is not None else 0
     added = (*_cluster_option_for(name, options), *_connection_options_for(name, options))
-    if name in WITH_REGISTRY and not re.search(" --(registry|help)", options):
+    if "--registry" in COMMANDS[name].options and not re.search(" --(registry|help)", options):
         added += _registry
     return f"{command[:end]} {shlex.join(added)}{command[end:]}" if added else command
 
 
 def _cluster_option_for(name: str, command: str) -> tuple[str, ...]:
-    if (
-        not _target
-        or "=" in _target[1]
-        or re.search(r" (-c|-b|--cluster|--bootstrap|--help)\b", command)
-    ):
+    has_one = re.search(r" (-c|-b|--cluster|--bootstrap|--help)\b", command)
+    if has_one or not _target or "=" in _target[1]:
         return ()
-    is_own = _target[0] == "-c" and not _is_saved
-    if name in WITHOUT_CLUSTER if is_own else name not in WITH_BOOTSTRAP:
-        return ()
-    return _target
+    needed = "-b" if _is_saved else _target[0]  # Only commands with -b accept a saved name.
+    return _target if needed in COMMANDS[name].options else ()
 
 
 def _connection_options_for(name: str, command: str) -> tuple[str, ...]:
     has_one = any(f" {option}" in command for option in (*CONNECTION_OPTIONS, "--help"))
     # Few users may read the ACLs, and the owner of a local cluster needs no user for it.
     is_for_owner = name == "acl" and is_local_cluster()
-    return () if has_one or is_for_owner or name not in WITH_BOOTSTRAP else _connection
+    return () if has_one or is_for_owner or "-b" not in COMMANDS[name].options else _connection
 
 
 @functools.cache

@@ -22,6 +22,7 @@ from kcluster.cli.framework.options import (
     OutputFormat,
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
+from kcluster.cli.framework.traits import Traits
 from kcluster.client.admin import Admin
 from kcluster.client_core.security_operations import try_create_acls
 from kcluster.core.metadata.acls import Acls, AclSubject, AuthorizationResult, Authorizer
@@ -123,6 +124,7 @@ def _collect_acl_options(context: typer.Context) -> AclOptions:
 
 
 @app.command()
+@Traits(needs_one_of=("allow_principal", "deny_principal"))
 def add(
     context: typer.Context,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -188,6 +190,7 @@ def _create_acls(admin: Admin, rules: Sequence[Acl], at: str) -> None:
 
 
 @app.command()
+@Traits(only_reads=True)
 def ls(
     context: typer.Context,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -242,6 +245,11 @@ def _describe_acls(admin: Admin, matching: AclFilter, at: str) -> list[Acl]:
 
 
 @app.command()
+@Traits(
+    deletes=True,
+    needs_one_of=("topic", "group", "transactional_id", "allow_principal", "deny_principal"),
+    question=lambda **_: "remove all ACLs that match these options",
+)
 def rm(
     context: typer.Context,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -282,6 +290,7 @@ def rm(
 
 
 @app.command()
+@Traits(only_reads=True)
 def why(
     who: str = argument("USER", "Name of the user."),
     operation: str = argument("OPERATION", "read, write, ..."),

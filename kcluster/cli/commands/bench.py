@@ -10,6 +10,7 @@ from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.numbers import parse_size as size_of
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.traits import Traits
 from kcluster.client.security.local_user import local_security
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.errors import InvalidInput
@@ -108,6 +109,7 @@ def produce(
 
 
 @app.command()
+@Traits(cluster_params=("first", "second"))
 def compare(
     first: str = argument("A", "Name or HOST:PORT of a cluster."),
     second: str = argument("B", "Name or HOST:PORT of the cluster to compare with."),

@@ -10,6 +10,7 @@ import typer
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import argument
+from kcluster.cli.framework.traits import Traits
 from kcluster.errors import InvalidInput, UsageError
 
 if TYPE_CHECKING:
@@ -94,6 +95,7 @@ def _install_certificate(kind: str, cluster: str) -> None:
 
 
 @app.command()
+@Traits(only_reads=True)
 def show(
     cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE
 ) -> None:

@@ -7,11 +7,13 @@ import typer
 
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.framework.traits import Traits
 
 app = typer.Typer()
 
 
 @app.command()
+@Traits(only_reads=True)
 def clients(
     cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE
 ) -> None:

@@ -20,6 +20,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.traits import Traits
 from kcluster.errors import NotRunning, UsageError
 from kcluster.processes.datadir.directories import suggest_unused_name
 from kcluster.processes.datadir.links import remove_link
@@ -45,6 +46,7 @@ app = typer.Typer()
 
 
 @app.command()
+@Traits(all_clusters_flag="all")
 def down(
     cluster: ClusterName = DEFAULT_CLUSTER,
     timeout: str = option(
@@ -119,6 +121,7 @@ def _wait_for_lock_release(directory: Path, pid: int | None) -> None:
 
 
 @app.command()
+@Traits(deletes=True)
 def purge(
     cluster: ClusterName = DEFAULT_CLUSTER,
     confirm: str | None = option(
@@ -144,6 +147,7 @@ def purge(
 
 
 @app.command()
+@Traits(only_reads=True, all_clusters_flag="missing")
 def forget(
     cluster: ClusterName = DEFAULT_CLUSTER,
     missing: bool = flag("--missing", "Forget all clusters whose directory is not there."),

@@ -19,6 +19,7 @@ from kcluster.cli.framework.options import (
     OutputFormat,
     RegistryUrl,
 )
+from kcluster.cli.framework.traits import Traits
 from kcluster.errors import EXIT_UNHEALTHY
 
 app = typer.Typer(
@@ -134,6 +135,7 @@ def path(output_format: OutputFormat = Format.TABLE) -> None:
 
 
 @app.command()
+@Traits(only_reads=True)
 def export(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,

@@ -22,6 +22,7 @@ from kcluster.cli.framework.options import (
     OutputFormat,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.traits import Traits
 from kcluster.errors import (
     EXIT_CHECK_FAILED,
     EXIT_INTERRUPTED,
@@ -39,6 +40,7 @@ EXAMPLE = "kcluster copy --from HOST:PORT orders --last 10000"
 
 
 @app.command()
+@Traits(cluster_params=())  # Only `resolve_copy_side` knows the target, and checks it.
 def copy(
     topics: list[str] | None = argument(
         "[TOPIC]...", "Topics to copy; without any, all except internal ones.", None

@@ -9,6 +9,7 @@ import typer
 from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.framework.traits import Traits
 from kcluster.errors import EXIT_UNHEALTHY
 
 if TYPE_CHECKING:
@@ -18,6 +19,7 @@ app = typer.Typer()
 
 
 @app.command()
+@Traits(only_reads=True)
 def doctor(
     cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE
 ) -> int:

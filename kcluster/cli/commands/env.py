@@ -20,6 +20,7 @@ from kcluster.cli.framework.options import (
     cluster_option,
 )
 from kcluster.cli.framework.parameters import option
+from kcluster.cli.framework.traits import Traits
 
 app = typer.Typer()
 
@@ -42,6 +43,7 @@ class ClientLibrary(enum.StrEnum):
 
 
 @app.command()
+@Traits(only_reads=True)
 def env(
     cluster: ClusterName = DEFAULT_CLUSTER,
     shell: EnvShell | None = option("--shell", "Shell whose syntax to print ($SHELL by default)."),

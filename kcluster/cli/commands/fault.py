@@ -22,6 +22,7 @@ from kcluster.cli.framework.options import (
     process_ids,
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
+from kcluster.cli.framework.traits import Traits
 from kcluster.cluster.faults import BegunFault, Faults
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.find import connect
@@ -50,6 +51,7 @@ ForTime = Annotated[str | None, shared_option("--for TIME", "End the fault after
 
 
 @app.command()
+@Traits(only_reads=True)
 def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
     """List the active faults.
 
@@ -83,6 +85,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
 
 
 @app.command()
+@Traits(only_reads=True)
 def wait(
     number: int = argument("NUMBER", "Number of a request fault, which may have ended."),
     cluster: ClusterName = DEFAULT_CLUSTER,

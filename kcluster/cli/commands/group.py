@@ -30,6 +30,7 @@ from kcluster.cli.framework.options import (
     parse_settings,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.traits import Traits
 from kcluster.cli.records import options as records
 from kcluster.cli.reports import streams_group
 from kcluster.cli.reports.settings import alter_configs, corrected_options, print_configs
@@ -67,6 +68,7 @@ def _describe_groups(
 
 
 @app.command()
+@Traits(only_reads=True)
 def ls(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
@@ -109,6 +111,7 @@ def ls(
 
 
 @app.command()
+@Traits(only_reads=True)
 def describe(
     names: Names,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -206,6 +209,7 @@ def _group_headline(group: Group) -> str:
 
 
 @app.command()
+@Traits(only_reads=True)
 def members(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -310,6 +314,7 @@ def evict(
 
 
 @app.command()
+@Traits(changes_only_with=("pairs", "removed"))
 def config(
     name: Name,
     pairs: list[str] | None = option("-X KEY=VALUE", "Set a group setting; can be repeated."),
@@ -352,6 +357,13 @@ def config(
 
 
 @app.command()
+@Traits(
+    only_reads_with="dry_run",
+    deletes=True,
+    needs_one_of=("to", "shift"),
+    example="--to earliest --dry-run",
+    question=lambda name, **_: f"replace the offsets of group {name}",
+)
 def reset(
     name: Name,
     topic: list[str] | None = option(
@@ -448,6 +460,9 @@ def _parse_topic_options(admin: Admin, texts: Sequence[str], at: str) -> list[To
 
 
 @app.command()
+@Traits(
+    deletes=True, question=lambda names, **_: f"delete group {', '.join(names)} and all offsets"
+)
 def delete(
     names: Names,
     cluster: ClusterName = DEFAULT_CLUSTER,

@@ -34,6 +34,7 @@ from kcluster.cli.framework.options import (
     process_ids,
 )
 from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.traits import Traits
 from kcluster.cli.reports.verdict import (
     as_json,
     exit_code,
@@ -69,6 +70,7 @@ KAFKA_SESSION_MS = 9_000
 
 
 @app.command(name="kill-broker")
+@Traits(needs_one_of=("ids", "random_one", "leader_of", "coordinator"), example="2")
 def kill_broker(
     context: typer.Context,
     ids: Ids = None,

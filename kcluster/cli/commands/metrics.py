@@ -8,6 +8,7 @@ from kcluster.basics import interpreter
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.traits import Traits
 from kcluster.errors import UsageError
 
 app = typer.Typer()
@@ -17,6 +18,7 @@ PORT = 9404
 
 
 @app.command()
+@Traits(only_reads=True)
 def metrics(
     cluster: ClusterName = DEFAULT_CLUSTER,
     port: int = option(

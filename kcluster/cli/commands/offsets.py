@@ -19,6 +19,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.framework.traits import Traits
 from kcluster.client import positions, trimming
 from kcluster.client.admin import Admin
 from kcluster.client_core.consumer_types import From, Place
@@ -36,6 +37,7 @@ Name = Annotated[
 
 
 @app.command()
+@Traits(only_reads=True)
 def offsets(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -123,6 +125,9 @@ def _report_offset_errors(topic: str) -> Iterator[None]:
 
 
 @app.command()
+@Traits(
+    deletes=True, question=lambda name, before, **_: f"delete the records of {name} before {before}"
+)
 def trim(
     name: Name,
     before: str = option(

@@ -24,6 +24,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.traits import Traits
 from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -46,6 +47,10 @@ REMOVES_THROTTLE = "kcluster reassign --wait, or --throttle none"
 
 
 @app.command()
+@Traits(
+    needs_one_of=("to", "from_broker", "replicas", "balance", "file", "cancel", "status"),
+    example="--balance --dry-run",
+)
 def reassign(
     names: list[str] | None = argument(
         "[TOPIC[-P]]...", "Topics or partitions; all if none.", default=None

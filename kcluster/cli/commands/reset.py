@@ -16,6 +16,7 @@ from kcluster.cli.framework.options import (
     check_confirmation,
 )
 from kcluster.cli.framework.parameters import TYPED, option, source_of
+from kcluster.cli.framework.traits import Traits
 from kcluster.cluster.project.content import cluster_named_in
 from kcluster.cluster.project.origin import ClusterOrigin
 from kcluster.cluster.reset import consumers_warning
@@ -25,6 +26,7 @@ app = typer.Typer()
 
 
 @app.command()
+@Traits(deletes=True)
 def reset(
     context: typer.Context,
     cluster: ClusterName = DEFAULT_CLUSTER,

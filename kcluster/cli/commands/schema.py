@@ -23,6 +23,7 @@ from kcluster.cli.framework.options import (
     RegistryUrl,
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
+from kcluster.cli.framework.traits import Traits
 from kcluster.errors import InvalidInput, NotFound
 from kcluster.registry.client import RegistryRefused, SchemaEntry
 from kcluster.registry.errors import Code
@@ -58,6 +59,7 @@ MISSING = (Code.NO_SUBJECT, Code.NO_VERSION, *SOFT_DELETED)
 
 
 @app.command()
+@Traits(only_reads=True)
 def ls(
     cluster: ClusterName = DEFAULT_CLUSTER,
     output_format: OutputFormat = Format.TABLE,
@@ -89,6 +91,7 @@ def ls(
 
 
 @app.command()
+@Traits(only_reads=True)
 def show(
     subject: str | None = argument("[SUBJECT]", "Subject, such as orders-value.", default=None),
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -180,6 +183,7 @@ def register(
 
 
 @app.command()
+@Traits(only_reads=True)
 def check(
     files: list[Path] = argument("FILE...", FILES),
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -255,7 +259,13 @@ def check(
         raise typer.Exit(1)
 
 
+def _deletion_question(subject: str, version: int | None, permanent: bool, **_: object) -> str:
+    versions = f"version {version}" if version else "all versions"
+    return f"{'permanently ' * permanent}delete {versions} of subject {subject}"
+
+
 @app.command()
+@Traits(deletes=True, question=_deletion_question)
 def delete(
     subject: str = argument("SUBJECT", "Subject, such as orders-value."),
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -303,6 +313,7 @@ def delete(
 
 
 @app.command()
+@Traits(changes_only_with=("level", "reset"))
 def config(
     subject: str | None = argument("[SUBJECT]", "Subject; without it, the registry.", default=None),
     cluster: ClusterName = DEFAULT_CLUSTER,

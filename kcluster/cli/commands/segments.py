@@ -18,6 +18,7 @@ from kcluster.cli.framework.options import (
     process_ids,
 )
 from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.framework.traits import Traits
 from kcluster.errors import NotFound
 
 if TYPE_CHECKING:
@@ -35,6 +36,7 @@ WIDE_COLUMNS = ["BATCHES", "BYTES", "FIRST TIMESTAMP", "LAST TIMESTAMP", "FILE"]
 
 
 @app.command()
+@Traits(only_reads=True)
 def segments(
     what: str | None = argument(
         "[TOPIC[-PARTITION]]", "Only segments of this topic or partition.", default=None

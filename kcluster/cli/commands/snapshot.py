@@ -17,6 +17,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, shared_option
+from kcluster.cli.framework.traits import Traits
 
 app = typer.Typer(
     name="snapshot",
@@ -67,6 +68,7 @@ def _snapshot_exists(name: str, cluster: str) -> bool:
 
 
 @app.command()
+@Traits(deletes=True)
 def restore(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout = "30s") -> None:
     """Replace the state of the cluster by that of a snapshot.
 
@@ -90,6 +92,7 @@ def restore(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout
 
 
 @app.command()
+@Traits(only_reads=True)
 def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
     """List the snapshots of a cluster, the oldest first.
 
@@ -121,6 +124,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
 
 
 @app.command()
+@Traits(deletes=True)
 def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists = False) -> None:
     """Delete a snapshot. The cluster keeps its data.
 

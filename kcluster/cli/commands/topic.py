@@ -31,6 +31,7 @@ from kcluster.cli.framework.options import (
     parse_settings,
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
+from kcluster.cli.framework.traits import Traits
 from kcluster.cli.reports.settings import (
     alter_configs,
     corrected_options,
@@ -143,6 +144,7 @@ def _create_topic(
 
 
 @app.command()
+@Traits(only_reads=True)
 def ls(
     cluster: ClusterName = DEFAULT_CLUSTER,
     output_format: OutputFormat = Format.TABLE,
@@ -176,6 +178,7 @@ def ls(
 
 
 @app.command()
+@Traits(only_reads=True)
 def describe(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -276,6 +279,7 @@ def _topic_configs(admin: Admin, name: str, at: str) -> list[Config]:
 
 
 @app.command()
+@Traits(changes_only_with=("pairs", "removed"))
 def config(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -302,6 +306,7 @@ def config(
 
 
 @app.command()
+@Traits(needs_one_of=("partitions", "config", "delete_config"))
 def alter(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -363,6 +368,9 @@ def _topic_hint(name: str, at: str, error: ApiError) -> str:
 
 
 @app.command()
+@Traits(
+    deletes=True, question=lambda names, **_: f"delete topic {', '.join(names)} and all records"
+)
 def delete(
     names: list[str] = argument("NAME...", "Names of the topics to delete."),
     cluster: ClusterName = DEFAULT_CLUSTER,

@@ -29,6 +29,7 @@ from kcluster.cli.framework.options import (
     parse_partition,
 )
 from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.framework.traits import Traits
 from kcluster.client.admin import Admin
 from kcluster.client_core.results import OpenTransaction, Transaction
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
@@ -42,6 +43,7 @@ SUBJECT = "transactions"
 
 
 @app.command()
+@Traits(only_reads=True)
 def ls(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
@@ -88,6 +90,7 @@ def ls(
 
 
 @app.command()
+@Traits(only_reads=True)
 def describe(
     names: list[str] = argument(
         "NAME|TOPIC[-PARTITION]...", "Transactional ids, topics, or partitions like orders-0."
@@ -249,6 +252,7 @@ def _unknown_id_error(admin: Admin, id: str, at: str) -> UsageError:
 
 
 @app.command()
+@Traits(deletes=True)
 def abort(
     name: str = argument(
         "NAME|TOPIC-PARTITION", "A transactional id, or with --offset a partition like orders-0."

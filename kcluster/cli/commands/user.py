@@ -22,6 +22,7 @@ from kcluster.cli.framework.options import (
     OutputFormat,
 )
 from kcluster.cli.framework.parameters import argument, shared_option
+from kcluster.cli.framework.traits import Traits
 from kcluster.client.admin import Admin
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.client_core.results import ScramCredentialInfo
@@ -108,6 +109,7 @@ def password(
 
 
 @app.command()
+@Traits(deletes=True)
 def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists = False) -> None:
     """Remove a user.
 
@@ -134,6 +136,7 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists =
 
 
 @app.command()
+@Traits(only_reads=True)
 def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
     """List the users and the files with their passwords.
 

@@ -18,6 +18,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
+from kcluster.cli.framework.traits import Traits
 
 if TYPE_CHECKING:
     from kcluster.cluster import Cluster
@@ -58,6 +59,7 @@ def _print_result(output_format: Format, text: str, **fields: object) -> None:
 
 
 @app.command()
+@Traits(only_reads=True)
 def group(
     name: str = argument("GROUP", "Consumer, share or streams group."),
     members: int | None = option(
@@ -98,6 +100,7 @@ def group(
 
 
 @app.command()
+@Traits(only_reads=True)
 def leader(
     partition: str = argument("TOPIC-PARTITION", "Partition, such as orders-0."),
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -115,6 +118,7 @@ def leader(
 
 
 @app.command()
+@Traits(only_reads=True)
 def isr(
     partition: str | None = argument(
         "[TOPIC-PARTITION]", "Partition, such as orders-0; by default all.", default=None
@@ -135,6 +139,7 @@ def isr(
 
 
 @app.command()
+@Traits(only_reads=True)
 def records(
     topic: str = argument("TOPIC", "Topic, which need not exist yet."),
     count: int = argument("N", "Least number of records."),

@@ -25,6 +25,7 @@ from kcluster.cli.framework.options import (
     wall_time_ago,
 )
 from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.framework.traits import Traits
 from kcluster.errors import InvalidInput, KclusterError, NotFound
 from kcluster.observe.local_time import format_local_time
 from kcluster.wire.bus.events import format_isr
@@ -50,6 +51,7 @@ class WhyFormat(enum.StrEnum):
 
 
 @app.command()
+@Traits(only_reads=True)
 def why(
     partition: str = argument(
         "TOPIC[-PARTITION]|group:NAME", "A topic, a partition such as orders-0, or a group."

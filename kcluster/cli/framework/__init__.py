@@ -2,6 +2,7 @@
 
 Declaring and reading options:
 loader                 finds the module of a command
+traits                 declares whether a command only reads, deletes data, or asks first
 parameters             declares options and arguments, and reads their values
 numbers                reads the values that are numbers, sizes and durations
 options                declares options that several commands have

@@ -21,9 +21,6 @@ from typing import Any
 from kcluster.basics.command_hints import COMMANDS, resolve_aliases
 from kcluster.basics.model import CONTROLLER_NAMES
 
-HIDDEN = frozenset({"groups"})
-"""The aliases of other commands, which completion does not offer."""
-
 Candidates = Iterator[tuple[str, str]]
 """The words that a shell can offer, each with its description. Those that do not begin with the
 incomplete word are removed later."""
@@ -56,7 +53,8 @@ def _candidates(before: Sequence[str], current: str) -> Candidates:
         return
     command = next((word for word in before if not word.startswith("-")), "")
     if not command:
-        options: Candidates = ((name, "") for name in (*COMMANDS, "--help") if name not in HIDDEN)
+        listed = [name for name, info in COMMANDS.items() if not info.is_hidden]
+        options: Candidates = ((name, "") for name in (*listed, "--help"))
     elif command in COMMANDS:
         options = _command_candidates(command, before, current)
     else:

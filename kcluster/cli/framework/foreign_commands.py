@@ -39,7 +39,7 @@ WORDS: Final = {
 }  # fmt: skip
 """Words that a user may type, and the kcluster command for each. A word for a list command such as
 `topic ls` also stands for its command group: `topics create` means `topic create`. A word for a
-command in DELETING has to say both what happens and to what kind of thing."""
+command that deletes data has to say both what happens and to what kind of thing."""
 
 DELETE: Final = {"delete", "rm", "remove", "drop"}
 """The verbs that a user may type to delete something. They do not say what kind of thing is
@@ -97,32 +97,6 @@ POSITIONS: Final = {
 }
 """Options whose value is an argument in kcluster: `--topic orders` becomes `orders`."""
 
-EXAMPLES: Final = {
-    "kill-broker": "2", "stop-broker": "2", "start-broker": "--all", "restart-broker": "2",
-    "pause-broker": "2", "resume-broker": "2", "reassign": "--balance --dry-run",
-    "group reset": "--to earliest --dry-run",
-}  # fmt: skip
-"""Example arguments for each of these commands. A suggestion adds them if the command is not valid
-with only what the user has typed."""
-
-NEEDED: Final = {
-    "kill-broker": ("ids", "random_one", "leader_of", "coordinator"),
-    "stop-broker": ("ids",), "start-broker": ("ids", "all", "coordinator"),
-    **dict.fromkeys(("restart-broker", "pause-broker", "resume-broker"), ("ids", "coordinator")),
-    "reassign": ("to", "from_broker", "replicas", "balance", "file", "cancel", "status"),
-    "topic alter": ("partitions", "config", "delete_config"), "group reset": ("to", "shift"),
-    **dict.fromkeys(("quota set", "quota unset"), ("client_id", "user", "default", "default_user")),
-    "acl add": ("allow_principal", "deny_principal"),
-    "acl rm": ("topic", "group", "transactional_id", "allow_principal", "deny_principal"),
-}  # fmt: skip
-"""Commands that need at least one of several arguments or options, and the names of these."""
-
-DELETING: Final = frozenset({
-    "purge", "remove-broker", "topic delete", "topic trim", "group delete", "group reset",
-    "transaction abort", "quota unset", "snapshot rm", "snapshot restore", "acl rm", "user rm",
-    "schema delete", "reset",
-})  # fmt: skip
-"""Commands that delete or replace what cannot be restored."""
 
 DELETING_OPTIONS: Final = frozenset({"--fresh", "--ephemeral", "--power-loss", "--pause-followers"})
 """Options with which a command deletes or loses records."""

@@ -7,8 +7,9 @@ Each module has a Typer `app`. When the app has a name, its commands form a grou
 from __future__ import annotations
 
 import importlib
+from collections.abc import Callable, Iterator
 from functools import cache, partial
-from typing import Any, Final
+from typing import Any
 
 import typer
 
@@ -16,20 +17,7 @@ from kcluster.basics.command_hints import COMMANDS, SECTIONS
 from kcluster.cli.framework import connection_options, parameters, precedence, read_only_guard
 from kcluster.cli.framework.output import be_quiet_if
 from kcluster.cli.framework.parameters import flag
-
-MODULES: Final = {
-    **dict.fromkeys(("down", "purge", "forget", "ls", "version"), "clusters"),
-    **dict.fromkeys(("start-broker", "stop-broker", "restart-broker"), "brokers"),
-    **dict.fromkeys(("pause-broker", "resume-broker", "add-broker"), "brokers"),
-    "repair": "heal",
-    "groups": "group_ls_alias",
-    "test-app": "test_app",
-    "kill-broker": "kill",
-    "remove-broker": "remove",
-    "dump-segment": "dump",
-    "elect-leaders": "elect",
-}
-"""The modules in `cli/commands/` of those commands that are not in the module with their name."""
+from kcluster.cli.framework.traits import traits_of
 
 
 def load_commands(name: str = "") -> Any:
@@ -51,15 +39,9 @@ def load_commands(name: str = "") -> Any:
     )
     app.callback()(lambda: None)  # without it, Typer makes no group of a single command
     wanted = [name] if name in COMMANDS else COMMANDS
-    for module in dict.fromkeys(MODULES.get(command, command) for command in wanted):
+    for module in dict.fromkeys(COMMANDS[command].module or command for command in wanted):
         app.add_typer(importlib.import_module(f"kcluster.cli.commands.{module}").app)
-    additions: parameters.Additions = {
-        **dict.fromkeys(read_only_guard.QUESTIONS, read_only_guard.yes_option),
-        **dict.fromkeys(("bootstrap", "second"), connection_options.security_options),
-        "registry": connection_options.registry_options,
-        "": _common_options,
-    }
-    root = parameters.build_command(app, additions)
+    root = parameters.build_command(app, _added_options)
     parameters.list_in_sections(root, SECTIONS)
     for path, command in parameters.commands_in(root):
         parameters.ignore_config_values(command, partial(precedence.overridden_params, path))
@@ -72,6 +54,18 @@ def cached_commands(name: str = "") -> Any:
     """Return the root command of `load_commands` from a cache. Use it only to look up commands and
     options, because running a command changes its options."""
     return load_commands(name)
+
+
+def _added_options(command: Any) -> Iterator[Callable[..., None]]:
+    """Yield the functions that declare the options which `command` has besides its own."""
+    names = {param.name for param in command.params}
+    if traits_of(command).question:
+        yield read_only_guard.yes_option
+    if "bootstrap" in names or traits_of(command).cluster_params:
+        yield connection_options.security_options
+    if "registry" in names:
+        yield connection_options.registry_options
+    yield _common_options
 
 
 def _before_command(command: str, context: Any) -> None:

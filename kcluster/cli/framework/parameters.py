@@ -22,7 +22,7 @@ import enum
 import functools
 import inspect
 import typing
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from pathlib import Path
 from types import EllipsisType, UnionType
 from typing import Annotated, Any, Final, NamedTuple, TypeVar
@@ -141,18 +141,15 @@ def choices(param: Any) -> list[str]:
     return [str(member.value) for member in kind] if issubclass(kind, enum.Enum) else []
 
 
-Additions = Mapping[str, Callable[..., None]]
-"""Functions that declare options for several commands. The key selects the commands: those with a
-parameter of this name, the command of this name (such as "topic delete"), or all for "". Only the
+AddedOptions = Callable[[Any], Iterable[Callable[..., None]]]
+"""Returns, for a command, the functions whose parameters declare further options of it. Only the
 callbacks of these options get their values."""
 
 
-def build_command(app: typer.Typer, additions: Additions) -> Any:
+def build_command(app: typer.Typer, added_options: AddedOptions) -> Any:
     """Make the command, or the group of commands, of a Typer app."""
     command = typer.main.get_command(app)
-    _prepare_command(
-        command, [(name, func, _declared_options(func)) for name, func in additions.items()]
-    )
+    _prepare_command(command, added_options)
     return command
 
 
@@ -164,7 +161,7 @@ def commands_in(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
         yield from commands_in(below, f"{path} {name}".lstrip())
 
 
-def list_in_sections(group: Any, sections: Mapping[str, Sequence[str]]) -> None:
+def list_in_sections(group: Any, sections: Mapping[str, Iterable[str]]) -> None:
     """Let the help of a group list its commands under these headings."""
 
     def format_commands(_: Any, formatter: Any) -> None:
@@ -222,6 +219,7 @@ def before_invoke(command: Any, step: Callable[[Any], None]) -> None:
     command.invoke = invoke
 
 
+@functools.cache
 def _declared_options(function: Callable[..., None]) -> list[Any]:
     app = typer.Typer(add_completion=False)
     app.command()(function)
@@ -229,21 +227,18 @@ def _declared_options(function: Callable[..., None]) -> list[Any]:
     return params
 
 
-def _prepare_command(
-    command: Any, additions: list[tuple[str, Callable[..., None], list[Any]]], path: str = ""
-) -> None:
+def _prepare_command(command: Any, added_options: AddedOptions) -> None:
     command.get_help_option = functools.partial(_help_option, command.get_help_option)
     if hasattr(command, "commands"):
-        for name, below in command.commands.items():
-            _prepare_command(below, additions, f"{path} {name}".lstrip())
+        for below in command.commands.values():
+            _prepare_command(below, added_options)
         return
     function = inspect.unwrap(command.callback)
     for param in command.params:
         param.process_value = ParamParser(param, function)
         _set_help_format(param)
-    names = {"", path, *(param.name for param in command.params)}
-    for name, declaring, options in additions:
-        for param in map(copy.copy, options if name in names else ()):
+    for declaring in added_options(command):
+        for param in map(copy.copy, _declared_options(declaring)):
             param.expose_value = False
             param.process_value = ParamParser(param, declaring)
             command.params.append(param)

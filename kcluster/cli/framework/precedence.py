@@ -22,6 +22,7 @@ from typing import Any, Final, NamedTuple
 from kcluster.basics import command_hints
 from kcluster.cli.framework import connection_options, defaults, output
 from kcluster.cli.framework.parameters import TYPED, source_of
+from kcluster.cli.framework.traits import traits_of
 from kcluster.errors import InvalidInput, UsageError
 
 
@@ -79,8 +80,6 @@ REPLACES: Final = {"client_config": SECURITY, "save": SAVING, "save_read_only": 
 """For each option, those that it overrides in a source of lower precedence, because they cannot be
 used together."""
 
-FOR_ALL_CLUSTERS: Final = {"down": "all", "forget": "missing"}
-"""For a command, the flag with which it ignores -c."""
 
 _NOTES: Final = "kcluster.unused"
 """Key in Click's `Context.meta` for the values that `report_choice` lists."""
@@ -94,13 +93,14 @@ def overridden_params(command: str, context: Any, typed: Mapping[str, Any]) -> s
     """
     connection_options.clear_properties_cache()
     has_bootstrap = any(param.name == "bootstrap" for param in context.command.params)
-    if not (has_bootstrap or command in ("copy", *FOR_ALL_CLUSTERS)):
+    all_clusters_flag = traits_of(context.command).all_clusters_flag
+    if not (has_bootstrap or all_clusters_flag or command == "copy"):
         return set()
     given = _options_by_source(command, context, typed)
     if command == "copy":
         unused = _unused_copy_params(given)
-    elif command in FOR_ALL_CLUSTERS:
-        unused = _overridden_by(given, "cluster", (FOR_ALL_CLUSTERS[command],))
+    elif all_clusters_flag:
+        unused = _overridden_by(given, "cluster", (all_clusters_flag,))
     else:
         unused = _unused_params(given, BROKERS) | _unused_params(given, REGISTRY)
         for name, others in REPLACES.items():

@@ -23,15 +23,12 @@ from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, GROUPS, shell_quote
+from kcluster.basics.command_hints import COMMANDS, CONNECTION_OPTIONS, shell_quote
 from kcluster.cli.framework import loader
 from kcluster.cli.framework.foreign_commands import (
     CONFIRMING,
     DELETE,
-    DELETING,
     DELETING_OPTIONS,
-    EXAMPLES,
-    NEEDED,
     OPTIONS,
     POSITIONS,
     PREFIXES,
@@ -41,6 +38,7 @@ from kcluster.cli.framework.foreign_commands import (
 )
 from kcluster.cli.framework.options import process_ids
 from kcluster.cli.framework.parameters import ClickException
+from kcluster.cli.framework.traits import Traits, traits_of
 from kcluster.errors import InvalidInput, UsageError
 
 SIMILARITY_MIN = 0.7
@@ -93,9 +91,12 @@ class CommandTree(NamedTuple):
             match = CommandMatch(match.command.commands[word], [*match.name, word], rest)
         return match
 
+    def traits(self, name: Words) -> Traits:
+        return traits_of(self.find(name).command)
+
     def accepts(self, words: Words) -> bool:
         """Whether a command line is valid, and does more than print help."""
-        command, name, rest = found = self.find(words)
+        command, _, rest = found = self.find(words)
         if found.is_group or not {"-h", "--help"}.isdisjoint(rest):
             return False
         try:
@@ -103,22 +104,22 @@ class CommandTree(NamedTuple):
             process_ids(params.get("ids") or params.get("id", "").split(), ())
         except (ClickException, UsageError):
             return False
-        needed = NEEDED.get(" ".join(name))
-        return needed is None or any(params[name] for name in needed)
+        needed = traits_of(command).needs_one_of
+        return not needed or any(params[name] for name in needed)
 
     def best_suggestion(self, candidates: Sequence[CommandCandidate]) -> Words:
         """Return the first candidate that is valid, if necessary with renamed options or with
         example arguments. If none is, return the command line for the help of the first one."""
         for name, rest, tail in candidates:
             corrected = translate_options(tail, self.find(name).command)
-            example = EXAMPLES.get(" ".join(name), "").split()
+            example = self.traits(name).example.split()
             for options in (tail, corrected, [*corrected, *example]):
-                is_named = rest or options or " ".join(name) not in DELETING
+                is_named = rest or options or not self.traits(name).deletes
                 if is_named and self.accepts([*name, *rest, *options]):
                     return [*name, *rest, *options]
         name, rest, tail = candidates[0]
         is_help = not {"-h", "--help"}.isdisjoint(tail)
-        if " ".join(name) not in DELETING and not is_help and self.accepts([*name, *rest]):
+        if not self.traits(name).deletes and not is_help and self.accepts([*name, *rest]):
             return [*name, *rest]
         return [*self.find(name).name, "--help"]
 
@@ -199,7 +200,7 @@ def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterato
         if _are_brokers(rest):
             target = BROKER_COMMANDS.get(target, target)
         yield CommandCandidate(target.split(), rest, tail)
-        if count == 1 and target not in DELETING:  # `describe orders`
+        if count == 1 and not commands.traits(target.split()).deletes:  # `describe orders`
             for kind in ("topic", "group"):
                 yield CommandCandidate(
                     [kind, _matching_subcommand(typed[0], commands.root.commands[kind])], rest, tail
@@ -208,7 +209,7 @@ def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterato
     word = _matching_subcommand(below[0].lower(), command) if below else ""
     if similar := _closest_name(word, command.commands):
         # `group delete-offsets billing` is similar to `group delete billing`, but asks for less.
-        is_unsafe = similar != word and " ".join([*group, similar]) in DELETING
+        is_unsafe = similar != word and commands.traits([*group, similar]).deletes
         yield CommandCandidate([*group, similar], below[1:], ["--help"] if is_unsafe else tail)
     elif group:
         yield CommandCandidate([*group, "describe"], below, tail)
@@ -222,7 +223,7 @@ def _reorder_verb_and_noun(typed: Words) -> Words:
             return [f"{verb}-broker", *rest]
     match [*typed[0].split("-"), *typed[1:]] if typed else []:
         case [verb, noun, *rest] if any(verb in verbs for verbs in VERBS):
-            if (group := noun.removesuffix("s")) in GROUPS:
+            if (group := noun.removesuffix("s")) in COMMANDS and COMMANDS[group].is_group:
                 return [group, verb, *rest]
     return typed
 

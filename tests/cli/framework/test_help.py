@@ -7,8 +7,9 @@ import shlex
 
 import pytest
 
-from kcluster.basics import command_hints
+from kcluster.basics.command_hints import COMMANDS
 from kcluster.cli import main
+from kcluster.cli.framework import loader, parameters
 from tests.support.cli.parsing import ALL, ROOT, parse
 from tests.support.pages import PAGES, blocks
 
@@ -61,7 +62,7 @@ def shown(line: str) -> list[str]:
 
 @pytest.mark.extended
 def test_first_sentences_fit_into_the_list_of_commands(capsys: pytest.CaptureFixture[str]) -> None:
-    for group in ([], *([name] for name in command_hints.GROUPS)):
+    for group in ([], *([name] for name, info in COMMANDS.items() if info.is_group)):
         assert main.run([*group, "--help"]) == 0
         listed = capsys.readouterr().out.partition("and exit.\n")[2].splitlines()
         assert listed
@@ -111,19 +112,14 @@ def test_every_option_has_a_help_text(path: tuple[str, ...]) -> None:
     assert not silent
 
 
-def test_hints_add_a_cluster_or_an_address_only_to_commands_that_accept_it() -> None:
-    """`command_hints` has lists of all commands and of those with -c and -b. They are complete."""
-    assert set(ROOT.commands) == set(command_hints.COMMANDS)
-    groups = {path[0] for path in ALL if len(path) > 1}
-    assert groups == set(command_hints.GROUPS)
-    flags: dict[str, set[str]] = {}
-    for path in ALL:
-        made = ROOT
-        for name in path:
-            made = made.commands[name]
-        own = {flag for param in made.params for flag in param.opts}
-        flags[path[0]] = flags.get(path[0], own) & own
-    assert {name for name, own in flags.items() if "-c" not in own} == set(
-        command_hints.WITHOUT_CLUSTER
-    )
-    assert {name for name, own in flags.items() if "-b" in own} == set(command_hints.WITH_BOOTSTRAP)
+def test_the_table_of_commands_describes_the_real_commands() -> None:
+    assert set(ROOT.commands) == set(COMMANDS)
+    for name, info in COMMANDS.items():
+        command = ROOT.commands[name]
+        options = {"-c", "-b", "--registry"}
+        for _, below in parameters.commands_in(command):
+            options &= {flag for param in below.params for flag in param.opts}
+        assert set(info.options) == options, name
+        assert info.is_group == hasattr(command, "commands"), name
+        assert info.is_hidden == command.hidden, name
+        assert name in loader.load_commands(name).commands

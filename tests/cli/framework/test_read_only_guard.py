@@ -12,13 +12,13 @@ import pytest
 
 from kcluster.cli import main
 from kcluster.cli.framework import connection_options, loader, parameters, read_only_guard
-from kcluster.cli.framework.foreign_commands import DELETING
 from kcluster.client.admin import connect_admin
 from kcluster.client.producer import Producer
 from kcluster.client.transport.connect import Target
 from kcluster.errors import UsageError
 from kcluster.supervisor_client.find import saved_cluster_file
 from kcluster.supervisor_client.saved_clusters import SavedCluster
+from tests.support.cli.parsing import TRAITS
 from tests.support.cli.prompts import answer
 from tests.support.client.secure_broker import SecureBroker, running
 
@@ -112,16 +112,18 @@ def test_commands_that_read_get_a_read_only_connection(run: Run, reached: list[T
         assert reached[0].is_read_only, line
 
 
+def test_traits_name_only_parameters_of_their_command() -> None:
+    for name, traits in TRAITS.items():
+        values = {param.name: "" for param in COMMANDS[name].params}
+        named = {*traits.changes_only_with, *traits.needs_one_of, *(traits.cluster_params or ())}
+        assert named | {traits.only_reads_with, traits.all_clusters_flag} <= {"", *values}, name
+        assert traits.question is None or traits.question(**values | {"permanent": True})
+
+
 def test_every_command_is_refused_unless_it_is_known_to_only_read(run: Run) -> None:
-    known = {
-        *read_only_guard.READS,
-        *read_only_guard.READS_WITHOUT,
-        *read_only_guard.READS_WITH,
-        *read_only_guard.CLUSTERS,
-    }
-    assert known <= set(COMMANDS)
+    undeclared = SimpleNamespace(params=COMMANDS["topic ls"].params, callback=lambda: None)
     passed = set()
-    for name, command in {**COMMANDS, "topic of-tomorrow": COMMANDS["topic ls"]}.items():
+    for name, command in {**COMMANDS, "topic of-tomorrow": undeclared}.items():
         values = {param.name: "prod" for param in command.params} | {"dry_run": False}
         try:
             read_only_guard.check_change_allowed(
@@ -134,7 +136,8 @@ def test_every_command_is_refused_unless_it_is_known_to_only_read(run: Run) -> N
         "run", "ls", "version", "dump-segment", "chaos ls", "chaos show", "sim", "config show",
         "config path", "completion", "test-app",
     }  # fmt: skip
-    assert passed == read_only_guard.READS | without_cluster | {"copy"}
+    reading = {name for name, traits in TRAITS.items() if traits.only_reads}
+    assert passed == reading | without_cluster | {"copy"}
 
 
 def test_a_read_only_connection_sends_no_change(run: Run, broker: SecureBroker) -> None:
@@ -215,6 +218,7 @@ def test_only_the_command_line_can_answer(
 
 
 def test_every_command_that_deletes_in_any_kafka_can_ask() -> None:
-    names = {name: {param.name for param in COMMANDS[name].params} for name in DELETING}
+    deleting = [name for name, traits in TRAITS.items() if traits.deletes]
+    names = {name: {param.name for param in COMMANDS[name].params} for name in deleting}
     asking = {name for name, own in names.items() if "bootstrap" in own and "confirm" not in own}
-    assert asking == set(read_only_guard.QUESTIONS)
+    assert asking == {name for name, traits in TRAITS.items() if traits.question}

@@ -11,17 +11,15 @@ from kcluster.cli import main
 from kcluster.cli.framework import loader
 from kcluster.cli.framework.foreign_commands import (
     DELETE,
-    DELETING,
-    EXAMPLES,
-    NEEDED,
     SCRIPTS,
     VERBS,
     WORDS,
 )
 from kcluster.cli.framework.suggest import CommandTree, unknown_command_error
-from tests.support.cli.parsing import ALL
+from tests.support.cli.parsing import ALL, TRAITS
 
 KNOWN = CommandTree(loader.cached_commands())
+DELETING = {name for name, traits in TRAITS.items() if traits.deletes}
 
 
 @pytest.mark.parametrize(
@@ -195,7 +193,7 @@ def test_every_suggestion_can_be_run(
 
 
 def test_every_suggestion_names_an_existing_command() -> None:
-    targets = {*WORDS.values(), *EXAMPLES, *NEEDED, *DELETING}
+    targets = set(WORDS.values())
     targets |= {target for actions in SCRIPTS.values() for target in actions.values()}
     assert targets <= {" ".join(path) for path in ALL}
 

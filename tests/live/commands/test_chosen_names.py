@@ -12,9 +12,9 @@ import confluent_kafka
 import pytest
 
 from kcluster.basics.model import TopicPartition
-from kcluster.cli.framework import read_only_guard
 from kcluster.client import Admin, Producer, ShareConsumer
 from kcluster.observe.held_back_texts import held_back_texts
+from tests.support.cli.parsing import TRAITS
 from tests.support.commands import kcluster
 from tests.support.live.clusters import HEALTHY_S, LiveCluster
 
@@ -110,9 +110,8 @@ def assert_text(done: subprocess.CompletedProcess[str]) -> None:
 
 def test_every_command_that_reads_is_walked() -> None:
     lines = [f"{line} " for line in (*SHOWING, *OTHERS)]
-    missing = {
-        name for name in read_only_guard.READS if not any(x.startswith(f"{name} ") for x in lines)
-    }
+    reading = [name for name, traits in TRAITS.items() if traits.only_reads]
+    missing = {name for name in reading if not any(x.startswith(f"{name} ") for x in lines)}
     assert missing == NOT_WALKED
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from kcluster.cli.framework import loader
+from kcluster.cli.framework import loader, parameters
+from kcluster.cli.framework.traits import traits_of
 
 
 def commands(made: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
@@ -20,6 +21,8 @@ def commands(made: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]
 ROOT: Any = loader.load_commands()
 
 ALL = sorted(commands(ROOT))
+
+TRAITS = {name: traits_of(command) for name, command in parameters.commands_in(ROOT)}
 
 
 def parse(words: list[str]) -> None:

@@ -1,0 +1,52 @@
+"""A command declares with `Traits` what the framework has to know about it:
+
+    @app.command()
+    @Traits(only_reads=True)
+    def ls(...) -> None:
+
+What has to be known before the command's module is imported is in `command_hints.SECTIONS`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, NamedTuple, TypeVar
+
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+
+class Traits(NamedTuple):
+    """The properties of a command, and the decorator that attaches them to its function.
+
+    A command that declares nothing counts as a change, so a read-only name refuses it.
+    """
+
+    only_reads: bool = False
+    """Whether the command never changes the cluster of -c."""
+    changes_only_with: tuple[str, ...] = ()
+    """If not empty, the command only reads unless one of these parameters is set."""
+    only_reads_with: str = ""
+    """The parameter, such as `dry_run`, with which the command only reads."""
+    cluster_params: tuple[str, ...] | None = None
+    """The parameters that name the clusters which the command changes, if that is not -c."""
+    all_clusters_flag: str = ""
+    """The parameter with which the command ignores -c."""
+    deletes: bool = False
+    """Whether the command deletes or replaces something that cannot be restored. Such a command is
+    never suggested for a misspelling."""
+    question: Callable[..., str] | None = None
+    """Makes the question that the user has to confirm for a cluster with a saved name. It gets the
+    command's parameters as keyword arguments. A command with a question has the option --yes."""
+    needs_one_of: tuple[str, ...] = ()
+    """If not empty, a command line is only suggested if it sets one of these parameters."""
+    example: str = ""
+    """The arguments that a suggestion adds if those that the user has typed are not enough."""
+
+    def __call__(self, function: Function) -> Function:
+        vars(function)["traits"] = self
+        return function
+
+
+def traits_of(command: Any) -> Traits:
+    """Return the traits that a Click command has declared, or else the defaults."""
+    return getattr(command.callback, "traits", Traits())
