@@ -28,6 +28,7 @@ from typing import IO, Any, Final
 from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.cli import main
 from kcluster.cli.framework import output
+from kcluster.cli.framework.printer import SCHEMA_FIELD
 from kcluster.cli.framework.signal_handlers import handle_signals
 from kcluster.errors import EXIT_USAGE, InvalidInput, UsageError
 from kcluster.supervisor_client.client_settings import client_settings
@@ -60,7 +61,7 @@ def serve(name: str, *, is_shared: bool = False) -> None:
             fcntl.flock(lock, fcntl.LOCK_EX)
         os.dup2(stack.enter_context(open(os.devnull)).fileno(), 0)  # noqa: PTH123
         ready = {"name": name, "bootstrap": file.bootstrap, "directory": str(directory)}
-        output.document(json.dumps({"schema": 1, **ready, "environment": environment}))
+        output.document(json.dumps({**SCHEMA_FIELD, **ready, "environment": environment}))
         while not session.is_interrupted and (line := session.lines.get()) is not None:
             if line.strip():
                 output.document(json.dumps(_run_and_capture(line)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Sequence
+from functools import partial
 from typing import Annotated, Any
 
 import typer
@@ -22,6 +23,7 @@ from kcluster.cli.framework.options import (
     OutputFormat,
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import Traits
 from kcluster.client.admin import Admin
 from kcluster.client_core.security_operations import try_create_acls
@@ -217,14 +219,10 @@ def ls(
             for acl in _describe_acls(admin, matching, target_options(cluster, bootstrap))
             if not users or acl.principal in users
         }
-    rows = sorted(acls)
-    if output_format is Format.JSON:
-        output.json_result(acls=[_acl_fields(acl) for acl in rows])
-    elif rows:
-        columns = ["RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"]
-        output.table(columns, [list(_acl_fields(acl).values()) for acl in rows])
-    else:
-        output.note(f"no ACLs; create one with {acl_rules.ADD}")
+    rows = [_acl_fields(acl) for acl in sorted(acls)]
+    columns = ["RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"]
+    table = Table(columns, rows, if_empty=f"no ACLs; create one with {acl_rules.ADD}")
+    display(output_format, table, acls=rows)
 
 
 def _acl_fields(acl: Acl) -> dict[str, str]:
@@ -320,18 +318,12 @@ def why(
             acls.add(acl)
         authorizer = _load_authorizer(admin)
     verdict = authorizer.authorize(acls, client, wanted, kind, name)
-    if output_format is Format.JSON:
-        output.json_result(
-            allowed=verdict.is_allowed,
-            acl=None if verdict.acl is None else _acl_fields(verdict.acl),
-            reason=_explain_decision(verdict, client),
-        )
-        return
+    reason = _explain_decision(verdict, client)
     may = "may" if verdict.is_allowed else "may not"
     subject = "the cluster" if kind == Resource.CLUSTER else f"{enum_word(kind)} {name}"
-    output.line(
-        f"{client.user} {may} {enum_word(wanted)} {subject}: {_explain_decision(verdict, client)}"
-    )
+    view = partial(output.line, f"{client.user} {may} {enum_word(wanted)} {subject}: {reason}")
+    deciding = None if verdict.acl is None else _acl_fields(verdict.acl)
+    display(output_format, view, allowed=verdict.is_allowed, acl=deciding, reason=reason)
 
 
 def _load_authorizer(admin: Admin) -> Authorizer:

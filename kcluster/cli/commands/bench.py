@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import typer
@@ -10,6 +11,7 @@ from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.numbers import parse_size as size_of
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.printer import Table, display, display_object
 from kcluster.cli.framework.traits import Traits
 from kcluster.client.security.local_user import local_security
 from kcluster.client.transport.connect import parse_bootstrap
@@ -95,9 +97,10 @@ def produce(
         output.note(f"{name}  {each.mb_per_s:9.1f} MB/s  {each.records_per_s:12,.0f} records/s")
 
     outcomes = run_benchmark(targets, plan, print_round)
-    if output_format is Format.JSON:
-        output.json(as_json(plan, outcomes))
-        return
+    display_object(output_format, partial(_print_outcomes, outcomes), as_json(plan, outcomes))
+
+
+def _print_outcomes(outcomes: list[ClusterResult]) -> None:
     columns = ["CLUSTER", "BATCH", "MB/S", "SPREAD", "RECORDS/S", "ACK P50 US", "ACK P99 US"]
     output.table(columns, [_outcome_row(outcome) for outcome in outcomes], numbers=columns[1:])
     if len(outcomes) == 2:
@@ -146,11 +149,9 @@ def compare(
         raise InvalidInput(f"no workload has {' or '.join(only or [])} in its name", known)
     targets = _resolve_target(first), _resolve_target(second)
     results = list(compare_clusters(targets, chosen, rounds, warm_up, output.note))
-    if output_format is Format.JSON:
-        output.json_result(results=[_comparison_json(targets, result) for result in results])
-        return
     columns = ["WORKLOAD", "FIGURE", "UNIT", first, "SPREAD", second, "SPREAD", "RATIO"]
-    output.table(columns, [_comparison_row(result) for result in results], numbers=columns[3:])
+    table = Table(columns, [_comparison_row(result) for result in results], numbers=columns[3:])
+    display(output_format, table, results=[_comparison_json(targets, result) for result in results])
 
 
 def _resolve_target(text: str) -> BenchTarget:

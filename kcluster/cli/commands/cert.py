@@ -10,6 +10,7 @@ import typer
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import argument
+from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import Traits
 from kcluster.errors import InvalidInput, UsageError
 
@@ -114,19 +115,20 @@ def show(
     from kcluster.supervisor_client.find import recorded_cluster
 
     directory = _certificate_dir(cluster, recorded_cluster(cluster)[1])
-    now = certificates.read_certificate_info(directory)
+    info = certificates.read_certificate_info(directory)
     ca = str(directory / "ca.pem")
-    if output_format is Format.JSON:
-        kind, hosts, expires_ms = "own", None, None
-        if now is not None:
-            kind, hosts, expires_ms = now.kind, now.hosts, now.expires_s * 1000
-        output.json_result(ca=ca, kind=kind, hosts=hosts, expires_ms=expires_ms)
-        return
-    output.data(f"brokers   show {certificates.KINDS[now.kind] if now else 'one of your own'}")
-    if now is not None:
-        output.data(f"hosts     {', '.join(now.hosts)}")
-        output.data(f"expires   {output.format_time(now.expires_s * 1000)}")
-    output.data(f"CA        {ca}")
+    kind, hosts, expires_ms = "own", None, None
+    if info is not None:
+        kind, hosts, expires_ms = info.kind, info.hosts, info.expires_s * 1000
+
+    def print_text() -> None:
+        output.data(f"brokers   show {certificates.KINDS[kind] if info else 'one of your own'}")
+        if info is not None:
+            output.data(f"hosts     {', '.join(info.hosts)}")
+            output.data(f"expires   {output.format_time(expires_ms)}")
+        output.data(f"CA        {ca}")
+
+    display(output_format, print_text, ca=ca, kind=kind, hosts=hosts, expires_ms=expires_ms)
 
 
 @app.command()

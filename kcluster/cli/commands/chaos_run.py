@@ -12,6 +12,7 @@ from kcluster.cli.commands.run import check_program
 from kcluster.cli.framework import defaults, output
 from kcluster.cli.framework.options import Acks, AcksOption, Format, OutputFormat, parse_duration_ms
 from kcluster.cli.framework.parameters import TYPED, argument, option, source_of
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.start_options import Brokers, LikeKafka
 from kcluster.cli.reports.verdict import (
     VerdictFormat,
@@ -159,12 +160,8 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     from kcluster.tools.chaos.scenarios.scenario import builtin_scenarios
 
     scenarios = builtin_scenarios()
-    if output_format is Format.JSON:
-        output.json_result(scenarios=scenarios)
-    else:
-        output.table(
-            ["NAME", "WHAT HAPPENS"], [[name, entry.about] for name, entry in scenarios.items()]
-        )
+    rows = [[name, scenario.about] for name, scenario in scenarios.items()]
+    display(output_format, Table(["NAME", "WHAT HAPPENS"], rows), scenarios=scenarios)
 
 
 def show_scenario(scenario: str = argument("SCENARIO", "Name of a scenario, or a file.")) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import typer
 
-from kcluster.cli.framework import kafka, output
+from kcluster.cli.framework import kafka
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
@@ -14,11 +14,14 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.reports import waiting
 from kcluster.errors import InvalidInput, TimedOut
 
 app = typer.Typer()
 """The command of this app belongs to the group `kcluster topic`."""
+
+NO_TOPICS = "no topics; create one with kcluster topic create NAME"
 
 
 @app.command()
@@ -59,28 +62,20 @@ def cleanup(
                     topics += [topic.name for topic in admin.topics([name])]
     with waiting.show_reasons(), connect(cluster) as control, BusClient() as servers:
         done = clean_up_logs(control, servers, topics, timeout_ms)
-    if output_format is Format.JSON:
-        rows = [
-            {
-                "topic": result.tp.topic,
-                "partition": result.tp.partition,
-                "log_start": result.log_start_offset if result.log_start_offset >= 0 else None,
-                "deleted_segments": result.segments,
-                "deleted_bytes": result.size_bytes,
-                "compacted": result.compacted,
-                "why_kept": result.why,
-            }
-            for result in done.partitions
-        ]
-        output.json_result(partitions=rows, unfinished=done.unfinished)
-    elif done.partitions:
-        output.table(
-            ["PARTITION", "RESULT"],
-            [[str(result.tp), result.text] for result in done.partitions],
-            is_whole=True,
-        )
-    else:
-        output.note("no topics; create one with kcluster topic create NAME")
+    partitions = [
+        {
+            **result.tp._asdict(),
+            "log_start": result.log_start_offset if result.log_start_offset >= 0 else None,
+            "deleted_segments": result.segments,
+            "deleted_bytes": result.size_bytes,
+            "compacted": result.compacted,
+            "why_kept": result.why,
+        }
+        for result in done.partitions
+    ]
+    rows = [[str(result.tp), result.text] for result in done.partitions]
+    table = Table(["PARTITION", "RESULT"], rows, is_whole=True, if_empty=NO_TOPICS)
+    display(output_format, table, partitions=partitions, unfinished=done.unfinished)
     if done.unfinished:
         raise TimedOut(
             f"not everything that is due was deleted and compacted in {timeout}",

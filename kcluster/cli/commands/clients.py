@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import msgspec
 import typer
+from msgspec.structs import asdict
 
-from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import Traits
 
 app = typer.Typer()
@@ -32,12 +32,7 @@ def clients(
 
     with connect(cluster) as control, BusClient() as servers:
         by_broker = connected_clients(control, servers)
-    if output_format is Format.JSON:
-        every = [
-            {"broker": id, **msgspec.structs.asdict(it)} for id in by_broker for it in by_broker[id]
-        ]
-        output.json_result(connections=every)
-    elif rows := sorted(client_rows(by_broker)):
-        output.table(HEAD, [[cell or None for cell in row] for row in rows])
-    else:
-        output.note("no client is connected; kcluster's own commands do not count")
+    connections = [{"broker": id, **asdict(client)} for id in by_broker for client in by_broker[id]]
+    rows = [[cell or None for cell in row] for row in sorted(client_rows(by_broker))]
+    no_clients = "no client is connected; kcluster's own commands do not count"
+    display(output_format, Table(HEAD, rows, if_empty=no_clients), connections=connections)

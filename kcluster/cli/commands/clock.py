@@ -19,6 +19,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.core.metadata.topic_names import INTERNAL_TOPICS
 from kcluster.errors import TimedOut
 
@@ -63,11 +64,9 @@ def advance(
         output.note(f"moved by {number} second{'' if number == '1' else 's'}; for days: {number}d")
     now_ms = time.time_ns() // 1_000_000 + done.ahead_ms
     happened = _expiry_rows(done.events)
-    if output_format is Format.JSON:
-        rows = [{"what": what, "name": name, "result": text} for what, name, text in happened]
-        output.json_result(now_ms=now_ms, ahead_ms=done.ahead_ms, happened=rows)
-    elif happened:
-        output.table(["WHAT", "NAME", "RESULT"], happened)
+    rows = [{"what": what, "name": name, "result": text} for what, name, text in happened]
+    table = Table(["WHAT", "NAME", "RESULT"], rows) if rows else None
+    display(output_format, table, now_ms=now_ms, ahead_ms=done.ahead_ms, happened=rows)
     if done.unfinished:
         raise TimedOut(
             f"the clock was moved, but not all that is due has happened in {timeout}",

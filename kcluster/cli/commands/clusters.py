@@ -20,6 +20,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import Traits
 from kcluster.errors import NotRunning, UsageError
 from kcluster.processes.datadir.directories import suggest_unused_name
@@ -231,28 +232,20 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
                 "directory": str(directory),
             }
         )
-    saved = {}
+    saved, cells = [], [list(row.values()) for row in rows]
     for name in saved_names():
         try:
             if (entry := read_saved_cluster(name)) is not None:
-                saved[name] = entry
+                address, is_read_only = entry.bootstrap, entry.is_read_only
+                saved.append({"name": name, "bootstrap": address, "read_only": is_read_only})
+                state = "saved, read-only" if is_read_only else "saved"
+                cells.append([name, state, None, address, None])
         except UsageError as damaged:
             problems.append(damaged)
-    if output_format is Format.JSON:
-        others = [
-            {"name": name, "bootstrap": remote.bootstrap, "read_only": remote.is_read_only}
-            for name, remote in saved.items()
-        ]
-        output.json_result(clusters=rows, saved=others)
-    elif rows or saved:
-        cells = [list(row.values()) for row in rows]
-        for name, remote in saved.items():
-            state = "saved, read-only" if remote.is_read_only else "saved"
-            cells.append([name, state, None, remote.bootstrap, None])
-        columns = ["NAME", "STATE", "BROKERS", "BOOTSTRAP", "DIRECTORY"]
-        output.table(columns, cells, numbers=["BROKERS"])
-    else:
-        output.note("no clusters; start one with kcluster up")
+    columns = ["NAME", "STATE", "BROKERS", "BOOTSTRAP", "DIRECTORY"]
+    no_clusters = "no clusters; start one with kcluster up"
+    table = Table(columns, cells, numbers=["BROKERS"], if_empty=no_clusters)
+    display(output_format, table, clusters=rows, saved=saved)
     for problem in problems:
         output.error(problem)
     if missing:

@@ -19,6 +19,7 @@ from kcluster.cli.framework.options import (
     OutputFormat,
     RegistryUrl,
 )
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import Traits
 from kcluster.errors import EXIT_UNHEALTHY
 
@@ -76,14 +77,11 @@ def show(output_format: OutputFormat = Format.TABLE) -> None:
     """
     has_project = defaults.PROJECT_FILE.is_file() and _check_project_file()
     values = sorted(map(_without_password, _configured_values()))
-    if output_format is Format.JSON:
-        rows = [{"key": v.key, "value": v.value, "from": v.source} for v in values]
-        output.json_result(values=rows)
-    elif values:
-        rows_shown = [[v.key, _format_value(v.value), v.source] for v in values]
-        output.table(["KEY", "VALUE", "FROM"], rows_shown, is_whole=True)
-    elif not has_project:
-        output.note("no values are set; kcluster config path shows which files can set them")
+    rows = [{"key": key, "value": value, "from": source} for key, value, source in values]
+    cells = [[key, _format_value(value), source] for key, value, source in values]
+    no_values = "no values are set; kcluster config path shows which files can set them"
+    table = Table(["KEY", "VALUE", "FROM"], cells, is_whole=True, if_empty=no_values)
+    display(output_format, table if values or not has_project else None, values=rows)
 
 
 def _check_project_file() -> bool:
@@ -127,11 +125,7 @@ def path(output_format: OutputFormat = Format.TABLE) -> None:
     for owner, file in (("project", defaults.PROJECT_FILE), ("user", defaults.user_config_file())):
         state = "read" if file.is_file() else "not there"
         rows.append({"of": owner, "file": str(file.absolute()), "state": state})
-    if output_format is Format.JSON:
-        output.json_result(files=rows)
-    else:
-        table = [list(row.values()) for row in rows]
-        output.table(["OF", "FILE", "STATE"], table, is_whole=True)
+    display(output_format, Table(["OF", "FILE", "STATE"], rows, is_whole=True), files=rows)
 
 
 @app.command()

@@ -22,6 +22,7 @@ from kcluster.cli.framework.options import (
     OutputFormat,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import Traits
 from kcluster.errors import (
     EXIT_CHECK_FAILED,
@@ -126,32 +127,26 @@ def copy(
         acls=acls,
         follow=follow,
     )
-    is_json = output_format is Format.JSON
+
     with waiting.show_reasons(), _copy_option_hints():
         source_side = _resolve_side("--from", source, from_config, from_registry, cluster)
         target_side = _resolve_side("--to", target, to_config, to_registry, cluster)
         if to_registry and source_side.registry is None and not no_schemas:
             why = "the source has no schema registry that kcluster knows"
             raise InvalidInput("--to-registry needs --from-registry", why)
-        show_plan = partial(
-            copy_report.show_plan, source=source_side.name, target=target_side.name, request=request
-        )
-        meter = copy_report.CopyProgressPrinter(
-            copy_report.note_warnings if is_json else show_plan, follow
-        )
+        sides = {"source": source_side.name, "target": target_side.name}
+        show_plan = partial(copy_report.show_plan, **sides, request=request)
+        on_plan = copy_report.note_warnings if output_format is Format.JSON else show_plan
+        meter = copy_report.CopyProgressPrinter(on_plan, follow)
         report = copy_topics(source_side, target_side, request, dry_run=dry_run, watcher=meter)
     plan, result = report.plan, report.result
-    if is_json:
-        output.json_result(
-            source=source_side.name, target=target_side.name, plan=plan, result=result
-        )
+    view = partial(copy_report.show_result, plan, result) if result and not plan.refusals else None
+    display(output_format, view, **sides, plan=plan, result=result)
     if plan.refusals:
         raise copy_report.refusal_error(plan)
     if result is None:
         output.note("nothing was written (--dry-run)")
         return
-    if not is_json:
-        copy_report.show_result(plan, result)
     if not result.is_complete:
         output.note(copy_report.INTERRUPTED)
         raise typer.Exit(EXIT_INTERRUPTED)

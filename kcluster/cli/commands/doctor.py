@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 import typer
@@ -9,6 +10,7 @@ import typer
 from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import Traits
 from kcluster.errors import EXIT_UNHEALTHY
 
@@ -44,12 +46,8 @@ def doctor(
             if output_format is not Format.JSON:
                 output.print_check(finding.verdict, finding.check, finding.text, finding.hint)
     wrong = sum(finding.verdict == WRONG for finding in findings)
-    if output_format is Format.JSON:
-        output.json_result(cluster=cluster, checks=findings)
-    else:
-        warned = sum(finding.verdict == WARNING for finding in findings)
-        fine = sum(finding.verdict == OK for finding in findings)
-        output.note(
-            f"{pluralize(fine, 'check')} passed, {pluralize(warned, 'warning')}, {wrong} failed"
-        )
+    warned = sum(finding.verdict == WARNING for finding in findings)
+    fine = sum(finding.verdict == OK for finding in findings)
+    summary = f"{pluralize(fine, 'check')} passed, {pluralize(warned, 'warning')}, {wrong} failed"
+    display(output_format, partial(output.note, summary), cluster=cluster, checks=findings)
     return EXIT_UNHEALTHY if wrong else 0

@@ -14,6 +14,7 @@ from kcluster.basics.model import printable
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import Format, OutputFormat
 from kcluster.cli.framework.parameters import argument, flag
+from kcluster.cli.framework.printer import display
 from kcluster.errors import EXIT_CHECK_FAILED, InvalidInput, UsageError
 
 if TYPE_CHECKING:
@@ -75,8 +76,7 @@ def dump_segment(
             raise UsageError(
                 f"cannot read {path}", error.strerror or str(error), LISTING
             ) from error
-    if output_format is Format.JSON:
-        output.json_result(files=files)
+    display(output_format, None, files=files)
     return EXIT_CHECK_FAILED if is_damaged else 0
 
 

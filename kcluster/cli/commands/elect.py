@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import typer
 
-from kcluster.cli.framework import kafka, output
+from kcluster.cli.framework import kafka
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -13,6 +13,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.client_core import operations
 from kcluster.errors import ErrorCode, UsageError
 
@@ -52,21 +53,13 @@ def elect_leaders(
         partitions = kafka.find_partitions(admin, names) if names else None
         election = operations.elect_leaders(partitions, unclean=unclean, timeout_ms=timeout_ms)
         elections = admin.do(election, timeout_ms + RESPONSE_MS)
-    rows = [
-        {
-            **result.tp._asdict(),
-            "result": RESULTS.get(result.error, result.error),
-            "why": result.message,
-        }
-        for result in elections
-    ]
-    if output_format is Format.JSON:
-        output.json_result(type="unclean" if unclean else "preferred", results=rows)
-    elif rows:
-        columns = ["TOPIC", "PARTITION", "RESULT", "WHY"]
-        output.table(columns, [[*row.values()] for row in rows], numbers=["PARTITION"])
-    else:
-        output.note("no partition needs an election")
+    rows = []
+    for result in elections:
+        outcome = RESULTS.get(result.error, result.error)
+        rows.append({**result.tp._asdict(), "result": outcome, "why": result.message})
+    columns = ["TOPIC", "PARTITION", "RESULT", "WHY"]
+    table = Table(columns, rows, numbers=["PARTITION"], if_empty="no partition needs an election")
+    display(output_format, table, type="unclean" if unclean else "preferred", results=rows)
     if failed := [result for result in elections if result.error not in RESULTS]:
         why = f"{failed[0].tp}: {failed[0].message or failed[0].error}"
         raise UsageError(f"{len(failed)} of {len(rows)} elections failed", why, "kcluster status")

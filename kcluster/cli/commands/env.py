@@ -6,6 +6,8 @@ import enum
 import os
 import shlex
 import sys
+from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 
 import typer
@@ -20,6 +22,7 @@ from kcluster.cli.framework.options import (
     cluster_option,
 )
 from kcluster.cli.framework.parameters import option
+from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import Traits
 
 app = typer.Typer()
@@ -75,11 +78,7 @@ def env(
     kcluster env --shell fish | source         # fish
     kcluster env --user alice --for java > client.properties
     """
-    from kcluster.supervisor_client.client_settings import (
-        UnknownPassword,
-        client_settings,
-        variables_of_other_cluster,
-    )
+    from kcluster.supervisor_client.client_settings import UnknownPassword, client_settings
     from kcluster.supervisor_client.find import data_home, locate, running_cluster
 
     try:
@@ -106,27 +105,28 @@ def env(
     }
     if "KCLUSTER_HOME" in os.environ:
         variables["KCLUSTER_HOME"] = str(data_home().absolute())
-    if output_format is Format.JSON:
-        output.json_result(env=variables)
-        return
-    if shell is None:
-        is_fish = Path(os.environ.get("SHELL", "")).name == "fish"
-        shell = EnvShell.FISH if is_fish else EnvShell.SH
+    is_fish = (shell or Path(os.environ.get("SHELL", "")).name) == EnvShell.FISH
+    view = partial(_print_exports, variables, cluster, is_fish=is_fish)
+    display(output_format, view, env=variables)
+
+
+def _print_exports(variables: Mapping[str, str], cluster: str, *, is_fish: bool) -> None:
+    """Print the shell commands that set these variables, and unset those of another cluster."""
+    from kcluster.supervisor_client.client_settings import variables_of_other_cluster
+
     for name in variables_of_other_cluster(os.environ):
         if name not in variables:
-            output.document(f"set -e {name}" if shell is EnvShell.FISH else f"unset {name}")
+            output.document(f"set -e {name}" if is_fish else f"unset {name}")
     for name, value in variables.items():
-        output.document(_export_line(name, value, shell))
+        output.document(_export_line(name, value, is_fish=is_fish))
     if sys.stdout.isatty():
         command = f"kcluster env{cluster_option(cluster)}"
-        way = (
-            f"{command} --shell fish | source" if shell is EnvShell.FISH else f'eval "$({command})"'
-        )
+        way = f"{command} --shell fish | source" if is_fish else f'eval "$({command})"'
         output.note(f"to set them in this shell: {way}")
 
 
-def _export_line(name: str, value: str, shell: EnvShell) -> str:
-    if shell is EnvShell.FISH:
+def _export_line(name: str, value: str, *, is_fish: bool) -> str:
+    if is_fish:
         quoted = value.replace("\\", "\\\\").replace("'", "\\'")
         return f"set -gx {name} '{quoted}'"
     return f"export {name}={shlex.quote(value)}"

@@ -22,6 +22,7 @@ from kcluster.cli.framework.options import (
     process_ids,
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import Traits
 from kcluster.cluster.faults import BegunFault, Faults
 from kcluster.errors import InvalidInput
@@ -63,25 +64,15 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
     """
     with connect(cluster) as control:
         active = control.describe().faults
-    if output_format is Format.JSON:
-        output.json_result(faults=active)
-    elif active:
-        now_ms = time.time_ns() // 1_000_000
-        rows = [
-            [
-                fault.number,
-                f"{fault.kind} {fault.target}",
-                fault.effect,
-                duration_text(max(0, now_ms - fault.since_ms)),
-                None if fault.ends_ms is None else duration_text(max(0, fault.ends_ms - now_ms)),
-                fault.struck,
-            ]
-            for fault in active
-        ]
-        columns = ["NUMBER", "FAULT", "EFFECT", "SINCE", "ENDS IN", "STRUCK"]
-        output.table(columns, rows, numbers=["NUMBER", "STRUCK"])
-    else:
-        output.note("no fault is active; to begin one: kcluster fault --help")
+    rows, now_ms = [], time.time_ns() // 1_000_000
+    for fault in active:
+        name, age = f"{fault.kind} {fault.target}", duration_text(max(0, now_ms - fault.since_ms))
+        ends_in = None if fault.ends_ms is None else duration_text(max(0, fault.ends_ms - now_ms))
+        rows.append([fault.number, name, fault.effect, age, ends_in, fault.struck])
+    columns = ["NUMBER", "FAULT", "EFFECT", "SINCE", "ENDS IN", "STRUCK"]
+    no_faults = "no fault is active; to begin one: kcluster fault --help"
+    table = Table(columns, rows, numbers=["NUMBER", "STRUCK"], if_empty=no_faults)
+    display(output_format, table, faults=active)
 
 
 @app.command()
@@ -106,13 +97,9 @@ def wait(
         [fault] = control.run_command(DescribeFault(number)).faults
         BegunFault(fault, control.run_command).wait(times, timeout_s)
         [fault] = control.run_command(DescribeFault(number)).faults
-    if output_format is Format.JSON:
-        output.json_result(faults=[fault])
-    else:
-        ids = ", ".join(map(repr, fault.client_ids))
-        output.success(
-            f"fault {number} has struck {pluralize(fault.struck or 0, 'request')}, of {ids}"
-        )
+    ids = ", ".join(map(repr, fault.client_ids))
+    text = f"fault {number} has struck {pluralize(fault.struck or 0, 'request')}, of {ids}"
+    display(output_format, partial(output.success, text), faults=[fault])
 
 
 @app.command()
@@ -309,9 +296,9 @@ def _parse_share(share: str | None) -> float:
 
 
 def _print_fault(begun: BegunFault, for_time: str | None, output_format: Format) -> None:
-    if output_format is Format.JSON:
-        output.json_result(faults=[begun._shown])
-    else:
+    def print_text() -> None:
         until = "" if for_time is None else f", for {duration_text(parse_duration_ms(for_time))}"
         output.success(f"fault {begun.number}: {begun.text}{until}")
         output.note(f"to end it: kcluster heal {begun.number}")
+
+    display(output_format, print_text, faults=[begun._shown])

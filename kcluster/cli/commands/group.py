@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Annotated
+from functools import partial
+from typing import TYPE_CHECKING, Annotated
 
-import msgspec
 import typer
+from msgspec.structs import asdict
 
 from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.model import TopicPartition, pluralize
@@ -30,6 +31,7 @@ from kcluster.cli.framework.options import (
     parse_settings,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import Traits
 from kcluster.cli.records import options as records
 from kcluster.cli.reports import streams_group
@@ -40,6 +42,9 @@ from kcluster.client.positions import parse_position
 from kcluster.client_core.group_operations import try_delete_groups
 from kcluster.client_core.results import SHARE, STREAMS, Group
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
+
+if TYPE_CHECKING:
+    from kcluster.cli.reports.share_group import ShareDetails
 
 app = typer.Typer(
     name="group", help="Show and change consumer, share and streams groups.", no_args_is_help=True
@@ -95,19 +100,13 @@ def ls(
         }
         for group in groups
     ]
-    if output_format is Format.JSON:
-        output.json_result(groups=rows)
-        return
-    if not rows:
-        output.note("no groups; start one with kcluster consume TOPIC -g GROUP")
-        return
-    columns = ["GROUP", "TYPE", "STATE", "PROTOCOL", "EPOCH", "MEMBERS", "COORDINATOR"]
-    output.table(
-        columns,
-        [[row[name.lower()] or None for name in columns[:4]]
-         + [row["epoch"], row["members"], row["coordinator"]] for row in rows],
-        numbers=columns[4:],
-    )  # fmt: skip
+    texts, numbers = ["GROUP", "TYPE", "STATE", "PROTOCOL"], ["EPOCH", "MEMBERS", "COORDINATOR"]
+    cells = [
+        [row[name.lower()] or None for name in texts] + [row[name.lower()] for name in numbers]
+        for row in rows
+    ]
+    no_groups = "no groups; start one with kcluster consume TOPIC -g GROUP"
+    display(output_format, Table(texts + numbers, cells, numbers, if_empty=no_groups), groups=rows)
 
 
 @app.command()
@@ -134,35 +133,35 @@ def describe(
     """
     with coordinators_admin(cluster, bootstrap) as admin:
         descriptions = _describe_groups(admin, names, target_options(cluster, bootstrap))
-    in_flight = {}
-    if shared := [group.group for group in descriptions if group.type == SHARE]:
-        from kcluster.cli.reports import share_group
+    fields = [asdict(group) for group in descriptions]
+    details = {}
+    for group, group_fields in zip(descriptions, fields, strict=True):
+        if group.type == SHARE and connection_options.is_local(bootstrap):
+            from kcluster.cli.reports import share_group
 
-        if connection_options.is_local(bootstrap):
-            in_flight = {
-                name: share_group.in_flight(cluster, name).get(name, {}) for name in shared
-            }
-    if output_format is Format.JSON:
-        groups = [msgspec.structs.asdict(group) for group in descriptions]
-        for fields in groups:
-            if fields["type"] == SHARE:
-                states = in_flight.get(fields["group"])
-                fields["in_flight"] = None if states is None else list(states.values())
-                if states is not None:
-                    letters = share_group.dead_letters(cluster, fields["group"], states)
-                    fields["dead_letters"] = letters
-        output.json_result(groups=groups)
-        return
+            states = share_group.in_flight(cluster, group.group).get(group.group, {})
+            letters = share_group.dead_letters(cluster, group.group, states)
+            details[group.group] = states, letters
+            group_fields.update(in_flight=list(states.values()), dead_letters=letters)
+        elif group.type == SHARE:
+            group_fields["in_flight"] = None
+    view = partial(_print_groups, descriptions, details, is_wide=output_format is Format.WIDE)
+    display(output_format, view, groups=fields)
+
+
+def _print_groups(groups: list[Group], details: dict[str, ShareDetails], *, is_wide: bool) -> None:
+    """Print the groups. `details` has an entry for each share group of a local cluster."""
     columns = ["TOPIC", "PARTITION", "COMMITTED", "LOG END", "LAG", "MEMBER", "HOST", "CLIENT"]
-    for place, group in enumerate(descriptions):
+    for place, group in enumerate(groups):
         if place:
             output.data("")
         output.data(_group_headline(group))
         if group.partitions and group.type == SHARE:
-            is_wide = output_format is Format.WIDE
-            states = in_flight.get(group.group)
+            from kcluster.cli.reports import share_group
+
+            states, letters = details.get(group.group, (None, []))
             share_group.print_partitions(group, states, is_wide=is_wide)
-            share_group.print_dead_letters(cluster, group.group, states or {}, is_wide=is_wide)
+            share_group.print_dead_letters(letters, states or {}, is_wide=is_wide)
         elif group.partitions:
             rows = [
                 [p.topic, p.partition, p.committed, p.log_end, p.lag, p.member, p.host or None,
@@ -224,28 +223,24 @@ def members(
     \b
     kcluster group members billing
     """
+    at = target_options(cluster, bootstrap)
     with coordinators_admin(cluster, bootstrap) as admin:
-        [group] = _describe_groups(
-            admin, [name], target_options(cluster, bootstrap), with_offsets=False
-        )
+        [group] = _describe_groups(admin, [name], at, with_offsets=False)
     if not group.are_members_known:
-        hint = command_with_name("group describe", name, target_options(cluster, bootstrap))
-        raise UsageError(
-            _unknown_members_text(group), "no request that it knows describes them", hint
-        )
-    if output_format is Format.JSON:
-        members = [
-            msgspec.structs.asdict(member)
-            | {
-                "partitions": partitions_json(member.partitions),
-                "target": partitions_json(member.target),
-            }
-            for member in group.members
-        ]
-        output.json_result(group=name, state=group.state, members=members)
-        return
+        why = "no request that it knows describes them"
+        hint = command_with_name("group describe", name, at)
+        raise UsageError(_unknown_members_text(group), why, hint)
+    rows = []
+    for member in group.members:
+        partitions, target = partitions_json(member.partitions), partitions_json(member.target)
+        rows.append(asdict(member) | {"partitions": partitions, "target": target})
+    view = partial(_print_members, group)
+    display(output_format, view, group=name, state=group.state, members=rows)
+
+
+def _print_members(group: Group) -> None:
     if not group.members:
-        output.note(f"group {name} has no members; its state is {group.state}")
+        output.note(f"group {group.group} has no members; its state is {group.state}")
         return
     if group.type == STREAMS:
         streams_group.print_tasks(group)
@@ -256,22 +251,12 @@ def members(
          len(member.partitions),
          format_partitions(member.partitions) or None] for member in group.members
     ]  # fmt: skip
-    if group.epoch is None or group.type == SHARE:
-        output.table(columns, rows, numbers=["PARTITIONS"])
-        return
-    more = [
-        [
-            member.epoch,
-            member.protocol,
-            None if member.is_reconciled else format_partitions(member.target) or "none",
-        ]
-        for member in group.members
-    ]
-    output.table(
-        [*columns, "EPOCH", "PROTOCOL", "TARGET"],
-        [row + rest for row, rest in zip(rows, more, strict=True)],
-        numbers=["PARTITIONS", "EPOCH"],
-    )
+    if group.epoch is not None and group.type != SHARE:
+        columns += ["EPOCH", "PROTOCOL", "TARGET"]
+        for row, member in zip(rows, group.members, strict=True):
+            target = None if member.is_reconciled else format_partitions(member.target) or "none"
+            row += [member.epoch, member.protocol, target]
+    output.table(columns, rows, numbers=["PARTITIONS", "EPOCH"])
 
 
 @app.command()
@@ -307,10 +292,8 @@ def evict(
             if error.code is ErrorCode.UNKNOWN_MEMBER_ID:
                 raise NotFound(error.message or "", error.code.name, hint) from None
             raise
-    if output_format is Format.JSON:
-        output.json_result(group=name, evicted=evicted)
-    else:
-        output.success(f"group {name}: {pluralize(len(evicted), 'member')} evicted")
+    text = f"group {name}: {pluralize(len(evicted), 'member')} evicted"
+    display(output_format, partial(output.success, text), group=name, evicted=evicted)
 
 
 @app.command()
@@ -418,15 +401,16 @@ def reset(
         if plan and not dry_run:
             admin.commit(name, plan, share=share)
     rows = [{**tp._asdict(), "before": committed.get(tp), "after": plan.get(tp)} for tp in wanted]
-    if output_format is Format.JSON:
-        output.json_result(group=name, dry_run=dry_run, partitions=rows)
-        return
-    columns = ["TOPIC", "PARTITION", "BEFORE", "AFTER"]
-    output.table(columns, [list(row.values()) for row in rows], numbers=columns[1:])
-    if dry_run:
-        output.note("nothing was changed; run it without --dry-run to change the offsets")
-    else:
-        output.success(f"group {name}: offsets of {pluralize(len(plan), 'partition')} reset")
+
+    def print_text() -> None:
+        columns = ["TOPIC", "PARTITION", "BEFORE", "AFTER"]
+        output.table(columns, [list(row.values()) for row in rows], numbers=columns[1:])
+        if dry_run:
+            output.note("nothing was changed; run it without --dry-run to change the offsets")
+        else:
+            output.success(f"group {name}: offsets of {pluralize(len(plan), 'partition')} reset")
+
+    display(output_format, print_text, group=name, dry_run=dry_run, partitions=rows)
 
 
 def _parse_topic_options(admin: Admin, texts: Sequence[str], at: str) -> list[TopicPartition]:
@@ -493,5 +477,4 @@ def delete(
             if not if_exists:
                 raise _group_not_found(name, target_options(cluster, bootstrap))
             output.note(f"there is no group {name}")
-    if output_format is Format.JSON:
-        output.json_result(deleted=deleted)
+    display(output_format, None, deleted=deleted)

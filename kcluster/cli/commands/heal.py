@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import typer
 
 from kcluster.cli.commands import wait
@@ -15,6 +17,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument
+from kcluster.cli.framework.printer import display
 from kcluster.cli.reports.recovery import show_recoveries
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.find import connect
@@ -46,17 +49,19 @@ def heal(
     with connect(cluster) as control, show_recoveries(control):
         done = control.run_command(command)
         down = [info.id for info in control.states() if info.state in ("killed", "stopped")]
-    if output_format is Format.JSON:
-        output.json_result(healed=done.faults)
-        return
+    view = partial(_print_healed, done, still_down=[] if command.numbers else down)
+    display(output_format, view, healed=done.faults)
+
+
+def _print_healed(done: c.Done, still_down: list[int]) -> None:
     for fault in done.faults:
         output.success(f"fault {fault.number} has ended: {fault.text}")
     if done.ids:
         output.success(f"{process_names(done.ids)}: running")
     if not done.faults and not done.ids:
         output.note("no fault was active")
-    if down and not command.numbers:
-        output.note(f"still down: {process_names(down)}; to start: kcluster start-broker --all")
+    if names := process_names(still_down):
+        output.note(f"still down: {names}; to start: kcluster start-broker --all")
 
 
 @app.command()

@@ -34,6 +34,7 @@ from kcluster.cli.framework.options import (
     process_ids,
 )
 from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import Traits
 from kcluster.cli.reports.verdict import (
     as_json,
@@ -186,12 +187,12 @@ def kill_broker(
             report = store_report(report, cluster, None, command)
         else:
             result = kill()
-    if is_json and result.ahead is not None:
-        output.json_result(**asdict(result.ahead))
-    elif is_json and (result.timelines or check):
-        output.json(_result_json(plan, result, report, recorded.first_id))
-    elif has_summary and (result.timelines or check):
-        _print_summary(plan, result, report)
+    has_kills = result.timelines or check
+    view = partial(_print_summary, plan, result, report) if has_summary and has_kills else None
+    if result.ahead is not None:
+        display(output_format, view, **asdict(result.ahead))
+    elif has_kills:
+        display(output_format, view, **_result_json(plan, result, report, recorded.first_id))
     has_killed_broker = result.timelines and not result.error and (ids or random_one or leader_of)
     if has_killed_broker and plan.signal == "KILL":
         _note_kafka_failover_time(plan, unnoticed_ms)
@@ -263,7 +264,7 @@ def _print_summary(plan: KillPlan, result: KillResult, report: LoadReport | None
 def _result_json(
     plan: KillPlan, result: KillResult, report: LoadReport | None, first_id: int
 ) -> dict[str, Any]:
-    head = {"schema": 1, "signal": plan.signal, "seed": plan.seed}
+    head = {"signal": plan.signal, "seed": plan.seed}
     if report is None and plan.times == 1:
         [timeline] = result.timelines
         return {**head, "reached": timeline.stage, "timeline": failover_steps(timeline, first_id)}

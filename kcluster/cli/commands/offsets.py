@@ -19,6 +19,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import Traits
 from kcluster.client import positions, trimming
 from kcluster.client.admin import Admin
@@ -76,13 +77,10 @@ def offsets(
         }
         for tp in partitions
     ]
-    if output_format is Format.JSON:
-        output.json_result(topic=topic, partitions=rows)
-        return
     numbers = ["PARTITION", "LEADER", "EARLIEST", "LATEST", "NEWEST"]
     columns = [*numbers, "TIME OF NEWEST", *(["AT"] if at else [])]
     shown = [row | {"max_timestamp": output.format_time(row["max_timestamp"])} for row in rows]
-    output.table(columns, [[*row.values()] for row in shown], numbers=[*numbers, *columns[6:]])
+    display(output_format, Table(columns, shown, [*numbers, "AT"]), topic=topic, partitions=rows)
 
 
 def _none_if_negative(value: int) -> int | None:
@@ -173,11 +171,8 @@ def trim(
         }
         for tp, result in results
     ]
-    if output_format is Format.JSON:
-        output.json_result(topic=topic, partitions=rows)
-    else:
-        columns = ["PARTITION", "BEFORE", "LOG START", "ERROR"]
-        output.table(columns, [[*row.values()] for row in rows], numbers=columns[:3])
+    columns = ["PARTITION", "BEFORE", "LOG START", "ERROR"]
+    display(output_format, Table(columns, rows, numbers=columns[:3]), topic=topic, partitions=rows)
     for tp, result in results:
         if isinstance(result, ApiError):
             hint = f"kcluster topic offsets {topic}{kafka.target_options(cluster, bootstrap)}"

@@ -12,6 +12,7 @@ from kcluster.cli.framework.kafka import local_admin
 from kcluster.cli.framework.numbers import parse_number, parse_size
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import flag, option, shared_option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import Traits
 from kcluster.client_core.results import ClientQuota
 from kcluster.core.metadata.quotas import (
@@ -73,18 +74,15 @@ def ls(
     entity = {kind: name for kind, name in named.items() if name is not None}
     with local_admin(cluster, "the quotas could not be read", "") as admin:
         rows = sorted(admin.describe_client_quotas(entity), key=_quota_sort_key)
-    if output_format is Format.JSON:
-        output.json_result(quotas=rows)
-    elif rows:
-        cells = [
-            [_entity_name(row.entity, kind) for kind in (USER, CLIENT_ID)]
-            + [_format_quota(key, row.quotas.get(key)) for key in KEYS]
-            for row in rows
-        ]
-        columns = ["USER", "CLIENT ID", "PRODUCE", "CONSUME", "REQUEST"]
-        output.table(columns, cells, numbers=columns[2:])
-    else:
-        output.note(f"no quotas; set one with {EXAMPLE}")
+    cells = [
+        [_entity_name(row.entity, kind) for kind in (USER, CLIENT_ID)]
+        + [_format_quota(key, row.quotas.get(key)) for key in KEYS]
+        for row in rows
+    ]
+    columns = ["USER", "CLIENT ID", "PRODUCE", "CONSUME", "REQUEST"]
+    no_quotas = f"no quotas; set one with {EXAMPLE}"
+    table = Table(columns, cells, numbers=columns[2:], if_empty=no_quotas)
+    display(output_format, table, quotas=rows)
 
 
 def _quota_sort_key(row: ClientQuota) -> list[tuple[bool, bool, str]]:

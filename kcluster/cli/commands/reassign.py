@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -24,6 +25,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import Traits
 from kcluster.errors import InvalidInput
 
@@ -33,6 +35,7 @@ if TYPE_CHECKING:
         MovesInProgress,
         MovesPlanned,
         Reassigner,
+        ReassignmentProgress,
         Step,
     )
 
@@ -132,7 +135,9 @@ def reassign(
         if wait:
             reassigner.wait(moves, parse_duration_ms(timeout))
         elif status:
-            _print_status(reassigner, output_format)
+            ongoing, is_throttled = reassigner.progress(), bool(reassigner.throttles())
+            view = partial(_print_status, ongoing, is_throttled=is_throttled)
+            display(output_format, view, throttled=is_throttled, partitions=ongoing)
         elif throttle is not None and reassigner.throttles():
             output.note(f"the throttle stays set until you run {REMOVES_THROTTLE}")
 
@@ -153,7 +158,8 @@ def open_reassigner(cluster: str, output_format: Format) -> Iterator[Reassigner]
     def print_step(step: Step) -> None:
         match step:
             case MovesPlanned():
-                _print_plan(step, output_format)
+                view = partial(_print_plan, step, is_wide=output_format is Format.WIDE)
+                display(output_format, view, **_plan_json(step))
             case MovesInProgress():
                 bar.draw(step)
             case MovesCompleted(elapsed_s):
@@ -161,7 +167,8 @@ def open_reassigner(cluster: str, output_format: Format) -> Iterator[Reassigner]
                 took = duration_text(elapsed_s * 1000)
                 output.success(f"all reassignments are complete after {took}")
             case MovesCancelled():
-                _print_cancelled(step, output_format)
+                view, names = partial(_print_cancelled, step), list(map(str, step.partitions))
+                display(output_format, view, cancelled=names, refused=step.refused)
 
     with ProcessConnections.for_cluster(cluster) as connections, closing(_CopyProgressBar()) as bar:
         yield Reassigner(connections, print_step)
@@ -189,21 +196,21 @@ def _read_assignment(file: Path) -> dict[TopicPartition, list[int]]:
         raise InvalidInput(f"cannot read {file}", why, "kcluster reassign --help") from None
 
 
-def _print_plan(plan: MovesPlanned, output_format: Format) -> None:
+def _plan_json(plan: MovesPlanned) -> dict[str, object]:
+    partitions = [
+        {**m.tp._asdict(), "replicas": m.target, "before": m.before, "bytes": m.copy_bytes}
+        for m in plan.moves
+    ]
+    assignment = {"version": 1, "partitions": partitions}  # The option -f reads these fields.
+    return {**assignment, "throttle": plan.bytes_per_s, "dry_run": plan.is_dry_run}
+
+
+def _print_plan(plan: MovesPlanned, *, is_wide: bool) -> None:
     moves, rate = plan.moves, plan.bytes_per_s
-    if output_format is Format.JSON:
-        partitions = [
-            {"topic": m.topic, "partition": m.partition, "replicas": m.target,
-             "before": m.before, "bytes": m.copy_bytes}
-            for m in moves
-        ]  # fmt: skip
-        # The option -f reads the first two fields.
-        output.json_result(version=1, partitions=partitions, throttle=rate, dry_run=plan.is_dry_run)
-        return
     if not moves:
         output.note("no replica has to be moved")
         return
-    shown = moves if output_format is Format.WIDE else moves[:MOVES_SHOWN]
+    shown = moves if is_wide else moves[:MOVES_SHOWN]
     rows = [[str(m.tp), m.before, m.target, output.size(m.copy_bytes)] for m in shown]
     output.table(["PARTITION", "REPLICAS", "NEW REPLICAS", "TO COPY"], rows, numbers=["TO COPY"])
     if hidden := len(moves) - len(shown):
@@ -215,21 +222,14 @@ def _print_plan(plan: MovesPlanned, output_format: Format) -> None:
     output.note(f"{pluralize(len(moves), 'partition')}, {replicas} to copy: {copied}{limit}{dry}")
 
 
-def _print_cancelled(step: MovesCancelled, output_format: Format) -> None:
-    if output_format is Format.JSON:
-        names = [str(tp) for tp in step.partitions]
-        output.json_result(cancelled=names, refused=step.refused)
-    elif step.partitions:
+def _print_cancelled(step: MovesCancelled) -> None:
+    if step.partitions:
         output.success(f"{len(step.partitions) - len(step.refused)} reassignments are cancelled")
     else:
         output.note("no partition is being reassigned")
 
 
-def _print_status(reassigner: Reassigner, output_format: Format) -> None:
-    ongoing, is_throttled = reassigner.progress(), bool(reassigner.throttles())
-    if output_format is Format.JSON:
-        output.json_result(throttled=is_throttled, partitions=ongoing)
-        return
+def _print_status(ongoing: Sequence[ReassignmentProgress], *, is_throttled: bool) -> None:
     if not ongoing:
         output.note("no partition is being reassigned")
         if is_throttled:

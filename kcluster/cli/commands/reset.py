@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import typer
@@ -16,6 +17,7 @@ from kcluster.cli.framework.options import (
     check_confirmation,
 )
 from kcluster.cli.framework.parameters import TYPED, option, source_of
+from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import Traits
 from kcluster.cluster.project.content import cluster_named_in
 from kcluster.cluster.project.origin import ClusterOrigin
@@ -67,17 +69,10 @@ def reset(
     if warning:
         output.warning(warning)
     topics, ahead_ms = sorted(image.topics), image.clock.ahead_ms
-    if output_format is Format.JSON:
-        output.json_result(
-            cluster=cluster,
-            topics=topics,
-            ahead_ms=ahead_ms,
-            files=[*map(str, files)],
-            warning=warning,
-        )
-    else:
-        stays = f"; its clock stays {duration_text(ahead_ms)} ahead" if ahead_ms else ""
-        output.success(f"cluster {cluster} is reset{stays}")
+    stays = f"; its clock stays {duration_text(ahead_ms)} ahead" if ahead_ms else ""
+    view = partial(output.success, f"cluster {cluster} is reset{stays}")
+    state = {"cluster": cluster, "topics": topics, "ahead_ms": ahead_ms}
+    display(output_format, view, **state, files=[*map(str, files)], warning=warning)
 
 
 def _new_project_file(cluster: str, *, is_named: bool) -> Path | None:

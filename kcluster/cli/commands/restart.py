@@ -20,6 +20,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
+from kcluster.cli.framework.printer import display
 from kcluster.cli.reports.recovery import RecoveryLine, show_recoveries
 from kcluster.cluster.operations.restart import RestartedBroker, rolling_restart
 from kcluster.cluster.process_connections import ProcessConnections
@@ -63,10 +64,8 @@ def restart(
             else:
                 control.run_command(c.Restart(chosen, timeout_ms))
         total_ms = round((time.monotonic() - begun) * 1000, 1)
-    if output_format is Format.JSON:
-        output.json_result(rolling=rolling, ms=total_ms, brokers=steps)
-    else:
-        output.success(f"{len(steps)} broker(s) restarted in {duration_text(total_ms)}")
+    view = partial(output.success, f"{len(steps)} broker(s) restarted in {duration_text(total_ms)}")
+    display(output_format, view, rolling=rolling, ms=total_ms, brokers=steps)
 
 
 def _print_restart_times(line: RecoveryLine, broker: RestartedBroker) -> None:

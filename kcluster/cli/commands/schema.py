@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -23,6 +24,7 @@ from kcluster.cli.framework.options import (
     RegistryUrl,
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import Traits
 from kcluster.errors import InvalidInput, NotFound
 from kcluster.registry.client import RegistryRefused, SchemaEntry
@@ -74,20 +76,14 @@ def ls(
     """
     with connection_options.required_registry(cluster, bootstrap, registry) as client:
         entries = client.latest_versions()
-    if output_format is Format.JSON:
-        output.json_result(subjects=[_schema_fields(entry) for entry in entries])
-    elif entries:
-        rows = [
-            [
-                *(entry.subject, entry.type.value, entry.version, entry.id),
-                [reference.subject for reference in entry.references or ()],
-            ]
-            for entry in entries
-        ]
-        columns = ["SUBJECT", "TYPE", "VERSION", "ID", "REFERENCES"]
-        output.table(columns, rows, numbers=["VERSION", "ID"])
-    else:
-        output.note("no subjects; add one with kcluster schema register orders-value.avsc")
+    rows = []
+    for entry in entries:
+        references = [reference.subject for reference in entry.references or ()]
+        rows.append([entry.subject, entry.type.value, entry.version, entry.id, references])
+    columns = ["SUBJECT", "TYPE", "VERSION", "ID", "REFERENCES"]
+    no_subjects = "no subjects; add one with kcluster schema register orders-value.avsc"
+    table = Table(columns, rows, numbers=["VERSION", "ID"], if_empty=no_subjects)
+    display(output_format, table, subjects=[_schema_fields(entry) for entry in entries])
 
 
 @app.command()
@@ -116,19 +112,19 @@ def show(
     with connection_options.required_registry(cluster, bootstrap, registry) as client:
         if subject:
             entry = find_version(client, subject, version)
-            more = {
-                "versions": client.versions(subject),
-                "compatibility": client.compatibility_level(subject),
-            }
+            more["versions"] = client.versions(subject)
+            more["compatibility"] = client.compatibility_level(subject)
         else:
             entry = msgspec.structs.replace(client.schema_by_id(id or 0), id=id)
-    if output_format is Format.JSON:
-        output.json_result(**_schema_fields(entry), **more, text=entry.schema)
-        return
     about = f"{entry.type}, id {entry.id}"
     if more:
         about = f"{subject}, version {entry.version}: {about}, {more['compatibility']}"
-    output.note(about)
+    view = partial(_print_schema, entry, about)
+    display(output_format, view, **_schema_fields(entry), **more, text=entry.schema)
+
+
+def _print_schema(entry: SchemaEntry, headline: str) -> None:
+    output.note(headline)
     for ref in entry.references or ():
         output.note(f"refers to {ref.name}: {ref.subject}, version {ref.version}")
     text = entry.schema
@@ -178,8 +174,7 @@ def register(
                 state = "registered as" if result.is_new else "is already"
                 text = f"{result.path}: {state} version {result.version} of {result.subject}"
                 output.data(f"{text}, id {result.id}")
-    if output_format is Format.JSON:
-        output.json_result(files=rows)
+    display(output_format, None, files=rows)
 
 
 @app.command()
@@ -241,20 +236,21 @@ def check(
     subjects = {result.subject for result in results}
     only_old = [printable(str(path)) for name, path in earlier.items() if name not in subjects]
     is_compatible = not any(result.incompatibilities for result in results)
-    if output_format is Format.JSON:
-        rows = [
-            result._asdict()
-            | {"path": printable(str(result.path)), "same_types": same.get(result.subject, {})}
-            for result in results
-        ]
-        more = {} if against is None else {"only_old": only_old}
-        output.json_result(is_compatible=is_compatible, files=rows, **more)
-    else:
+
+    def print_text() -> None:
         for result in results:
             for line in _compatibility_lines(result, earlier, same.get(result.subject, {})):
                 output.data(line)
         for path in only_old:
             output.data(f"! {path} has no new file, and was not compared")
+
+    rows = [
+        result._asdict()
+        | {"path": printable(str(result.path)), "same_types": same.get(result.subject, {})}
+        for result in results
+    ]
+    more = {} if against is None else {"only_old": only_old}
+    display(output_format, print_text, is_compatible=is_compatible, files=rows, **more)
     if not is_compatible:
         raise typer.Exit(1)
 
@@ -307,9 +303,7 @@ def delete(
                     raise NotFound(what, why, "kcluster schema ls") from None
                 find_version(client, subject, version)  # Its error names what exists.
                 raise
-    if output_format is Format.JSON:
-        fields = {"subject": subject, "versions": versions, "is_permanent": permanent}
-        output.json_result(**fields)
+    display(output_format, None, subject=subject, versions=versions, is_permanent=permanent)
 
 
 @app.command()
@@ -346,10 +340,8 @@ def config(
             output.success(f"level of {subject or 'the registry'} {'set' if level else 'reset'}")
         source = "subject" if subject and client.has_own_level(subject) else "registry"
         level = client.compatibility_level(subject)
-    if output_format is Format.JSON:
-        output.json_result(subject=subject, compatibility=level, source=source)
-    else:
-        output.table(["SUBJECT", "COMPATIBILITY", "SOURCE"], [[subject, level, source]])
+    row = {"subject": subject, "compatibility": level, "source": source}
+    display(output_format, Table(["SUBJECT", "COMPATIBILITY", "SOURCE"], [row]), **row)
 
 
 def _refuse_empty_subject(subject: str | None) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -18,6 +19,7 @@ from kcluster.cli.framework.options import (
     process_ids,
 )
 from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import Traits
 from kcluster.errors import NotFound
 
@@ -60,35 +62,30 @@ def segments(
     kcluster segments -o wide                  # with file names for kcluster dump-segment
     """
     from kcluster.observe.files.segments import read_clock, read_segments
-    from kcluster.supervisor_client.find import lock_holder_pid, recorded_cluster
+    from kcluster.supervisor_client.find import recorded_cluster
 
     directory, cluster_file = recorded_cluster(cluster)
     known_ids = [node.id for node in cluster_file.brokers]
     wanted = _select_replicas(directory, known_ids, process_ids(broker, known_ids), what, cluster)
     now_ms, clock = time.time_ns() // 1_000_000, read_clock(directory)
     files = [file for tp, id in wanted for file in read_segments(directory, id, tp, now_ms, clock)]
-    if output_format is Format.JSON:
-        listed = [
-            msgspec.structs.replace(
-                file, broker=process_output_id(file.broker, cluster_file.first_id)
-            )
-            for file in files
-        ]
-        output.json_result(cluster=cluster, segments=listed)
-        return
+    output_ids = {id: process_output_id(id, cluster_file.first_id) for _, id in wanted}
+    listed = [msgspec.structs.replace(file, broker=output_ids[file.broker]) for file in files]
+    view = partial(_print_segments, files, cluster, is_wide=output_format is Format.WIDE)
+    display(output_format, view, cluster=cluster, segments=listed)
+
+
+def _print_segments(files: list[SegmentFile], cluster: str, *, is_wide: bool) -> None:
+    from kcluster.supervisor_client.find import locate, lock_holder_pid
+
     if not files:
         output.note("no segments; create a topic with kcluster topic create NAME")
         return
-    is_wide = output_format is Format.WIDE
     columns = COLUMNS + (WIDE_COLUMNS if is_wide else [])
-    left = {"PARTITION", "STATE", "EPOCHS", "FILE"}
-    output.table(
-        columns,
-        [_segment_row(segment, is_wide=is_wide) for segment in files],
-        numbers=[column for column in columns if column not in left],
-        is_whole=is_wide,
-    )
-    is_running = lock_holder_pid(directory) is not None
+    numbers = [name for name in columns if name not in ("PARTITION", "STATE", "EPOCHS", "FILE")]
+    rows = [_segment_row(segment, is_wide=is_wide) for segment in files]
+    output.table(columns, rows, numbers=numbers, is_whole=is_wide)
+    is_running = lock_holder_pid(locate(cluster)) is not None
     for segment in files:
         # The end of an active segment may look damaged while its broker is writing there.
         if segment.problem and not (segment.is_active and is_running):

@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -21,6 +22,7 @@ from kcluster.basics.model import duration_text, pluralize
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import Format, OutputFormat, parse_duration_ms
 from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.printer import SCHEMA_FIELD, Table, display, display_object
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, InvalidInput
 
 if TYPE_CHECKING:
@@ -114,10 +116,9 @@ def sim(
     kcluster sim --seed 7 --shrink             # fewer faults, same failure
     kcluster sim --mutant list                 # the bugs that the simulation has to find
     """
-    is_json = output_format is Format.JSON
-    output.be_quiet_if(is_json)
+    output.be_quiet_if(output_format is Format.JSON)
     if mutant == "list":
-        return _list_mutants(is_json=is_json)
+        return _list_mutants(output_format)
     if seed is None and seeds is None:
         raise InvalidInput("no seed is given", "use --seed for one seed, or --seeds for many",
                          "kcluster sim --seeds 100")  # fmt: skip
@@ -147,13 +148,11 @@ def sim(
     if seeds is not None:
         start = 1 if first is None else first
         many_seeds = range(start, start + seeds)
-        return _run_many_seeds(
-            trial, many_seeds, jobs or usable_cpu_count(), limit_s, resume,
-            is_exit_first=exit_first, is_json=is_json,
-        )  # fmt: skip
+        jobs = jobs or usable_cpu_count()
+        return _run_many_seeds(trial, many_seeds, jobs, limit_s, resume, exit_first, output_format)
     if shrink:
-        return _shrink_failure(trial, shrink_runs or 200, limit_s, is_json=is_json)
-    return _run_one_seed(trial, is_traced=trace, is_json=is_json)
+        return _shrink_failure(trial, shrink_runs or 200, limit_s, output_format)
+    return _run_one_seed(trial, output_format, is_traced=trace)
 
 
 def _refuse_mixed_options(some: dict[str, Any], others: dict[str, Any]) -> None:
@@ -173,40 +172,32 @@ def _refuse_mixed_options(some: dict[str, Any], others: dict[str, Any]) -> None:
         )
 
 
-def _list_mutants(*, is_json: bool) -> int:
+def _list_mutants(output_format: Format) -> int:
     from kcluster.sim.mutants.catalog import ALL_MUTANTS
 
-    mutants = ALL_MUTANTS.values()
-    if is_json:
-        listed = [{"name": mutant.name, "breaks": mutant.breaks} for mutant in mutants]
-        output.json_result(mutants=listed)
-    else:
-        output.table(["MUTANT", "BREAKS"], [[mutant.name, mutant.breaks] for mutant in mutants])
+    rows = [{"name": mutant.name, "breaks": mutant.breaks} for mutant in ALL_MUTANTS.values()]
+    display(output_format, Table(["MUTANT", "BREAKS"], rows), mutants=rows)
     return 0
 
 
 # --- one seed ---------------------------------------------------------------------------------
 
 
-def _run_one_seed(trial: SimTrial, *, is_traced: bool, is_json: bool) -> int:
+def _run_one_seed(trial: SimTrial, output_format: Format, *, is_traced: bool) -> int:
     from kcluster.sim.trial import run
 
     journal: list[str] = []
     try:
         outcome = run(trial, journal.extend)
     except KeyboardInterrupt:
-        if is_traced and not is_json:
+        if is_traced and output_format is not Format.JSON:
             _print_lines(journal)
         at_ms = journal[-1].split()[0] if journal else "0"
         output.note(f"stopped at {at_ms} ms of simulated time")
         return EXIT_INTERRUPTED
-    if is_json:
-        result = _outcome_json(trial, outcome)
-        output.json({**result, "trace": journal} if is_traced else result)
-    else:
-        if is_traced:
-            _print_lines(journal)
-        _print_outcome(trial, outcome)
+    result = _outcome_json(trial, outcome) | ({"trace": journal} if is_traced else {})
+    view = partial(_print_outcome, trial, outcome, journal if is_traced else [])
+    display(output_format, view, **result)
     return 0 if outcome.failure is None else EXIT_CHECK_FAILED
 
 
@@ -218,10 +209,8 @@ def _print_lines(lines: list[str]) -> None:
 def _outcome_json(trial: SimTrial, outcome: TrialOutcome) -> dict[str, Any]:
     import msgspec
 
-    from kcluster.sim.results import SCHEMA
-
     return {
-        "schema": SCHEMA,
+        **SCHEMA_FIELD,
         **msgspec.to_builtins(outcome),
         "fault_ms": trial.fault_ms,
         "without": trial.without,
@@ -232,12 +221,9 @@ def _outcome_json(trial: SimTrial, outcome: TrialOutcome) -> dict[str, Any]:
     }
 
 
-def _print_outcome(trial: SimTrial, outcome: TrialOutcome) -> None:
-    what = (
-        "passed"
-        if outcome.failure is None
-        else f"failed: {_format_failure_kinds(outcome.failure.kinds)}"
-    )
+def _print_outcome(trial: SimTrial, outcome: TrialOutcome, trace: list[str]) -> None:
+    _print_lines(trace)
+    what = "passed" if outcome.failure is None else f"failed: {', '.join(outcome.failure.kinds)}"
     output.data(
         f"seed {outcome.seed}: {what}; {outcome.simulated_ms:,} ms simulated in"
         f" {outcome.steps:,} steps, trace {outcome.digest[:12]}"
@@ -252,10 +238,6 @@ def _print_outcome(trial: SimTrial, outcome: TrialOutcome) -> None:
     output.note(f"find the fewest faults: {trial.command('--shrink')}")
 
 
-def _format_failure_kinds(kinds: list[str]) -> str:
-    return ", ".join(kinds)
-
-
 def _format_counts(counts: dict[str, int]) -> str:
     return ", ".join(f"{name} {count}" for name, count in sorted(counts.items())) or "none"
 
@@ -263,7 +245,7 @@ def _format_counts(counts: dict[str, int]) -> str:
 # --- shrink -----------------------------------------------------------------------------------
 
 
-def _shrink_failure(trial: SimTrial, runs_max: int, limit_s: float, *, is_json: bool) -> int:
+def _shrink_failure(trial: SimTrial, runs_max: int, limit_s: float, output_format: Format) -> int:
     from kcluster.sim.runner import WorkerPool
     from kcluster.sim.shrink import shrink
 
@@ -290,18 +272,10 @@ def _shrink_failure(trial: SimTrial, runs_max: int, limit_s: float, *, is_json: 
     except KeyboardInterrupt:
         output.note(f"stopped; fewest faults so far: {smallest.command('--trace')}")
         return EXIT_INTERRUPTED
-    if is_json:
-        output.json(
-            {
-                **_outcome_json(shrunk.trial, shrunk.outcome),
-                "runs": shrunk.runs,
-                "is_done": shrunk.is_done,
-                "is_repeatable": shrunk.is_repeatable,
-                "first": _outcome_json(trial, shrunk.first),
-            }
-        )
-    else:
-        _print_shrink_result(trial, shrunk, runs_max)
+    result = _outcome_json(shrunk.trial, shrunk.outcome)
+    result.update(runs=shrunk.runs, is_done=shrunk.is_done, is_repeatable=shrunk.is_repeatable)
+    view = partial(_print_shrink_result, trial, shrunk, runs_max)
+    display(output_format, view, **result, first=_outcome_json(trial, shrunk.first))
     return EXIT_CHECK_FAILED
 
 
@@ -316,7 +290,7 @@ def _print_shrink_result(trial: SimTrial, shrunk: ShrinkResult, runs_max: int) -
     assert failure is not None
     reports = shrunk.outcome.fault_reports
     output.data(
-        f"seed {trial.seed}: {_format_failure_kinds(failure.kinds)}, with {len(reports)} of"
+        f"seed {trial.seed}: {', '.join(failure.kinds)}, with {len(reports)} of"
         f" {pluralize(len(shrunk.first.fault_reports), 'fault')}, in {shrunk.trial.fault_ms:,} of"
         f" {trial.fault_ms:,} ms"
     )
@@ -335,9 +309,8 @@ def _run_many_seeds(
     jobs: int,
     limit_s: float,
     resume: Path | None,
-    *,
     is_exit_first: bool,
-    is_json: bool,
+    output_format: Format,
 ) -> int:
     import msgspec
 
@@ -382,10 +355,7 @@ def _run_many_seeds(
         is_over = summary.seeds == len(seeds) or bool(bad and is_exit_first)
         if resume is None and (is_over or not results.outcomes):
             path.unlink()
-    if is_json:
-        output.json(summary)
-    else:
-        _print_summary(summary)
+    display_object(output_format, partial(_print_summary, summary), summary)
     if not is_over:
         output.note(f"continue with: {trial.command('--resume', str(path), seeds=seeds)}")
     if is_interrupted:
@@ -426,7 +396,7 @@ class _SeedProgress:
             output.note(f"{done:,} of {pluralize(self._total, 'seed')}, {text}")
 
     def print_failure(self, failed: FailedSeed) -> None:
-        text = f"seed {failed.seed}: {_format_failure_kinds(failed.kinds)}; replay: {failed.replay}"
+        text = f"seed {failed.seed}: {', '.join(failed.kinds)}; replay: {failed.replay}"
         if self._progress is not None:
             self._progress.console.print(text, markup=False, soft_wrap=True)
         else:
@@ -462,6 +432,6 @@ def _print_summary(summary: SimRunSummary) -> None:
         output.table([heading, "TIMES"], rows, numbers=["TIMES"])
     for failure in summary.failures:
         lines = failure.message.splitlines()
-        output.document(f"\nseed {failure.seed}: {_format_failure_kinds(failure.kinds)}")
+        output.document(f"\nseed {failure.seed}: {', '.join(failure.kinds)}")
         output.document("\n".join(f"  {line}" for line in lines[:SHOWN_LINES]))
         output.data(f"  replay: {failure.replay}")

@@ -17,6 +17,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, shared_option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import Traits
 
 app = typer.Typer(
@@ -109,18 +110,12 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
         (saved.name, saved.saved_ms, len(saved.brokers), snapshot_size_bytes(directory, saved))
         for saved in list_snapshots(directory)
     ]
-    if output_format is Format.JSON:
-        fields = ("name", "saved_ms", "brokers", "size_bytes")
-        snapshots = [dict(zip(fields, row, strict=True)) for row in rows]
-        output.json_result(snapshots=snapshots)
-    elif rows:
-        cells = [
-            [name, output.format_time(ms), count, output.size(size)]
-            for name, ms, count, size in rows
-        ]
-        output.table(["NAME", "SAVED", "BROKERS", "SIZE"], cells, numbers=["BROKERS", "SIZE"])
-    else:
-        output.note("no snapshots; save one with kcluster snapshot save NAME")
+    cells = [[name, output.format_time(ms), n, output.size(size)] for name, ms, n, size in rows]
+    columns = ["NAME", "SAVED", "BROKERS", "SIZE"]
+    no_snapshots = "no snapshots; save one with kcluster snapshot save NAME"
+    table = Table(columns, cells, numbers=columns[2:], if_empty=no_snapshots)
+    fields = ("name", "saved_ms", "brokers", "size_bytes")
+    display(output_format, table, snapshots=[dict(zip(fields, row, strict=True)) for row in rows])
 
 
 @app.command()

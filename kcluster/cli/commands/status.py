@@ -30,6 +30,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.output import styled_line
 from kcluster.cli.framework.parameters import flag, option
+from kcluster.cli.framework.printer import display_object
 from kcluster.cli.framework.signal_handlers import until_terminated
 from kcluster.cli.framework.traits import Traits
 from kcluster.errors import EXIT_UNHEALTHY, TimedOut
@@ -129,10 +130,10 @@ def status(
 
 
 def _print_status(snapshot: ClusterSnapshot, output_format: Format) -> None:
-    if output_format is Format.JSON:
-        output.json(snapshot)
-    else:
+    def print_text() -> None:
         output.console().print(_render_status(snapshot, is_wide=output_format is Format.WIDE))
+
+    display_object(output_format, print_text, snapshot)
 
 
 @contextmanager

@@ -31,6 +31,7 @@ from kcluster.cli.framework.options import (
     parse_settings,
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import Traits
 from kcluster.cli.reports.settings import (
     alter_configs,
@@ -168,13 +169,9 @@ def ls(
         }
         for topic in topics
     ]
-    if output_format is Format.JSON:
-        output.json_result(topics=rows)
-    elif rows:
-        columns = ["TOPIC", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED", "OFFLINE"]
-        output.table(columns, [list(row.values()) for row in rows], numbers=columns[1:])
-    else:
-        output.note("no topics; create one with kcluster topic create NAME")
+    columns = ["TOPIC", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED", "OFFLINE"]
+    table = Table(columns, rows, numbers=columns[1:], if_empty=cleanup.NO_TOPICS)
+    display(output_format, table, topics=rows)
 
 
 @app.command()
@@ -201,29 +198,21 @@ def _describe_topic(name: str, cluster: str, bootstrap: str | None, output_forma
         with explain_errors(f"there is no topic {name}", f"kcluster topic ls{at}", admin, name):
             [topic] = admin.topics([name])
         changed = [config for config in _topic_configs(admin, name, at) if config.source == "topic"]
-        partitions = (
-            _local_partitions(cluster, name) if is_local else _remote_partitions(admin, topic)
-        )
+        listing = _local_partitions(cluster, name) if is_local else _remote_partitions(admin, topic)
     idle = {config.name: config.no_effect.rstrip(".") for config in changed if config.no_effect}
-    if output_format is Format.JSON:
-        overrides = {config.name: config.value or "" for config in changed}
-        output.json_result(
-            topic=name,
-            topic_id=topic.id,
-            configs=overrides,
-            without_effect=idle,
-            partitions=partitions.values,
-        )
-        return
-    output.data(f"{name}  id {topic.id}")
-    for config in sorted(changed, key=lambda config: config.name):
-        why = f"  (without effect: {idle[config.name]})" if config.name in idle else ""
-        output.data(f"  {config.name}={config.value or ''}{why}")
-    columns = ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "LOG START", "HIGH WATERMARK"]
-    if is_local:
-        columns.append("SIZE")
-    numbers = ["PARTITION", "LEADER", "EPOCH", "LOG START", "HIGH WATERMARK", "SIZE"]
-    output.table(columns, partitions.rows, numbers=numbers)
+    overrides = {config.name: config.value or "" for config in changed}
+
+    def print_text() -> None:
+        output.data(f"{name}  id {topic.id}")
+        for key, value in sorted(overrides.items()):
+            why = f"  (without effect: {idle[key]})" if key in idle else ""
+            output.data(f"  {key}={value}{why}")
+        columns = ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "LOG START", "HIGH WATERMARK"]
+        numbers = ["PARTITION", "LEADER", "EPOCH", "LOG START", "HIGH WATERMARK", "SIZE"]
+        output.table([*columns, "SIZE"] if is_local else columns, listing.rows, numbers=numbers)
+
+    fields = {"topic": name, "topic_id": topic.id, "configs": overrides, "without_effect": idle}
+    display(output_format, print_text, **fields, partitions=listing.values)
 
 
 class _PartitionListing(NamedTuple):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 import typer
@@ -29,6 +30,7 @@ from kcluster.cli.framework.options import (
     parse_partition,
 )
 from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import Traits
 from kcluster.client.admin import Admin
 from kcluster.client_core.results import OpenTransaction, Transaction
@@ -60,11 +62,15 @@ def ls(
         transactions = admin.describe_transactions()
         hanging = [txn for txn in admin.open_transactions() if txn.transaction is None]
     now_ms = _now_ms()
-    if output_format is Format.JSON:
-        listed = [_transaction_json(txn, now_ms) for txn in transactions]
-        in_logs = list(map(_open_transaction_json, hanging))
-        output.json_result(transactions=listed, hanging=in_logs)
-        return
+    listed = [_transaction_json(txn, now_ms) for txn in transactions]
+    in_logs = list(map(_open_transaction_json, hanging))
+    view = partial(_print_list, transactions, hanging, now_ms)
+    display(output_format, view, transactions=listed, hanging=in_logs)
+
+
+def _print_list(
+    transactions: list[Transaction], hanging: list[OpenTransaction], now_ms: int
+) -> None:
     if not transactions and not hanging:
         output.note("no transactional ids; a producer with a transactional.id makes one")
         return
@@ -121,25 +127,30 @@ def describe(
             held[_partition_of(txn)].append(txn)
         ends = {tp: end.offset for tp, end in admin.offsets(list(held)).items()}
     now_ms = _now_ms()
-    if output_format is Format.JSON:
-        logs = [
-            {
-                **tp._asdict(),
-                "last_stable_offset": _last_stable_offset(transactions, ends[tp]),
-                "high_watermark": ends[tp],
-                "open": [_open_transaction_json(txn) for txn in transactions],
-            }
-            for tp, transactions in held.items()
-        ]
-        listed = [_transaction_json(txn, now_ms) for txn in described]
-        output.json_result(transactions=listed, partitions=logs)
-        return
-    for transaction in described:
-        output.data(_transaction_headline(transaction, now_ms))
-    for tp in sorted(partitions - held.keys()):
-        output.data(f"{tp}: it has no leader, or its topic was deleted")
-    for tp, transactions in held.items():
-        explain_stable_offset(tp, transactions, ends[tp])
+
+    def print_text() -> None:
+        for transaction in described:
+            output.data(_transaction_headline(transaction, now_ms))
+        for tp in sorted(partitions - held.keys()):
+            output.data(f"{tp}: it has no leader, or its topic was deleted")
+        for tp, transactions in held.items():
+            explain_stable_offset(tp, transactions, ends[tp])
+        _print_open_transactions([txn for tp in held for txn in held[tp]], now_ms)
+
+    logs = [
+        {
+            **tp._asdict(),
+            "last_stable_offset": _last_stable_offset(transactions, ends[tp]),
+            "high_watermark": ends[tp],
+            "open": [_open_transaction_json(txn) for txn in transactions],
+        }
+        for tp, transactions in held.items()
+    ]
+    listed = [_transaction_json(txn, now_ms) for txn in described]
+    display(output_format, print_text, transactions=listed, partitions=logs)
+
+
+def _print_open_transactions(transactions: list[OpenTransaction], now_ms: int) -> None:
     columns = ["TOPIC", "PARTITION", "FIRST OFFSET", "TRANSACTIONAL ID", "STATE", "OPEN FOR",
                "PRODUCER", "EPOCH"]  # fmt: skip
     rows = [
@@ -147,7 +158,6 @@ def describe(
          txn.transaction.transactional_id if txn.transaction else None,
          txn.transaction.state if txn.transaction else "Hanging",
          _format_age(_start_time_ms(txn), now_ms), txn.producer_id, txn.producer_epoch]
-        for transactions in held.values()
         for txn in transactions
     ]  # fmt: skip
     if rows:

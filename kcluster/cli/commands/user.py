@@ -22,6 +22,7 @@ from kcluster.cli.framework.options import (
     OutputFormat,
 )
 from kcluster.cli.framework.parameters import argument, shared_option
+from kcluster.cli.framework.printer import Table, display
 from kcluster.cli.framework.traits import Traits
 from kcluster.client.admin import Admin
 from kcluster.client_core.credentials import WITH_PASSWORD
@@ -150,19 +151,12 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
     rows = []
     for name, credentials in sorted(users.items()):
         file = passwords.password_file(secrets, name)
-        rows.append(
-            {
-                "user": name,
-                "mechanisms": [info.mechanism for info in credentials],
-                "password_file": str(file) if file.exists() else None,
-            }
-        )
-    if output_format is Format.JSON:
-        output.json_result(users=rows)
-    elif rows:
-        output.table(["USER", "MECHANISMS", "PASSWORD FILE"], [list(row.values()) for row in rows])
-    else:
-        output.note("no users; add one with kcluster user add NAME")
+        path = str(file) if file.exists() else None
+        mechanisms = [info.mechanism for info in credentials]
+        rows.append({"user": name, "mechanisms": mechanisms, "password_file": path})
+    columns = ["USER", "MECHANISMS", "PASSWORD FILE"]
+    table = Table(columns, rows, if_empty="no users; add one with kcluster user add NAME")
+    display(output_format, table, users=rows)
 
 
 def user_exists(name: str, cluster: str) -> bool:

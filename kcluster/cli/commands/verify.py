@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import sys
+from functools import partial
 from typing import TYPE_CHECKING
 
-import msgspec
 import typer
+from msgspec.structs import replace
 
 from kcluster.basics.model import COORDINATOR, pluralize, process_output_id
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
+from kcluster.cli.framework.printer import display_object
 from kcluster.cli.framework.traits import Traits
 from kcluster.errors import EXIT_CHECK_FAILED
 from kcluster.supervisor_client.find import recorded_cluster
@@ -38,15 +40,10 @@ def verify(
     \b
     kcluster verify -o json
     """
+    first_id = recorded_cluster(cluster)[1].first_id
     report = verify_files(cluster)
-    if output_format is Format.JSON:
-        first_id = recorded_cluster(cluster)[1].first_id
-        for index, damage in enumerate(report.damage):
-            shown_id = process_output_id(damage.broker, first_id)
-            report.damage[index] = msgspec.structs.replace(damage, broker=shown_id)
-        output.json(report)
-    else:
-        _print_report(report)
+    damage = [replace(d, broker=process_output_id(d.broker, first_id)) for d in report.damage]
+    display_object(output_format, partial(_print_report, report), replace(report, damage=damage))
     return EXIT_CHECK_FAILED if report.damage else 0
 
 

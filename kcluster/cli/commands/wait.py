@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -18,6 +19,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
+from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import Traits
 
 if TYPE_CHECKING:
@@ -51,13 +53,6 @@ def attach_with_timeout(name: str, timeout: str | None) -> Iterator[tuple[Cluste
         yield cluster, seconds
 
 
-def _print_result(output_format: Format, text: str, **fields: object) -> None:
-    if output_format is Format.JSON:
-        output.json_result(**fields)
-    else:
-        output.data(text)
-
-
 @app.command()
 @Traits(only_reads=True)
 def group(
@@ -88,15 +83,12 @@ def group(
             described = running.wait_for_group(name, 1 if members is None else members, seconds)
         if no_lag:
             described = running.wait_for_no_lag(name, seconds, topics=topic or ())
-    count, topics = (
-        len(described.members),
-        sorted({*(topic or ()), *(p.topic for p in described.partitions)}),
-    )
+    count = len(described.members)
+    topics = sorted({*(topic or ()), *(p.topic for p in described.partitions)})
     text = f"group {name} has {pluralize(count, 'member')}"
     text += f", and no lag in {', '.join(topics)}" * no_lag
-    _print_result(
-        output_format, text, group=name, state=described.state, members=count, topics=topics
-    )
+    view = partial(output.data, text)
+    display(output_format, view, group=name, state=described.state, members=count, topics=topics)
 
 
 @app.command()
@@ -114,7 +106,8 @@ def leader(
     """
     with attach_with_timeout(cluster, timeout) as (running, seconds):
         id = running.wait_for_leader(partition, seconds)
-    _print_result(output_format, f"broker {id} leads {partition}", partition=partition, leader=id)
+    view = partial(output.data, f"broker {id} leads {partition}")
+    display(output_format, view, partition=partition, leader=id)
 
 
 @app.command()
@@ -135,7 +128,7 @@ def isr(
     with attach_with_timeout(cluster, timeout) as (running, seconds):
         running.wait_for_isr(partition, seconds)
     text = f"all replicas of {partition or 'all partitions'} are in sync"
-    _print_result(output_format, text, partition=partition)
+    display(output_format, partial(output.data, text), partition=partition)
 
 
 @app.command()
@@ -156,6 +149,5 @@ def records(
     """
     with attach_with_timeout(cluster, timeout) as (running, seconds):
         total = running.wait_for_records(topic, count, seconds)
-    _print_result(
-        output_format, f"topic {topic} has {pluralize(total, 'record')}", topic=topic, records=total
-    )
+    view = partial(output.data, f"topic {topic} has {pluralize(total, 'record')}")
+    display(output_format, view, topic=topic, records=total)

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import typer
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from kcluster.basics.command_hints import command_with_name
 from kcluster.basics.model import (
@@ -25,6 +25,7 @@ from kcluster.cli.framework.options import (
     wall_time_ago,
 )
 from kcluster.cli.framework.parameters import argument, option
+from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.traits import Traits
 from kcluster.errors import InvalidInput, KclusterError, NotFound
 from kcluster.observe.local_time import format_local_time
@@ -102,21 +103,26 @@ def why(
     about_them = (event for event in events if (event.topic, event.partition) in returned)
     for records in _unaccepted_since(returned_records(about_them), since_ms):
         returned[TopicPartition(records.topic, records.partition)].append(records)
-    if output_format is WhyFormat.JSON:
-        parts = [_history_json(history, returned[history.tp], since_ms) for history in histories]
-        whole = {"topic": partition, "partitions": parts}
-        output.json_result(**(whole if partitions[0].topic == partition else parts[0]))
-        return
-    for history in histories:
-        if history is not histories[0]:
-            output.data("")
-        _print_history(history, since_ms)
-        _print_unaccepted(returned[history.tp])
-    led = [history.tp for history in histories if _may_have_leader(history)]
-    if led and lock_holder_pid(directory) is not None:
-        _explain_open_transactions(led, cluster)
-        if any(directory.glob(f"broker-*/{SHARE_STATE_TOPIC}-*")):
-            _explain_in_flight(cluster, None, led)
+
+    def print_text() -> None:
+        for history in histories:
+            if history is not histories[0]:
+                output.data("")
+            _print_history(history, since_ms)
+            _print_unaccepted(returned[history.tp])
+        led = [history.tp for history in histories if _may_have_leader(history)]
+        if led and lock_holder_pid(directory) is not None:
+            _explain_open_transactions(led, cluster)
+            if any(directory.glob(f"broker-*/{SHARE_STATE_TOPIC}-*")):
+                _explain_in_flight(cluster, None, led)
+
+    parts = [
+        asdict(history)
+        | {"changes": _changes_since(history, since_ms), "returned": returned[history.tp]}
+        for history in histories
+    ]
+    whole = {"topic": partition, "partitions": parts}
+    display(output_format, print_text, **(whole if partitions[0].topic == partition else parts[0]))
 
 
 def _partitions_named(
@@ -209,12 +215,6 @@ def _changes_since(history: PartitionHistory, since_ms: int) -> list[PartitionCh
     return [change for change in history.changes if change.at_ms >= since_ms]
 
 
-def _history_json(
-    history: PartitionHistory, returned: list[ReturnedRecords], since_ms: int
-) -> dict[str, object]:
-    return {**asdict(history), "changes": _changes_since(history, since_ms), "returned": returned}
-
-
 def _print_history(history: PartitionHistory, since_ms: int) -> None:
     changes = _changes_since(history, since_ms)
     output.data(
@@ -279,17 +279,21 @@ def _explain_group_changes(
                 f"similar groups: {similar}" if similar else "no group has a similar name",
                 listing if live is not None else f"kcluster events --type group -c {cluster}",
             )
-    _print_group(history, since_ms, output_format)
-    is_shared = history.returned or any(entry.kind == "epoch" for entry in history.entries)
-    if is_shared and output_format is WhyFormat.TABLE and lock_holder_pid(directory) is not None:
-        _explain_in_flight(cluster, group, ())
-    is_unfinished = history.entries and history.entries[-1].is_unfinished
-    if (
-        is_unfinished
-        and output_format is WhyFormat.TABLE
-        and lock_holder_pid(directory) is not None
-    ):
-        _explain_group_not_ready(cluster, group)
+    ongoing = [entry for entry in history.entries[-1:] if entry.is_unfinished]
+    entries = [e for e in history.entries if (e.ended_ms or e.at_ms) >= since_ms or e in ongoing]
+    returned = _unaccepted_since(history.returned, since_ms)
+    recent = replace(history, entries=entries, returned=returned)
+
+    def print_text() -> None:
+        _print_group(recent, since_ms)
+        if lock_holder_pid(directory) is None:
+            return
+        if history.returned or any(entry.kind == "epoch" for entry in history.entries):
+            _explain_in_flight(cluster, group, ())
+        if ongoing:
+            _explain_group_not_ready(cluster, group)
+
+    display(output_format, print_text, **asdict(recent))
 
 
 def _explain_group_not_ready(cluster: str, group: str) -> None:
@@ -331,23 +335,13 @@ def _live_groups(cluster: str) -> list[str] | None:
         return None
 
 
-def _print_group(history: GroupHistory, since_ms: int, output_format: WhyFormat) -> None:
+def _print_group(history: GroupHistory, since_ms: int) -> None:
     from kcluster.observe.rebalances import entry_lines
 
-    last = history.entries[-1:]
-    entries = [
-        entry
-        for entry in history.entries
-        if (entry.ended_ms or entry.at_ms) >= since_ms or (entry in last and entry.is_unfinished)
-    ]
-    returned = _unaccepted_since(history.returned, since_ms)
-    if output_format is WhyFormat.JSON:
-        output.json_result(**asdict(history) | {"entries": entries, "returned": returned})
-        return
     if not history.is_whole:
         begins = format_local_time(history.journal_begins_ms)
         output.data(f"the stored events of groups begin at {begins}; earlier changes are not known")
-    _print_lines(line for entry in entries for line in entry_lines(entry))
-    if not entries:
+    _print_lines(line for entry in history.entries for line in entry_lines(entry))
+    if not history.entries:
         output.note("no rebalances in that time" if since_ms else "no rebalances are stored")
-    _print_unaccepted(returned)
+    _print_unaccepted(history.returned)

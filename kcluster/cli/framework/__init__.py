@@ -21,6 +21,7 @@ signal_handlers        handles signals while a command runs
 
 Printing and helping:
 output                 prints data to standard output, and notes and errors to standard error
+printer                prints the result of a command as text or as JSON
 table                  lays out a table without importing rich
 suggest                corrects wrong command lines
 foreign_commands       maps the commands and options of other tools to ours

@@ -93,11 +93,6 @@ def json(value: object) -> None:
     document((msgspec.json.format(encoded) if sys.stdout.isatty() else encoded).decode())
 
 
-def json_result(**fields: object) -> None:
-    """Print the result of a command as a JSON object, which begins with its format's version."""
-    json({"schema": 1, **fields})
-
-
 def note(text: str) -> None:
     """Print progress or a hint. `rewrite_commands` adapts the commands in it to this user's command
     line."""

@@ -8,8 +8,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from kcluster.basics.command_hints import shell_quote
-from kcluster.cli.framework import numbers, output
+from kcluster.cli.framework import numbers
 from kcluster.cli.framework.options import Format
+from kcluster.cli.framework.printer import Table, display
 from kcluster.client.admin import Admin
 from kcluster.client_core.results import Config
 from kcluster.errors import ApiError, ErrorCode, UsageError
@@ -39,17 +40,13 @@ def print_configs(kind: str, name: str, configs: Iterable[Config], output_format
         }
         for config in configs
     ]
-    if output_format is Format.JSON:
-        output.json_result(**{kind: name}, configs=rows)
-        return
     # The settings of the topic or group itself come first, because users mostly look for them.
-    rows.sort(key=lambda row: row["source"] != kind)
-    keys = ["name", "value", "source"]
+    cells = [list(row.values()) for row in sorted(rows, key=lambda row: row["source"] != kind)]
     columns = ["CONFIG", "VALUE", "FROM"]
     if output_format is Format.WIDE:
-        keys.append("documentation")
         columns.append("DESCRIPTION")
-    output.table(columns, [[row[key] for key in keys] for row in rows])
+    table = Table(columns, [row[: len(columns)] for row in cells])
+    display(output_format, table, **{kind: name}, configs=rows)
 
 
 def alter_configs(

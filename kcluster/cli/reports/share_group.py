@@ -27,6 +27,9 @@ if TYPE_CHECKING:
     from kcluster.client.admin import Admin
     from kcluster.observe.redeliveries import DeadLetterEvent
 
+ShareDetails = tuple[InFlight, list["DeadLetterEvent"]]
+"""The records in flight and the dead letters of one share group."""
+
 RANGES_SHOWN: Final = 10
 """How many offset ranges of each partition are printed without `-o wide`."""
 
@@ -51,13 +54,12 @@ def dead_letters(cluster: str, group: str, states: InFlight) -> list[DeadLetterE
     )
 
 
-def print_dead_letters(cluster: str, group: str, states: InFlight, *, is_wide: bool) -> None:
+def print_dead_letters(letters: list[DeadLetterEvent], states: InFlight, *, is_wide: bool) -> None:
     topic = max((state.dead_letter_topic for state in states.values()), default="")
     if not topic:
         return
     output.data("")
     output.line(f"dead-letter topic: {topic}")
-    letters = dead_letters(cluster, group, states)
     shown = letters if is_wide else letters[-RANGES_SHOWN:]
     for letter in shown:
         output.line(
