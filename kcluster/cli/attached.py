@@ -29,7 +29,7 @@ from kcluster.basics.signals import ENDING_SIGNALS
 from kcluster.cli import main
 from kcluster.cli.framework import output
 from kcluster.cli.framework.printer import SCHEMA_FIELD
-from kcluster.cli.framework.signal_handlers import handle_signals
+from kcluster.cli.framework.signal_handlers import handle_signals, signal_main_thread
 from kcluster.errors import EXIT_USAGE, InvalidInput, UsageError
 from kcluster.supervisor_client.client_settings import client_settings
 from kcluster.supervisor_client.find import recorded_cluster
@@ -97,7 +97,7 @@ class _CommandInput:
             if self.is_over:
                 return
             if done == self.done:
-                signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
+                signal_main_thread(signal.SIGINT)
 
 
 def _run_and_capture(line: bytes) -> dict[str, object]:

@@ -132,12 +132,8 @@ def _dispatch(command: str, arguments: list[str], program: list[str], roots: dic
         gc.freeze()
         gc.enable()
     try:
-        result = root(
-            args=[*arguments, *program],
-            prog_name="kcluster",
-            standalone_mode=False,
-            **_config_defaults(root, command, arguments),
-        )
+        words, defaults = [*arguments, *program], _config_defaults(root, command, arguments)
+        result = root(args=words, prog_name="kcluster", standalone_mode=False, default_map=defaults)
     except ClickException as problem:
         from kcluster.cli.framework import output
 
@@ -172,40 +168,33 @@ def _explain_click_error(problem: Any, arguments: list[str], root: Any) -> Usage
     if message.startswith("No such command") or (option and is_root and arguments[1:]):
         return suggest.unknown_command_error(arguments)
     if option:
-        error = suggest.unknown_option_error(option, arguments, context)
-        if error is not None:
+        if error := suggest.unknown_option_error(option, arguments, context):
             return error
         message = f"No such option: {option}"  # without Click's guesses, which may delete data
     elif message.startswith("Got unexpected extra argument"):
         error = suggest.extra_argument_error(arguments)
         if error is not None:
             return error
-    path = context.command_path if context is not None else "kcluster"
-    return UsageError(message, _usage_line(context), f"{path} --help")
+    if context is None:
+        return UsageError(message, "", "kcluster --help")
+    usage = ["usage:", context.command_path, *context.command.collect_usage_pieces(context)]
+    return UsageError(message, " ".join(usage), f"{context.command_path} --help")
 
 
-def _config_defaults(root: Any, command: str, arguments: list[str]) -> dict[str, Any]:
-    """Return the arguments that give Click the values from config files and the environment."""
+def _config_defaults(root: Any, command: str, arguments: list[str]) -> dict[str, Any] | None:
+    """Make the options read their environment variables, and return Click's default map with the
+    values of config files, if there are any."""
     options = arguments[: arguments.index("--")] if "--" in arguments else arguments
     if not {"-h", "--help"}.isdisjoint(options):
-        return {}  # help needs no values, and would list an environment variable for each option
+        return None  # help needs no values, and would list an environment variable for each option
     from kcluster.cli.framework import defaults
 
     defaults.assign_env_variables(root)
-    config_files = defaults.existing_files(
-        without_project=defaults.has_file_option(command, arguments)
-    )
+    has_other_file = defaults.has_file_option(command, arguments)
+    config_files = defaults.existing_files(without_project=has_other_file)
     if (command == "config" and "export" not in arguments) or not config_files:
-        return {}
-    return {"default_map": defaults.default_map(root, command, defaults.read_values(config_files))}
-
-
-def _usage_line(context: Any) -> str:
-    """Return the usage line of the command in which the error occurred."""
-    if context is None:
-        return ""
-    pieces = context.command.collect_usage_pieces(context)
-    return " ".join(["usage:", context.command_path, *pieces])
+        return None
+    return defaults.default_map(root, command, defaults.read_values(config_files))
 
 
 if __name__ == "__main__":

@@ -65,37 +65,34 @@ class PatternFilter(enum.StrEnum):
     ANY = "any"
 
 
-def _repeatable_option(usage: str, help: str) -> Any:
+def _list_option(usage: str, help: str) -> Any:
+    """Declare a shared option that can be given several times."""
     return shared_option(usage, f"{help} Can be repeated.")
 
 
 Names = list[str] | None
-Principals = Annotated[
-    Names, _repeatable_option("--principal User:NAME", "Only ACLs of this user.")
-]
-Topics = Annotated[Names, _repeatable_option("--topic NAME", "Name of a topic; '*' for all.")]
-Groups = Annotated[Names, _repeatable_option("--group NAME", "Name of a consumer group.")]
-TransactionalIds = Annotated[
-    Names, _repeatable_option("--transactional-id ID", "A transactional id.")
-]
+Principals = Annotated[Names, _list_option("--principal User:NAME", "Only ACLs of this user.")]
+Topics = Annotated[Names, _list_option("--topic NAME", "Name of a topic; '*' for all.")]
+Groups = Annotated[Names, _list_option("--group NAME", "Name of a consumer group.")]
+TransactionalIds = Annotated[Names, _list_option("--transactional-id ID", "A transactional id.")]
 KafkaCluster = Annotated[
     bool, shared_option("--kafka-cluster", "The cluster itself (--cluster of kafka-acls).")
 ]
 Allowed = Annotated[
-    Names, _repeatable_option("--allow-principal User:NAME", "Whom to allow it; User:* for all.")
+    Names, _list_option("--allow-principal User:NAME", "Whom to allow it; User:* for all.")
 ]
 Denied = Annotated[
-    Names, _repeatable_option("--deny-principal User:NAME", "Whom to deny it; User:* for all.")
+    Names, _list_option("--deny-principal User:NAME", "Whom to deny it; User:* for all.")
 ]
 AllowedHosts = Annotated[
-    Names, _repeatable_option("--allow-host ADDRESS", "Allow it only from this address.")
+    Names, _list_option("--allow-host ADDRESS", "Allow it only from this address.")
 ]
 DeniedHosts = Annotated[
-    Names, _repeatable_option("--deny-host ADDRESS", "Deny it only from this address.")
+    Names, _list_option("--deny-host ADDRESS", "Deny it only from this address.")
 ]
 Operations = Annotated[
     Names,
-    _repeatable_option("--operation NAME", "read, write, create, describe, ...; all without it."),
+    _list_option("--operation NAME", "read, write, create, describe, ...; all without it."),
 ]
 Patterns = Annotated[
     PatternFilter,
@@ -212,14 +209,11 @@ def ls(
     """
     chosen = _collect_acl_options(context)
     users = {acl_rules.parse_principal(name) for name in principal or ()}
+    acls: set[Acl] = set()
     with open_admin(cluster, bootstrap) as admin:
-        acls = {
-            acl
-            for matching in acl_rules.acl_filters(chosen)
-            for acl in _describe_acls(admin, matching, target_options(cluster, bootstrap))
-            if not users or acl.principal in users
-        }
-    rows = [_acl_fields(acl) for acl in sorted(acls)]
+        for matching in acl_rules.acl_filters(chosen):
+            acls.update(_describe_acls(admin, matching, target_options(cluster, bootstrap)))
+    rows = [_acl_fields(acl) for acl in sorted(acls) if not users or acl.principal in users]
     columns = ["RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "PERMISSION", "OPERATION"]
     table = Table(columns, rows, if_empty=f"no ACLs; create one with {acl_rules.ADD}")
     display(output_format, table, acls=rows)
@@ -331,9 +325,8 @@ def _load_authorizer(admin: Admin) -> Authorizer:
     not read them."""
     values = {}
     try:
-        values = {
-            config.name: config.value for config in admin.configs(str(admin.ids()[0]), "broker")
-        }
+        configs = admin.configs(str(admin.ids()[0]), "broker")
+        values = {config.name: config.value for config in configs}
     except ApiError as error:
         if error.code is not ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
             raise

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import ipaddress
-import itertools
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
+from itertools import product
 from typing import Final, TypeVar
 
 import msgspec
@@ -79,7 +79,7 @@ class AclOptions(msgspec.Struct):
         return [
             (parse_principal(name), host, permission)
             for names, hosts, permission in sides
-            for name, host in itertools.product(names, [*map(str.strip, hosts)] or unnamed)
+            for name, host in product(names, [*map(str.strip, hosts)] or unnamed)
         ]
 
 
@@ -147,9 +147,7 @@ def _combine_into_acls(
     _check_topics_and_hosts(chosen)
     return [
         Acl(*resource, who, host, operation, permission)
-        for resource, (who, host, permission), operation in itertools.product(
-            resources, parties, operations
-        )
+        for resource, (who, host, permission), operation in product(resources, parties, operations)
     ]
 
 
@@ -203,11 +201,9 @@ def acl_filters(chosen: AclOptions) -> list[AclFilter]:
     parties: list[tuple[str | None, str | None, Permission]] = [*chosen.access_entries(None)]
     return [
         AclFilter(*resource, who, host, operation, permission)
-        for resource, (who, host, permission), operation in itertools.product(
-            resources or [(Resource.ANY, Pattern.ANY, None)],
-            parties or [(None, None, Permission.ANY)],
-            chosen.parsed_operations or [Operation.ANY],
-        )
+        for resource in resources or [(Resource.ANY, Pattern.ANY, None)]
+        for who, host, permission in parties or [(None, None, Permission.ANY)]
+        for operation in chosen.parsed_operations or [Operation.ANY]
     ]
 
 
@@ -235,9 +231,8 @@ def parse_resource(text: str) -> tuple[Resource, str]:
     if not colon:
         is_cluster = kind.lower() == "cluster"
         return (Resource.CLUSTER, CLUSTER_NAME) if is_cluster else (Resource.TOPIC, kind)
-    resource = code_of(
-        Resource, "type of resource", kind, "kcluster acl why alice read group:billing"
-    )
+    example = "kcluster acl why alice read group:billing"
+    resource = code_of(Resource, "type of resource", kind, example)
     if not name or resource == Resource.ANY:
         raise _input_error(f"{text!r} names no resource", "it is written as group:NAME")
     return resource, name

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
 import typer
 
+from kcluster.basics.quantities import parse_size
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.numbers import parse_size as size_of
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.printer import Table, display, display_object
@@ -104,10 +105,8 @@ def _print_outcomes(outcomes: list[ClusterResult]) -> None:
     columns = ["CLUSTER", "BATCH", "MB/S", "SPREAD", "RECORDS/S", "ACK P50 US", "ACK P99 US"]
     output.table(columns, [_outcome_row(outcome) for outcome in outcomes], numbers=columns[1:])
     if len(outcomes) == 2:
-        output.data(
-            f"{outcomes[0].target.name} has {throughput_ratio(outcomes):.2f} times the MB/s of"
-            f" {outcomes[1].target.name}"
-        )
+        first, second = (outcome.target.name for outcome in outcomes)
+        output.data(f"{first} has {throughput_ratio(outcomes):.2f} times the MB/s of {second}")
         output.note("the figures are medians; the ratio differs from machine to machine")
 
 
@@ -139,13 +138,10 @@ def compare(
     kcluster bench compare dev other --only "16 KiB" --rounds 9
     """
     output.be_quiet_if(output_format is Format.JSON)
-    chosen = [
-        workload
-        for workload in standard_workloads(duration)
-        if only is None or any(text.lower() in workload.name.lower() for text in only)
-    ]
+    workloads, wanted = list(standard_workloads(duration)), [text.lower() for text in only or [""]]
+    chosen = [load for load in workloads if any(text in load.name.lower() for text in wanted)]
     if not chosen:
-        known = ", ".join(workload.name for workload in standard_workloads(duration))
+        known = ", ".join(workload.name for workload in workloads)
         raise InvalidInput(f"no workload has {' or '.join(only or [])} in its name", known)
     targets = _resolve_target(first), _resolve_target(second)
     results = list(compare_clusters(targets, chosen, rounds, warm_up, output.note))
@@ -178,9 +174,7 @@ def _comparison_row(result: MetricComparison) -> list[str | None]:
     return [*cells, None if result.ratio is None else f"{result.ratio:.2f}"]
 
 
-def _comparison_json(
-    targets: tuple[BenchTarget, BenchTarget], result: MetricComparison
-) -> dict[str, Any]:
+def _comparison_json(targets: Sequence[BenchTarget], result: MetricComparison) -> dict[str, Any]:
     return {
         "workload": result.workload,
         "figure": result.figure,
@@ -213,4 +207,4 @@ def _parse_acks(text: str) -> int:
 
 
 def _parse_size(text: str) -> int:
-    return size_of(text, "size", "--batch-size 64k")
+    return parse_size(text, "size", "--batch-size 64k")

@@ -11,6 +11,7 @@ from kcluster.cli.framework import output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
+    optional_ms,
     parse_duration_ms,
     parse_partition,
     process_ids,
@@ -103,9 +104,8 @@ def stop_broker(
     """
     check_ids(ids, "stop-broker")
     with connect(cluster) as control:
-        _run_process_command(
-            control, c.Stop(selected_ids(control, ids), parse_duration_ms(timeout))
-        )
+        chosen = selected_ids(control, ids)
+        _run_process_command(control, c.Stop(chosen, parse_duration_ms(timeout)))
 
 
 @app.command(name="restart-broker")
@@ -147,7 +147,7 @@ def pause_broker(
     kcluster pause-broker --followers-of orders-0 --for 2s
     """
     check_ids(ids, "pause-broker", is_enough=coordinator or followers_of is not None)
-    for_ms = None if for_time is None else parse_duration_ms(for_time)
+    for_ms = optional_ms(for_time)
     with connect(cluster) as control:
         chosen = selected_ids(control, ids, coordinator=coordinator)
         if followers_of is not None:
@@ -199,7 +199,6 @@ def add_broker(
         with show_recoveries(control):
             done = control.run_command(c.AddBroker(parse_duration_ms(timeout), rack))
         info = next(i for i in control.describe().processes if i.state.id == done.ids[0])
-        output.success(
-            f"{process_names(done.ids)}: running on {format_address(info.host, info.port)}"
-        )
+        address = format_address(info.host, info.port)
+        output.success(f"{process_names(done.ids)}: running on {address}")
         output.note("it has no replicas yet; to move some to it: kcluster reassign --balance")

@@ -84,12 +84,8 @@ def _install_certificate(kind: str, cluster: str) -> None:
         )
     from kcluster.processes.datadir.certificate_authority import issue_for_brokers
 
-    issue_for_brokers(
-        directory,
-        certificates.certificate_hosts(cluster_file),
-        kind,
-        addresses=certificates.listen_addresses(cluster_file),
-    )
+    hosts = certificates.certificate_hosts(cluster_file)
+    issue_for_brokers(directory, hosts, kind, addresses=certificates.listen_addresses(cluster_file))
     output.success(f"new connections get {certificates.KINDS[kind]}")
     if kind != "good":
         output.note("to end that: kcluster cert good")

@@ -7,12 +7,12 @@ import sys
 import typer
 
 from kcluster.basics.clock import format_time_of_day
-from kcluster.cli.commands.load import catch_interrupts
 from kcluster.cli.commands.run import check_program
 from kcluster.cli.framework import defaults, output
 from kcluster.cli.framework.options import Acks, AcksOption, Format, OutputFormat, parse_duration_ms
 from kcluster.cli.framework.parameters import TYPED, argument, option, source_of
 from kcluster.cli.framework.printer import Table, display
+from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.framework.start_options import Brokers, LikeKafka
 from kcluster.cli.reports.verdict import (
     VerdictFormat,
@@ -119,8 +119,8 @@ def run(
                 output.note(progress)
 
     report = engine.run_scenario(options, print_progress, catch_interrupts)
-    if program and sys.stderr.isatty():
-        output.show_progress("")
+    if program:
+        output.erase_progress()
     print_verdict(report, output_format)
     code = exit_code(report)
     return code if code == EXIT_CHECK_FAILED else report.program_exit_code or code
@@ -134,18 +134,15 @@ def _cluster_to_break(context: typer.Context, cluster: str | None) -> str | None
     Raises UsageError if the user declines."""
     if cluster is None or (source := source_of(context, "cluster")) == TYPED:
         return cluster
-    if source == "DEFAULT_MAP" and ("chaos", "run", "cluster") not in defaults.read_values(
-        defaults.existing_files()
-    ):
-        return None
+    if source == "DEFAULT_MAP":
+        in_files = defaults.read_values(defaults.existing_files())
+        if ("chaos", "run", "cluster") not in in_files:
+            return None
     origin = "a config file" if source == "DEFAULT_MAP" else "KCLUSTER_CLUSTER"
     output.warning(f"the scenario breaks cluster {cluster}, which {origin} names")
     is_everyday = source != "DEFAULT_MAP" and not recorded_cluster(cluster)[1].is_ephemeral
-    if (
-        is_everyday
-        and sys.stdin.isatty()
-        and not output.ask_yes_no("Its records can be lost. Go on?")
-    ):
+    question = "Its records can be lost. Go on?"
+    if is_everyday and sys.stdin.isatty() and not output.ask_yes_no(question):
         hint = "env -u KCLUSTER_CLUSTER kcluster chaos run SCENARIO, for a cluster of its own"
         raise UsageError(f"cluster {cluster} was left alone", "", hint)
     return cluster

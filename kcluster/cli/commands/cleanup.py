@@ -11,6 +11,7 @@ from kcluster.cli.framework.options import (
     ClusterName,
     Format,
     OutputFormat,
+    cluster_option,
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, option
@@ -56,9 +57,8 @@ def cleanup(
     if names:
         with kafka.open_admin(cluster, None) as admin:
             for name in dict.fromkeys(names):
-                with kafka.explain_errors(
-                    f"there is no topic {name}", "kcluster topic ls", admin, name
-                ):
+                what = f"there is no topic {name}"
+                with kafka.explain_errors(what, "kcluster topic ls", admin, name):
                     topics += [topic.name for topic in admin.topics([name])]
     with waiting.show_reasons(), connect(cluster) as control, BusClient() as servers:
         done = clean_up_logs(control, servers, topics, timeout_ms)
@@ -80,5 +80,5 @@ def cleanup(
         raise TimedOut(
             f"not everything that is due was deleted and compacted in {timeout}",
             f"broker {', '.join(map(str, done.unfinished))} is not done",
-            f"kcluster topic cleanup --timeout 2m{kafka.target_options(cluster, None)}",
+            f"kcluster topic cleanup --timeout 2m{cluster_option(cluster)}",
         )

@@ -56,10 +56,9 @@ def advance(
     from kcluster.wire.bus import control as c
 
     with connect(cluster) as control:
-        done = control.advance_clock(
-            c.AdvanceClock(parse_duration_ms(by), parse_duration_ms(timeout))
-        )
-    if not by.strip()[-1].isalpha() and parse_duration_ms(by):
+        by_ms = parse_duration_ms(by)
+        done = control.advance_clock(c.AdvanceClock(by_ms, parse_duration_ms(timeout)))
+    if not by.strip()[-1].isalpha() and by_ms:
         number = by.strip()
         output.note(f"moved by {number} second{'' if number == '1' else 's'}; for days: {number}d")
     now_ms = time.time_ns() // 1_000_000 + done.ahead_ms
@@ -74,10 +73,9 @@ def advance(
             f"kcluster clock advance 0s --timeout 2m -c {cluster}",
         )
     nothing = "" if happened else "; nothing was due"
-    ahead = (
-        f"{format_duration(done.ahead_ms)} ahead of the real time" if done.ahead_ms else "not moved"
-    )
-    output.success(f"the clock shows {(output.format_time(now_ms) or '')[:-4]}, {ahead}{nothing}")
+    ahead = f"{format_duration(done.ahead_ms)} ahead of the real time"
+    now = (output.format_time(now_ms) or "")[:-4]
+    output.success(f"the clock shows {now}, {ahead if done.ahead_ms else 'not moved'}{nothing}")
 
 
 def _expiry_rows(events: Iterable[ClusterEvent]) -> list[tuple[str, str, str]]:
@@ -105,9 +103,8 @@ def _expiry_rows(events: Iterable[ClusterEvent]) -> list[tuple[str, str, str]]:
             case t.GroupDeleted(group):
                 others.append(("group", group, "deleted, because it is empty"))
             case t.TransactionTimedOut(id, open_ms):
-                others.append(
-                    ("transaction", id, f"aborted, open for over {format_duration(open_ms)}")
-                )
+                age = format_duration(open_ms)
+                others.append(("transaction", id, f"aborted, open for over {age}"))
     deleted = [
         ("topic", topic, f"{pluralize(count, 'segment')} deleted, {output.size(sizes[topic])}")
         for topic, count in sorted(segments.items())

@@ -113,12 +113,11 @@ def _wait_for_lock_release(directory: Path, pid: int | None) -> None:
     """
 
     log = directory / "logs" / f"{process_name(SUPERVISOR)}.log"
-    clock.wait_until(
-        lambda: (
-            lock_holder_pid(directory) is None and not (pid and process_table.has_open(pid, log))
-        ),
-        5,
-    )
+
+    def is_released() -> bool:
+        return lock_holder_pid(directory) is None and not (pid and process_table.has_open(pid, log))
+
+    clock.wait_until(is_released, 5)
 
 
 @app.command()
@@ -191,9 +190,8 @@ def forget(
             )
     remove_link(cluster)
     output.success(f"cluster {cluster} is no longer listed")
-    output.note(
-        f"to use its data again: kcluster up -c {cluster} --dir {shlex.quote(str(directory))}"
-    )
+    command = f"kcluster up -c {cluster} --dir {shlex.quote(str(directory))}"
+    output.note(f"to use its data again: {command}")
 
 
 @app.command()
@@ -203,7 +201,7 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
     \b
     kcluster ls -o json
     """
-    rows = []
+    cells = []
     problems: list[UsageError] = []
     missing = []
     for name, directory in list_recorded_clusters():
@@ -223,16 +221,12 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
         except UsageError as damaged:
             state = "damaged"
             problems.append(damaged)
-        rows.append(
-            {
-                "name": name,
-                "state": state,
-                "brokers": None if cluster_file is None else len(cluster_file.brokers),
-                "bootstrap": None if cluster_file is None else cluster_file.bootstrap,
-                "directory": str(directory),
-            }
-        )
-    saved, cells = [], [list(row.values()) for row in rows]
+        brokers = None if cluster_file is None else len(cluster_file.brokers)
+        address = None if cluster_file is None else cluster_file.bootstrap
+        cells.append([name, state, brokers, address, str(directory)])
+    columns = ["NAME", "STATE", "BROKERS", "BOOTSTRAP", "DIRECTORY"]
+    local = [dict(zip(map(str.lower, columns), row, strict=True)) for row in cells]
+    saved = []
     for name in saved_names():
         try:
             if (entry := read_saved_cluster(name)) is not None:
@@ -242,10 +236,9 @@ def ls(output_format: OutputFormat = Format.TABLE) -> None:
                 cells.append([name, state, None, address, None])
         except UsageError as damaged:
             problems.append(damaged)
-    columns = ["NAME", "STATE", "BROKERS", "BOOTSTRAP", "DIRECTORY"]
     no_clusters = "no clusters; start one with kcluster up"
     table = Table(columns, cells, numbers=["BROKERS"], if_empty=no_clusters)
-    display(output_format, table, clusters=rows, saved=saved)
+    display(output_format, table, clusters=local, saved=saved)
     for problem in problems:
         output.error(problem)
     if missing:

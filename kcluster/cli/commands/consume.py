@@ -6,7 +6,7 @@ import enum
 import shlex
 import sys
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, closing, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -24,7 +24,7 @@ from kcluster.cli.framework.options import (
     RegistryUrl,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
-from kcluster.cli.framework.signal_handlers import until_terminated
+from kcluster.cli.framework.signal_handlers import catch_interrupts, until_terminated
 from kcluster.cli.framework.traits import Traits
 from kcluster.cli.records import options
 from kcluster.cli.records.reading import (
@@ -33,7 +33,6 @@ from kcluster.cli.records.reading import (
     WAIT_FOR_TOPIC,
     ConsumeSession,
     Isolation,
-    catch_signals,
 )
 from kcluster.cli.reports.search_progress import GrepSearch
 from kcluster.client import positions
@@ -180,9 +179,8 @@ def consume(
         from kcluster.cli.records import consume_share
 
         is_committed = isolation_level is Isolation.READ_COMMITTED
-        conflicts = {"-g": group, "-p": partition or None, "--grep": text,
-            "-e": exit_at_end or None,
-                 "--isolation-level": is_committed or None}  # fmt: skip
+        conflicts: dict[str, object] = {"-g": group, "-p": partition or None, "--grep": text}
+        conflicts |= {"-e": exit_at_end or None, "--isolation-level": is_committed or None}
         consume_share.check_options(share, start, conflicts, command)
     elif ack is not None or "d" in (fields or ()):
         raise InvalidInput(
@@ -190,9 +188,8 @@ def consume(
             "only a share group counts deliveries and takes acknowledgements",
             f"{command} --share GROUP",
         )  # fmt: skip
-    position = positions.parse_position(
-        ("end" if text is None else "start") if start is None else start
-    )
+    default_start = "end" if text is None else "start"
+    position = positions.parse_position(default_start if start is None else start)
     if template is not None and output_format is ConsumeFormat.JSONL:
         raise InvalidInput("-f and -o jsonl exclude each other", "-f prints text, not JSON",
                          "kcluster consume TOPIC -o jsonl")  # fmt: skip
@@ -204,20 +201,17 @@ def consume(
         )
 
     _check_grep(text, group, command, ignores_case=ignores_case)
-    decoder, grep = None, None
+    client, decoder, grep = None, None, None
     needs_schemas = decode and (fields is None or text is not None)
-    needs_registry = needs_schemas or mask is not None
-    client = (
-        connection_options.find_registry(cluster, bootstrap, registry) if needs_registry else None
-    )
+    if needs_schemas or mask is not None:
+        client = connection_options.find_registry(cluster, bootstrap, registry)
     if needs_schemas and client is not None:
         from kcluster.registry import schema_records
 
         decoder = schema_records.RecordFormatter(client, output.note, is_patient=mask is not None)
     if text is not None:
-        grep = GrepSearch(
-            text, decoder.search_decoder() if decoder else None, ignores_case=ignores_case
-        )
+        search_decoder = decoder.search_decoder() if decoder else None
+        grep = GrepSearch(text, search_decoder, ignores_case=ignores_case)
     line = _record_formatter(fields, decoder, is_json=output_format is ConsumeFormat.JSONL)
 
     masking: AbstractContextManager[Change] = nullcontext(lambda taken: taken)
@@ -226,9 +220,8 @@ def consume(
         from kcluster.tools.copy.request import CopyEndpoint
 
         brokers = connection_options.broker_target(cluster, bootstrap)
-        source = CopyEndpoint(
-            cluster if is_saved_cluster() else bootstrap or cluster, brokers, client, at.strip()
-        )
+        name = cluster if is_saved_cluster() else bootstrap or cluster
+        source = CopyEndpoint(name, brokers, client, at.strip())
         masking = consume_masked.open_masker(source, topics, position, mask, strict=strict)
 
     def print_records(taken: Sequence[ConsumerRecord]) -> None:
@@ -238,11 +231,8 @@ def consume(
         topics, position, at, print_records, count, rate, exits_at_end=exit_at_end,
         isolation=isolation_level or default_level, grep=grep,
     )  # fmt: skip
-    with (
-        until_terminated(),
-        options.open_transport(cluster, bootstrap) as transport,
-        masking as change,
-    ):
+    connection = options.open_transport(cluster, bootstrap)
+    with until_terminated(), connection as transport, masking as change:
         try:
             if share is not None:
                 consume_share.prepare_group(
@@ -343,29 +333,19 @@ def _read_in_group(transport: Transport, reading: ConsumeSession, group: str) ->
     )  # fmt: skip
     is_idle = False
     """Whether the command has printed that this member has no partition."""
-    try:
+    no_partition = "no partition is left for this member; it waits until another one leaves"
+    with closing(consumer):
         reading.check_topics(consumer.topics)
-        with catch_signals() as received:
-            while not received and not reading.is_over(consumer):
+        with catch_interrupts() as interrupted:
+            while not interrupted.is_set() and not reading.is_over(consumer):
                 consumer.done(reading.poll(consumer, MEMBER_POLL_MS))
                 for event in consumer.take_events():
-                    names = ", ".join(map(str, event.partitions))
-                    if not names:
-                        if not is_idle and reading.has_topics(consumer):
-                            is_idle = True
-                            output.note(
-                                f"group {group}: no partition is left for this member; it waits"
-                                " until another one leaves"
-                            )
-                        continue
-                    is_idle = False
-                    if isinstance(event, Assigned):
-                        output.note(f"group {group}: assigned {names}")
-                    else:
-                        verb = "lost" if event.is_lost else "revoked"
+                    if names := ", ".join(map(str, event.partitions)):
+                        is_idle, verb = False, "assigned"
+                        if not isinstance(event, Assigned):
+                            verb = "lost" if event.is_lost else "revoked"
                         output.note(f"group {group}: {verb} {names}")
-    finally:
-        consumer.close()
-    if received:
-        reading.print_count()
-        raise typer.Exit(128 + received[0])
+                    elif not is_idle and reading.has_topics(consumer):
+                        is_idle = True
+                        output.note(f"group {group}: {no_partition}")
+    reading.exit_if_interrupted(interrupted)

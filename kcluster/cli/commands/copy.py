@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from kcluster.basics import quantities
+from kcluster.basics.quantities import parse_percentage
 from kcluster.cli.framework import connection_options, options, output
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
@@ -111,14 +111,13 @@ def copy(
     if source is None and target is None and not (from_config or to_config):
         why = "--from names the source and --to the target; one of them is required"
         raise InvalidInput("a copy needs a second cluster", why, EXAMPLE)
+    share = None if sample is None else parse_percentage(sample, "--sample", "--sample 1%")
     request = CopyRequest(
         topics or (),
         last=last,
         since=since,
         keys=list(map(os.fsencode, key or ())),
-        sample=None
-        if sample is None
-        else quantities.parse_percentage(sample, "--sample", "--sample 1%"),
+        sample=share,
         mask=mask,
         strict=strict,
         schemas=not no_schemas,

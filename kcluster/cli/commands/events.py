@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 import sys
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
@@ -112,9 +112,8 @@ def events(
             "there are no new events to wait for",
             f"kcluster events -c {cluster}",
         )
-    wanted = _parse_filter(
-        what, types, process_ids(broker, [node.id for node in cluster_file.brokers]), since
-    )
+    processes = process_ids(broker, [node.id for node in cluster_file.brokers])
+    wanted = _parse_filter(what, types, processes, since)
     last = -1
     newest: deque[ClusterEvent] = deque(maxlen=min(lines, sys.maxsize))
     for event in _read_journal(directory):
@@ -122,16 +121,14 @@ def events(
         if wanted.matches(event):
             newest.append(event)
     if lines:
-        _warn_of_lost_events(
-            directory, wanted, newest[0].at_ms if len(newest) == lines else wanted.since_ms
-        )
-    _print_events(newest, output_format, cluster_file.first_id)
-    if follow:
-        _print_events(
-            filter(wanted.matches, _follow_events(cluster, last)),
-            output_format,
-            cluster_file.first_id,
-        )
+        since_ms = newest[0].at_ms if len(newest) == lines else wanted.since_ms
+        _warn_of_lost_events(directory, wanted, since_ms)
+    upcoming = filter(wanted.matches, _follow_events(cluster, last) if follow else ())
+    for event in chain(newest, upcoming):
+        if output_format is EventFormat.JSONL:
+            output.document(to_journal_line(event, cluster_file.first_id).decode().rstrip())
+        else:
+            output.data(_format_event(event))
 
 
 def _print_failure_report(name: str) -> None:
@@ -178,14 +175,10 @@ def _warn_of_lost_events(directory: Path, wanted: EventFilter, since_ms: int) ->
     if complete is None:
         return
     oldest = next(_read_journal(directory), complete)
-    if wanted.types and wanted.types <= LASTING_TYPES:
-        if oldest.seq > 1 and since_ms < oldest.at_ms:
-            output.note(
-                f"the journal is full: events before {format_local_time(oldest.at_ms)} are gone"
-            )
-    elif since_ms < complete.at_ms:
-        text = f"the journal is full: events before {format_local_time(complete.at_ms)} are gone"
-        if oldest.seq < complete.seq:
+    first = oldest if wanted.types and wanted.types <= LASTING_TYPES else complete
+    if first.seq > 1 and since_ms < first.at_ms:
+        text = f"the journal is full: events before {format_local_time(first.at_ms)} are gone"
+        if oldest.seq < first.seq:
             text += f", except for those of the types {', '.join(sorted(LASTING_TYPES))}"
         output.note(text)
 
@@ -196,16 +189,6 @@ def _follow_events(cluster: str, last: int) -> Iterator[ClusterEvent]:
 
     with connect(cluster) as control:
         yield from chain.from_iterable(control.follow_events(last, POLL_MS))
-
-
-def _print_events(
-    events: Iterable[ClusterEvent], output_format: EventFormat, first_id: int
-) -> None:
-    for event in events:
-        if output_format is EventFormat.JSONL:
-            output.document(to_journal_line(event, first_id).decode().rstrip())
-        else:
-            output.data(_format_event(event))
 
 
 def _format_event(event: ClusterEvent) -> str:

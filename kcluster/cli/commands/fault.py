@@ -9,15 +9,16 @@ from typing import Annotated
 import typer
 
 from kcluster.basics.model import duration_text, pluralize
+from kcluster.basics.quantities import parse_percentage, parse_size
 from kcluster.cli.commands.brokers import All, Ids, check_ids
 from kcluster.cli.framework import output
-from kcluster.cli.framework.numbers import parse_percentage, parse_size
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
     Format,
     OutputFormat,
     broker_ids,
+    optional_seconds,
     parse_duration_ms,
     process_ids,
 )
@@ -144,7 +145,7 @@ def link(
     begun = _fault_injector(cluster).link(
         between, one_way=one_way, drop=drop, delay=_seconds_or_zero(delay), reorder=reorder,
         rate=_parse_rate(rate), repeat=repeat, share=_parse_share(share),
-        duration=_seconds_or_none(for_time),
+        duration=optional_seconds(for_time),
     )  # fmt: skip
     _print_fault(begun, for_time, output_format)
 
@@ -178,8 +179,8 @@ def clients(
     check_ids(ids, "fault clients", is_enough=all)
     begun = _fault_injector(cluster).clients(
         *broker_ids([] if all else ids), drop=drop, delay=_seconds_or_zero(delay),
-        rate=_parse_rate(rate),
-        close=close, only=only, share=_parse_share(share), duration=_seconds_or_none(for_time),
+        rate=_parse_rate(rate), close=close, only=only, share=_parse_share(share),
+        duration=optional_seconds(for_time),
     )  # fmt: skip
     _print_fault(begun, for_time, output_format)
 
@@ -230,7 +231,7 @@ def request(
         api or None, error=error, delay=_seconds_or_zero(delay), no_answer=no_answer, close=close,
         after=after, topic=topic, partition=partition, client_id=client_id, first=first,
         times=times or 0, share=_parse_share(share), brokers=broker_ids(ids),
-        duration=_seconds_or_none(for_time),
+        duration=optional_seconds(for_time),
     )  # fmt: skip
     _print_fault(begun, for_time, output_format)
 
@@ -270,7 +271,7 @@ def disk(
     chosen = [] if all else process_ids(ids, [0])  # The supervisor knows whether 0 is a broker.
     begun = _fault_injector(cluster).disk(
         *chosen, full=full, slow=_seconds_or_zero(slow), error=error, topic=topic,
-        duration=_seconds_or_none(for_time),
+        duration=optional_seconds(for_time),
     )  # fmt: skip
     _print_fault(begun, for_time, output_format)
 
@@ -280,11 +281,7 @@ def _fault_injector(cluster: str) -> Faults:
 
 
 def _seconds_or_zero(time: str | None) -> float:
-    return _seconds_or_none(time) or 0
-
-
-def _seconds_or_none(time: str | None) -> float | None:
-    return None if time is None else parse_duration_ms(time) / 1000
+    return optional_seconds(time) or 0
 
 
 def _parse_rate(rate: str | None) -> int:

@@ -25,6 +25,7 @@ from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
     ClusterName,
+    DeletedConfigs,
     Format,
     IfExists,
     OutputFormat,
@@ -180,10 +181,8 @@ def _print_groups(groups: list[Group], details: dict[str, ShareDetails], *, is_w
         elif group.why_not_ready:
             output.note(f"group {group.group} is not ready: {group.why_not_ready}")
         elif group.is_active and not any(p.member for p in group.partitions):
-            output.note(
-                f"no partitions are assigned to members of group {group.group}; its state is"
-                f" {group.state}"
-            )
+            problem = f"no partitions are assigned to members of group {group.group}"
+            output.note(f"{problem}; its state is {group.state}")
 
 
 def _unknown_members_text(group: Group) -> str:
@@ -248,8 +247,8 @@ def _print_members(group: Group) -> None:
     columns = ["MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS", "ASSIGNED"]
     rows = [
         [member.member, member.instance_id, member.client_id, member.host or None,
-         len(member.partitions),
-         format_partitions(member.partitions) or None] for member in group.members
+         len(member.partitions), format_partitions(member.partitions) or None]
+        for member in group.members
     ]  # fmt: skip
     if group.epoch is not None and group.type != SHARE:
         columns += ["EPOCH", "PROTOCOL", "TARGET"]
@@ -301,9 +300,7 @@ def evict(
 def config(
     name: Name,
     pairs: list[str] | None = option("-X KEY=VALUE", "Set a group setting; can be repeated."),
-    removed: list[str] | None = option(
-        "-d, --delete KEY", "Set a setting back to its default; can be repeated."
-    ),
+    removed: DeletedConfigs = None,
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,
@@ -320,9 +317,7 @@ def config(
 
     def hint_for_error(error: ApiError) -> str:
         options = corrected_options("group", changes, removed or [], error) or " -o wide"
-        return command_with_name(
-            "group config", name, f"{options}{target_options(cluster, bootstrap)}"
-        )
+        return command_with_name("group config", name, options + target_options(cluster, bootstrap))
 
     with open_admin(cluster, bootstrap) as admin:
         if changes or removed:
@@ -384,18 +379,16 @@ def reset(
     at = target_options(cluster, bootstrap)
     with coordinators_admin(cluster, bootstrap) as admin:
         committed = {}
-        for group in (
-            admin.describe_groups([name]) if topic else _describe_groups(admin, [name], at)
-        ):
+        groups = admin.describe_groups([name]) if topic else _describe_groups(admin, [name], at)
+        for group in groups:
             if share and group.type != SHARE:
                 why = f"its type is {group.type}; leave out --share, or choose another name"
                 hint = f"kcluster group ls{at}"
                 raise InvalidInput(f"group {name} is not a share group", why, hint)
             share = group.type == SHARE
             require_inactive_group(group, command_with_name("group members", name, at))
-            committed = {
-                TopicPartition(p.topic, p.partition): p.committed for p in group.partitions
-            }
+            for offset in group.partitions:
+                committed[TopicPartition(offset.topic, offset.partition)] = offset.committed
         wanted = _parse_topic_options(admin, topic, at) if topic else sorted(committed)
         plan = compute_reset_offsets(admin, wanted, committed, target)
         if plan and not dry_run:

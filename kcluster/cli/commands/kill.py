@@ -29,12 +29,14 @@ from kcluster.cli.framework.options import (
     ClusterName,
     Format,
     OutputFormat,
+    optional_ms,
     parse_duration_ms,
     parse_partition,
     process_ids,
 )
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.framework.printer import display
+from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.framework.traits import Traits
 from kcluster.cli.reports.verdict import (
     as_json,
@@ -159,9 +161,9 @@ def kill_broker(
         signal=signal_name,
         loses_power=power_loss,
         is_silent=silent,
-        restart_after_ms=None if restart_after is None else parse_duration_ms(restart_after),
+        restart_after_ms=optional_ms(restart_after),
         until=wait,
-        timeout_ms=None if timeout is None else parse_duration_ms(timeout),
+        timeout_ms=optional_ms(timeout),
         times=times,
         interval_ms=parse_duration_ms(interval),
     )
@@ -184,7 +186,7 @@ def kill_broker(
 
             command = rebuild_command_line(context, **({"seed": seed} if random_one else {}))
             result, report = kill_under_load(cluster, plan, kill, output.note, is_over, command)
-            report = store_report(report, cluster, None, command)
+            report = store_report(report, cluster, command)
         else:
             result = kill()
     has_kills = result.timelines or check
@@ -223,12 +225,10 @@ def _make_step_printer(
         if isinstance(step, LeaderAheadResult):
             lines = step.sentences[len(printed) :]
             printed.extend(lines)
+        elif has_summary:
+            lines = [_format_kill(next(numbers), plan, step)]
         else:
-            lines = (
-                [_format_kill(next(numbers), plan, step)]
-                if has_summary
-                else [*map(format_step, step.steps())]
-            )
+            lines = [*map(format_step, step.steps())]
         for line in lines:
             output.data(line)
 
@@ -239,13 +239,12 @@ def _exit_code(result: KillResult, report: LoadReport | None) -> int:
     """Return the exit code of the run, or raise its error. Lost records take precedence over other
     errors."""
     check_code = 0 if report is None else exit_code(report)
-    if check_code == EXIT_CHECK_FAILED:
-        if result.error is not None:
-            output.error(result.error)
-        return check_code
+    has_failed_check = check_code == EXIT_CHECK_FAILED
     if result.error is not None:
-        raise result.error
-    return EXIT_INTERRUPTED if result.is_interrupted else check_code
+        if not has_failed_check:
+            raise result.error
+        output.error(result.error)
+    return EXIT_INTERRUPTED if result.is_interrupted and not has_failed_check else check_code
 
 
 def _print_summary(plan: KillPlan, result: KillResult, report: LoadReport | None) -> None:
@@ -253,10 +252,8 @@ def _print_summary(plan: KillPlan, result: KillResult, report: LoadReport | None
     of = f" of {plan.times}" if len(result.timelines) < plan.times else ""
     output.data(f"{len(result.timelines)}{of} kill{'s' * (plan.times > 1)}{seed}")
     for name, spread in summarize_stages(result.timelines).items():
-        output.data(
-            f"  {name.replace('_', ' '):<12}"
-            f" p50 {spread.p50_ms:>8,.1f} ms   worst {spread.worst_ms:>8,.1f} ms"
-        )
+        times = f"p50 {spread.p50_ms:>8,.1f} ms   worst {spread.worst_ms:>8,.1f} ms"
+        output.data(f"  {name.replace('_', ' '):<12} {times}")
     if report is not None:
         print_report(report)
 
@@ -293,7 +290,6 @@ def _watch_for_interrupt(has_report: bool) -> Iterator[Callable[[], bool]]:
     if not has_report:
         yield lambda: False
         return
-    from kcluster.cli.commands.load import catch_interrupts
 
     with catch_interrupts() as interrupted:
         yield interrupted.is_set

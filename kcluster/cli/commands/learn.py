@@ -51,12 +51,10 @@ def learn(
     course = files.read_lessons(lessons or files.builtin_lessons_dir())
     if is_list:
         done = progress.load_progress(progress.progress_path()).done
-        output.table(
-            ["LESSON", "TITLE", "DONE"],
-            [[number, entry.lesson.title, "yes" if entry.name in done else None]
-             for number, entry in enumerate(course, 1)],
-            numbers=["LESSON"],
-        )  # fmt: skip
+        rows = []
+        for number, entry in enumerate(course, 1):
+            rows.append([number, entry.lesson.title, "yes" if entry.name in done else None])
+        output.table(["LESSON", "TITLE", "DONE"], rows, numbers=["LESSON"])
         return
     if text:
         from kcluster.cli.reports.lesson import run_lessons
@@ -86,10 +84,7 @@ def _ensure_course_cluster(cluster: str) -> str:
         if brokers:
             output.note(f"cluster {cluster} has only {pluralize(brokers, 'broker')}")
         output.note(f"starting a cluster of {BROKERS_MIN} brokers for the course: {OWN_CLUSTER}")
-        start = [
-            "up", "-c", OWN_CLUSTER, "--brokers", str(BROKERS_MIN), "--any-port",
-            "--detach", "--quiet",
-        ]  # fmt: skip
+        start = f"up -c {OWN_CLUSTER} --brokers {BROKERS_MIN} --any-port --detach --quiet".split()
         done = subprocess.run(
             interpreter.python_command("kcluster.cli.main", *start),
             env=interpreter.child_environment(),

@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import signal
 import sys
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import typer
@@ -22,7 +18,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import flag, option
-from kcluster.cli.framework.signal_handlers import handle_signals
+from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.cli.reports.verdict import (
     VerdictFormat,
     VerdictOutput,
@@ -122,7 +118,8 @@ def load(
     from kcluster.tools.chaos.load.plan import LoadPlan, LoadTask
     from kcluster.tools.chaos.load.run import run_load
 
-    output.be_quiet_if(output_format is VerdictFormat.JSON)
+    is_json = output_format is VerdictFormat.JSON
+    output.be_quiet_if(is_json)
     duration_ms = parse_duration_ms(duration)
     plan = LoadPlan(
         topic=topic,
@@ -156,35 +153,13 @@ def load(
     if (share or group is not None) and not plan.readers:
         name = "--share" if share else "--group"
         raise InvalidInput(f"{name} needs readers", "--readers is 0", "--readers 2")
-    task = LoadTask(
-        plan,
-        rebuild_command_line(context),
-        cluster,
-        bootstrap,
-        connection_options.broker_target(cluster, bootstrap),
-    )
-    printer = _ProgressPrinter(
-        as_json=progress and output_format is VerdictFormat.JSON, has_transactions=transactions
-    )
+    brokers = connection_options.broker_target(cluster, bootstrap)
+    task = LoadTask(plan, rebuild_command_line(context), cluster, bootstrap, brokers)
+    printer = _ProgressPrinter(as_json=progress and is_json, has_transactions=transactions)
     with waiting.show_reasons():
         report = run_load(task, printer.print, catch_interrupts)
     print_verdict(report, output_format)
     return exit_code(report)
-
-
-@contextmanager
-def catch_interrupts() -> Iterator[threading.Event]:
-    """Yield an event that the first Ctrl-C or SIGTERM sets, so that the load stops writing. A
-    second signal raises KeyboardInterrupt."""
-    interrupted = threading.Event()
-
-    def on_signal(number: int, _: object) -> None:
-        if interrupted.is_set():
-            raise KeyboardInterrupt
-        interrupted.set()
-
-    with handle_signals((signal.SIGINT, signal.SIGTERM), on_signal):
-        yield interrupted
 
 
 class _ProgressPrinter:
@@ -204,8 +179,7 @@ class _ProgressPrinter:
         if isinstance(progress, str):
             output.note(progress)
         elif isinstance(progress, WritingEnded):
-            if self._is_live:
-                output.show_progress("")
+            output.erase_progress()
             output.note(self._format_progress(progress.figures, progress.figures.acknowledged, 0.0))
         else:
             self._on_tick(progress)
@@ -217,7 +191,7 @@ class _ProgressPrinter:
             output.json(figures)
         if self._is_live or not self._ticks % PLAIN_TICKS:
             line = self._format_progress(figures, self._recent, self._printed_s)
-            output.show_progress(line) if self._is_live else output.note(line)
+            output.show_progress(line)
             self._recent, self._printed_s = 0, figures.seconds
 
     def _format_progress(self, figures: LoadFigures, records: int, since_s: float) -> str:

@@ -44,11 +44,8 @@ def logs(
     kcluster logs 2 coordinator -f
     """
     directory, cluster_file = recorded_cluster(cluster)
-    valid = [
-        "supervisor",
-        "coordinator",
-        *(process_name(broker.id) for broker in cluster_file.brokers),
-    ]
+    valid = ["supervisor", "coordinator"]
+    valid += [process_name(broker.id) for broker in cluster_file.brokers]
     if cluster_file.registry_port:
         valid.append("registry")
     names = [f"broker-{name}" if name.isdigit() else name for name in who or valid]
@@ -61,9 +58,8 @@ def logs(
                 "kcluster logs",
             )
     tails = [_LogFileTail(directory / "logs" / f"{name}.log", name) for name in names]
-    merged = sorted(
-        (line for tail in tails for line in tail.read_new_lines()), key=lambda line: line[0]
-    )
+    merged = [line for tail in tails for line in tail.read_new_lines()]
+    merged.sort(key=lambda line: line[0])
     for _, text in merged[-lines:] if lines else []:
         output.data(text)
     while follow:
@@ -97,9 +93,7 @@ class _LogFileTail:
             return []
         end = data.rfind(b"\n") + 1
         self._position += end
-        return [
-            self._parse_line(line) for line in data[:end].decode("utf-8", "replace").splitlines()
-        ]
+        return [self._parse_line(line) for line in data[:end].decode(errors="replace").splitlines()]
 
     def _parse_line(self, line: str) -> tuple[int, str]:
         stamp, _, text = line.partition(" ")

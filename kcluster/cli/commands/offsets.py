@@ -147,9 +147,8 @@ def trim(
     \b
     kcluster topic trim orders-0 --before 1000
     """
-    position = _parse_position(
-        before, "kcluster topic trim --help", Place.END, Place.OFFSET, Place.TIME
-    )
+    allowed = Place.END, Place.OFFSET, Place.TIME
+    position = _parse_position(before, "kcluster topic trim --help", *allowed)
     with kafka.open_admin(cluster, bootstrap) as admin:
         partitions = kafka.find_partitions(admin, [name], kafka.target_options(cluster, bootstrap))
         topic = partitions[0].topic

@@ -12,7 +12,6 @@ import typer
 
 from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.kafka import target_options
-from kcluster.cli.framework.numbers import parse_duration_ms
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Acks,
@@ -20,13 +19,14 @@ from kcluster.cli.framework.options import (
     Bootstrap,
     ClusterName,
     RegistryUrl,
+    parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.records import options
 from kcluster.cli.records.sender import Sender
 from kcluster.client.producer import Producer
 from kcluster.client_core.producer_settings import ProducerSettings
-from kcluster.errors import ApiError, InvalidInput, UsageError
+from kcluster.errors import InvalidInput, UsageError
 from kcluster.observe.files import encodings
 from kcluster.observe.files.jsonl import InputRecord, Parse, parse_record
 from kcluster.observe.files.record_template import expand_escapes
@@ -164,6 +164,7 @@ def produce(
     is_typed = value is None and sys.stdin is not None and sys.stdin.isatty()
     delivery_timeout_ms = _parse_timeout_ms("--delivery-timeout", delivery_timeout)
     _check_transaction(transaction, acks, enable_idempotence=idempotence, aborts=abort)
+    request_timeout_ms = _parse_timeout_ms("--request-timeout", request_timeout)
     settings = ProducerSettings(
         acks=acks.number,
         compression=Compression[compression.name],
@@ -171,9 +172,7 @@ def produce(
         # A line typed on a terminal is sent at once, not held back to fill a batch.
         linger_ms=0 if value is not None or is_typed else 5,
         delivery_timeout_ms=delivery_timeout_ms,
-        request_ms=min(
-            delivery_timeout_ms, _parse_timeout_ms("--request-timeout", request_timeout)
-        ),
+        request_ms=min(delivery_timeout_ms, request_timeout_ms),
         transactional_id=transaction,
         transaction_timeout_ms=_parse_timeout_ms("--transaction-timeout", transaction_timeout),
     )
@@ -208,27 +207,17 @@ def produce(
                 if reader.problem is not None:
                     raise reader.problem
 
-        with sender.handling_signals():
-            try:
-                with nullcontext() if transaction is None else sender.in_transaction(aborts=abort):
-                    if transaction is not None and is_typed:
-                        ends = "aborts" if abort else "commits"
-                        output.note(
-                            f"transaction {transaction}: Ctrl-D {ends} it, Ctrl-C aborts it"
-                        )
-                    for number, line in enumerate(input_lines(), 1):
-                        if (record := parse(line, number)) is not None:
-                            if checks_subject and _lacks_schema_id(record):
-                                checks_subject = False
-                                _warn_if_subject_exists(topic, cluster, bootstrap, registry)
-                            sender.send(record, key_bytes, headers, partition)
-            except KeyboardInterrupt:
-                output.note("")
-                sender.finish_interrupted()
-            except (UsageError, ApiError) as problem:
-                sender.fail(problem)
-            else:
-                sender.finish()
+        scope = nullcontext() if transaction is None else sender.in_transaction(aborts=abort)
+        with sender.sending(), scope:
+            if transaction is not None and is_typed:
+                ends = "aborts" if abort else "commits"
+                output.note(f"transaction {transaction}: Ctrl-D {ends} it, Ctrl-C aborts it")
+            for number, line in enumerate(input_lines(), 1):
+                if (record := parse(line, number)) is not None:
+                    if checks_subject and _lacks_schema_id(record):
+                        checks_subject = False
+                        _warn_if_subject_exists(topic, cluster, bootstrap, registry)
+                    sender.send(record, key_bytes, headers, partition)
 
 
 def _lacks_schema_id(record: InputRecord) -> bool:
@@ -295,16 +284,13 @@ def _make_line_parser(input_format: InputFormat, delimiter: bytes | None) -> Par
 
     def split_key_and_value(line: bytes, number: int) -> InputRecord | None:
         key, found, value = line.partition(delimiter)
-        if not found:
-            if not line.strip():
-                return None
-            excerpt = line[:60].decode("utf-8", "replace")
-            raise InvalidInput(
-                f"line {number} has no {delimiter.decode('utf-8', 'replace')!r} between key and"
-                " value",
-                f"the line is {excerpt!r}",
-            )
-        return InputRecord(number, value, key)
+        if found:
+            return InputRecord(number, value, key)
+        if not line.strip():
+            return None
+        expected, excerpt = delimiter.decode(errors="replace"), line[:60].decode(errors="replace")
+        what = f"line {number} has no {expected!r} between key and value"
+        raise InvalidInput(what, f"the line is {excerpt!r}")
 
     return split_key_and_value
 

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
+from itertools import compress
 from typing import Annotated
 
 import typer
 
+from kcluster.basics.quantities import parse_number, parse_size
 from kcluster.cli.framework import output
 from kcluster.cli.framework.kafka import local_admin
-from kcluster.cli.framework.numbers import parse_number, parse_size
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import flag, option, shared_option
 from kcluster.cli.framework.printer import Table, display
@@ -168,35 +170,26 @@ def unset(
     \b
     kcluster quota unset --client-id app
     """
-    entity = _parse_entity(
-        client_id, user, default, default_user, "kcluster quota unset --client-id app"
-    )
-    named = [
-        key for key, is_named in zip(KEYS, (produce, consume, request), strict=True) if is_named
-    ]
-    _alter_quotas(cluster, entity, {}, named or list(KEYS))
-    removed = ", ".join(KEYS[key] for key in named or KEYS)
+    example = "kcluster quota unset --client-id app"
+    entity = _parse_entity(client_id, user, default, default_user, example)
+    keys = list(compress(KEYS, (produce, consume, request))) or list(KEYS)
+    _alter_quotas(cluster, entity, {}, keys)
+    removed = ", ".join(KEYS[key] for key in keys)
     output.success(f"{_format_entity(entity)}: removed {removed}")
 
 
 def _format_entity(entity: Entity) -> str:
-    return ", ".join(
-        f"{kind} {DEFAULT_NAME if name is None else name}" for kind, name in reversed(entity)
-    )
+    return ", ".join(f"{kind} {_entity_name(dict(entity), kind)}" for kind, _ in reversed(entity))
 
 
 def _parse_entity(
     client_id: str | None, user: str | None, default: bool, default_user: bool, example: str
 ) -> Entity:
-    twice = (default and client_id is not None) or (default_user and user is not None)
-    if twice or "" in (client_id, user):
-        raise InvalidInput(
-            "the client or user is not clear",
-            "--client-id and --default exclude each other, as do --user and --default-user"
-            if twice
-            else "a name is empty",
-            example,
-        )
+    if (default and client_id is not None) or (default_user and user is not None):
+        why = "--client-id and --default exclude each other, as do --user and --default-user"
+        raise InvalidInput("the client or user is not clear", why, example)
+    if "" in (client_id, user):
+        raise InvalidInput("the client or user is not clear", "a name is empty", example)
     if not (default or default_user or client_id or user):
         raise InvalidInput(
             "no client or user is given",
@@ -213,17 +206,11 @@ def _parse_rate(option: str, text: str | None) -> float | None:
 def _parse_percentage(text: str | None) -> float | None:
     if text is None:
         return None
-    try:
-        share = float(parse_number(text.removesuffix("%")))
-    except ValueError:
-        share = -1
-    if not 0 < share < 1e6:
-        raise InvalidInput(
-            f"--request {text!r} is not a percentage",
-            "it must be a number such as 50 or 12.5",
-            EXAMPLE,
-        )
-    return share
+    with suppress(ValueError):
+        if 0 < (share := float(parse_number(text.removesuffix("%")))) < 1e6:
+            return share
+    why = "it must be a number such as 50 or 12.5"
+    raise InvalidInput(f"--request {text!r} is not a percentage", why, EXAMPLE)
 
 
 def _alter_quotas(

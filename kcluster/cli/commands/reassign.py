@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 import typer
 
 from kcluster.basics.model import TopicPartition, duration_text, pluralize
+from kcluster.basics.quantities import parse_size
 from kcluster.cli.framework import output
-from kcluster.cli.framework.numbers import parse_size
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -269,5 +269,5 @@ class _CopyProgressBar:
 
     def close(self) -> None:
         if self._is_drawn:
-            output.show_progress("")
+            output.erase_progress()
             self._is_drawn = False

@@ -58,9 +58,8 @@ def restart(
         steps: Sequence[object] = [{"id": id} for id in chosen]
         with show_recoveries(control) as line:
             if rolling:
-                steps = rolling_restart(
-                    connections, chosen, timeout_ms, partial(_print_restart_times, line)
-                )
+                on_restarted = partial(_print_restart_times, line)
+                steps = rolling_restart(connections, chosen, timeout_ms, on_restarted)
             else:
                 control.run_command(c.Restart(chosen, timeout_ms))
         total_ms = round((time.monotonic() - begun) * 1000, 1)

@@ -12,9 +12,8 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
-from types import FrameType
+from contextlib import closing
+from functools import partial
 
 import typer
 
@@ -84,10 +83,9 @@ def run(
     )  # fmt: skip
     with Cluster._from_description(description) as cluster, closing(ProgramRunner()) as programs:
         output.note(f"cluster {cluster.name} accepts writes at {cluster.bootstrap}")
-        process = programs.start(
-            program, program_environment(cluster, env or ()), in_foreground=True
-        )
-        with forward_signals(process):
+        environment = program_environment(cluster, env or ())
+        process = programs.start(program, environment, in_foreground=True)
+        with handle_signals(PASSED_ON, partial(_forward_signal, process)):
             return shell_exit_code(process.wait())
 
 
@@ -98,17 +96,11 @@ def check_program(program: list[str], hint: str) -> None:
         raise ProgramNotFound(f"cannot run {program[0]}", why, hint)
 
 
-@contextmanager
-def forward_signals(process: subprocess.Popen[bytes]) -> Iterator[None]:
-    """Forward signals to the program, so that it decides when to exit."""
-
-    def forward_signal(number: int, frame: FrameType | None) -> None:
-        if number in (signal.SIGINT, signal.SIGQUIT) and _is_in_foreground():
-            return  # the terminal sends Ctrl-C and Ctrl-\ to the program, too
-        process.send_signal(number)
-
-    with handle_signals(PASSED_ON, forward_signal):
-        yield
+def _forward_signal(process: subprocess.Popen[bytes], number: int, _: object) -> None:
+    """Forward a signal to the program, so that it decides when to exit."""
+    if number in (signal.SIGINT, signal.SIGQUIT) and _is_in_foreground():
+        return  # the terminal sends Ctrl-C and Ctrl-\ to the program, too
+    process.send_signal(number)
 
 
 def _is_in_foreground() -> bool:

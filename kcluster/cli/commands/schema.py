@@ -212,9 +212,8 @@ def check(
     earlier: dict[str, Path] = {}
     same: dict[str, dict[str, list[str]]] = {}
     if against is not None:
-        level = _parse_level(
-            "BACKWARD" if level is None else level, [e for e in LEVELS if e != "NONE"]
-        )
+        levels = [name for name in LEVELS if name != "NONE"]
+        level = _parse_level("BACKWARD" if level is None else level, levels)
         results, earlier = compare_schema_files(files, against, level, subject, kind, output.note)
     elif level is not None:
         why = "a registry applies the level of each subject"
@@ -225,11 +224,8 @@ def check(
             for note in checked.notes:
                 output.note(note)
             results = list(checked.check())
-            same = {
-                result.subject: checked.subjects_sharing_types(result.subject)
-                for result in results
-                if result.is_first
-            }
+            new_subjects = [result.subject for result in results if result.is_first]
+            same = {name: checked.subjects_sharing_types(name) for name in new_subjects}
     for result in results:
         if existing and result.is_first:
             result.incompatibilities.append("The subject does not exist, and --existing needs it.")
@@ -287,9 +283,8 @@ def delete(
         for is_permanent in (False, True) if permanent else (False,):
             try:
                 versions = client.delete(subject, version, permanent=is_permanent)
-                output.success(
-                    f"{name} {'permanently deleted' if is_permanent else 'soft-deleted'}"
-                )
+                outcome = "permanently deleted" if is_permanent else "soft-deleted"
+                output.success(f"{name} {outcome}")
             except RegistryRefused as refusal:
                 if refusal.code not in MISSING:
                     raise

@@ -136,11 +136,6 @@ def _segment_row(segment: SegmentFile, *, is_wide: bool) -> list[Any]:
         segment.leader_epochs,
     ]
     if is_wide:
-        row += [
-            segment.batches,
-            segment.bytes,
-            output.format_time(segment.first_timestamp),
-            output.format_time(segment.last_timestamp),
-            segment.path,
-        ]
+        timestamps = map(output.format_time, (segment.first_timestamp, segment.last_timestamp))
+        row += [segment.batches, segment.bytes, *timestamps, segment.path]
     return row

@@ -156,17 +156,12 @@ def sim(
 
 
 def _refuse_mixed_options(some: dict[str, Any], others: dict[str, Any]) -> None:
-    given = [
-        [
-            name
-            for name, value in options.items()
-            if not (value is None or value is False or value == "")
-        ]
-        for options in (some, others)
-    ]
-    if all(given):
+    def given(options: dict[str, Any]) -> list[str]:
+        return [name for name, v in options.items() if v is not False and v not in (None, "")]
+
+    if given(some) and given(others):
         raise InvalidInput(
-            f"{given[0][0]} and {given[1][0]} exclude each other",
+            f"{given(some)[0]} and {given(others)[0]} exclude each other",
             "they belong to different kinds of runs",
             "kcluster sim --help",
         )
@@ -255,11 +250,9 @@ def _shrink_failure(trial: SimTrial, runs_max: int, limit_s: float, output_forma
         nonlocal smallest
         if attempt.fails:
             smallest = attempt.trial
-        output.note(
-            f"run {attempt.number}: {pluralize(attempt.faults, 'fault')},"
-            f" {attempt.trial.fault_ms:,} ms:"
-            f" {'same failure' if attempt.fails else 'not the same failure'}"
-        )
+        size = f"{pluralize(attempt.faults, 'fault')}, {attempt.trial.fault_ms:,} ms"
+        outcome = "same failure" if attempt.fails else "not the same failure"
+        output.note(f"run {attempt.number}: {size}: {outcome}")
 
     try:
         with WorkerPool(1, limit_s) as workers:
@@ -281,9 +274,8 @@ def _shrink_failure(trial: SimTrial, runs_max: int, limit_s: float, output_forma
 
 def _print_shrink_result(trial: SimTrial, shrunk: ShrinkResult, runs_max: int) -> None:
     if not shrunk.is_done:
-        output.note(
-            f"stopped after {pluralize(runs_max, 'run')}; more --shrink-runs may find fewer faults"
-        )
+        runs = pluralize(runs_max, "run")
+        output.note(f"stopped after {runs}; more --shrink-runs may find fewer faults")
     if not shrunk.is_repeatable:
         output.note("this failure is not repeatable: a second run did not end in the same way")
     failure = shrunk.outcome.failure or shrunk.first.failure
@@ -328,25 +320,22 @@ def _run_many_seeds(
     now = 0
     with ResultsFile.open(path, make_results_header(trial)) as results:
         todo = [seed for seed in seeds if seed not in results.outcomes]
-        if len(todo) < len(seeds):
-            output.note(
-                f"{len(seeds) - len(todo)} of {pluralize(len(seeds), 'seed')} already in {path}"
-            )
-        bad = sum(results.outcomes[seed].failure is not None
-                  for seed in seeds if seed in results.outcomes)  # fmt: skip
+        stored = [outcome for seed, outcome in results.outcomes.items() if seed in seeds]
+        if stored:
+            output.note(f"{len(stored)} of {pluralize(len(seeds), 'seed')} already in {path}")
+        bad = sum(outcome.failure is not None for outcome in stored)
         trials = (msgspec.structs.replace(trial, seed=seed) for seed in todo)
         try:
             with WorkerPool(jobs, limit_s) as workers, _open_progress(len(seeds)) as bar:
-                bar.show(len(seeds) - len(todo), bad, 0.0)
+                bar.show(len(stored), bad, 0.0)
                 for _, outcome in workers.run(trials if not (bad and is_exit_first) else ()):
                     results.add(outcome)
                     now += 1
                     if outcome.failure is not None:
                         bad += 1
-                        bar.print_failure(
-                            describe_failed_seed(trial, outcome.seed, outcome.failure)
-                        )
-                    bar.show(len(seeds) - len(todo) + now, bad, now / _elapsed_s(began_s))
+                        failed = describe_failed_seed(trial, outcome.seed, outcome.failure)
+                        bar.print_failure(failed)
+                    bar.show(len(stored) + now, bad, now / _elapsed_s(began_s))
                     if bad and is_exit_first:
                         break
         except KeyboardInterrupt:

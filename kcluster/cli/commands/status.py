@@ -26,7 +26,7 @@ from kcluster.cli.framework.options import (
     OutputFormat,
     SaveAs,
     SaveReadOnlyAs,
-    parse_duration_ms,
+    optional_seconds,
 )
 from kcluster.cli.framework.output import styled_line
 from kcluster.cli.framework.parameters import flag, option
@@ -102,10 +102,9 @@ def status(
     kcluster status --watch
     kcluster status --wait-healthy --timeout 1m
     """
-    timeout_s = None if timeout is None else parse_duration_ms(timeout) / 1000
-    cluster, external = connection_options.resolve_external(
-        cluster, bootstrap, connection_options.parse_save_options(save, save_read_only)
-    )
+    timeout_s = optional_seconds(timeout)
+    save_request = connection_options.parse_save_options(save, save_read_only)
+    cluster, external = connection_options.resolve_external(cluster, bootstrap, save_request)
     if watch:
         with until_terminated():
             _watch_status(cluster, external, output_format)
@@ -173,9 +172,8 @@ def _watch_status(cluster: str, external: Target | None, output_format: Format) 
         Live(console=console, auto_refresh=False, screen=True) as live,
     ):
         while True:
-            live.update(
-                _render_status(next_snapshot(), is_wide=output_format is Format.WIDE), refresh=True
-            )
+            view = _render_status(next_snapshot(), is_wide=output_format is Format.WIDE)
+            live.update(view, refresh=True)
 
 
 def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
@@ -185,17 +183,12 @@ def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
     silent = snapshot.external.silent if snapshot.external else {}
     running = sum(node.state == "running" and node.id not in silent for node in snapshot.brokers)
     style = {"ok": "bold green", "degraded": "bold yellow"}.get(snapshot.health, "bold red")
-    head = Text.assemble(
-        (snapshot.name, "bold"),
-        "  ",
-        (snapshot.health.upper(), style),
-        f"  brokers {running}/{len(snapshot.brokers)}",
-        _controller_text(snapshot),
-        f"  like Kafka {snapshot.like_kafka}" if snapshot.like_kafka else "",
-        f"  clock {format_duration(snapshot.clock_ahead_ms)} ahead"
-        if snapshot.clock_ahead_ms
-        else "",
-    )
+    head = Text.assemble((snapshot.name, "bold"), "  ", (snapshot.health.upper(), style))
+    head.append(f"  brokers {running}/{len(snapshot.brokers)}{_controller_text(snapshot)}")
+    if snapshot.like_kafka:
+        head.append(f"  like Kafka {snapshot.like_kafka}")
+    if snapshot.clock_ahead_ms:
+        head.append(f"  clock {format_duration(snapshot.clock_ahead_ms)} ahead")
     parts: list[Any] = [head, styled_line(f"bootstrap {snapshot.bootstrap}")]
     if snapshot.security.text:
         parts.append(styled_line(f"security  {snapshot.security.text}"))
@@ -203,17 +196,13 @@ def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
         process = f"  pid {registry.pid}  {output.size(registry.rss)}" if registry.pid else ""
         parts.append(styled_line(f"registry  {registry.url}  {registry.state}{process}"))
     parts += [styled_line(f"! {problem}", "yellow") for problem in snapshot.problems]
-    parts += [
-        styled_line(f"fault {_format_fault(fault, snapshot.at_ms)}", "yellow")
-        for fault in snapshot.faults
-    ]
+    for fault in snapshot.faults:
+        parts.append(styled_line(f"fault {_format_fault(fault, snapshot.at_ms)}", "yellow"))
     notices = snapshot.notices if is_wide else snapshot.notices[:NOTICES_SHOWN]
     parts += [styled_line(f"· {notice}", "dim") for notice in notices]
-    if len(notices) < len(snapshot.notices):
-        more = len(snapshot.notices) - len(notices)
-        parts.append(
-            styled_line(rewrite_commands(f"· {more} more: kcluster status -o wide"), "dim")
-        )
+    if more := len(snapshot.notices) - len(notices):
+        hint = rewrite_commands("kcluster status -o wide")
+        parts.append(styled_line(f"· {more} more: {hint}", "dim"))
     waits = held_back_texts(snapshot)
     if len(waits) > NOTICES_SHOWN:
         others = pluralize(len(waits) - NOTICES_SHOWN, "other transaction")
@@ -222,29 +211,22 @@ def _render_status(snapshot: ClusterSnapshot, *, is_wide: bool) -> Group:
     if snapshot.external is None:
         parts += [styled_line(""), _broker_table(snapshot, is_wide=is_wide)]
     else:
-        parts += [
-            styled_line(f"· not known: {names}, because {why}", "dim")
-            for why, names in snapshot.external.unknown_by_reason().items()
-        ]
+        for why, names in snapshot.external.unknown_by_reason().items():
+            parts.append(styled_line(f"· not known: {names}, because {why}", "dim"))
         if snapshot.brokers:
             parts += [styled_line(""), _external_broker_table(snapshot, silent, is_wide=is_wide)]
     if snapshot.partitions:
         moving = sum(partition.is_reassigning for partition in snapshot.partitions)
         legend = LEGEND + (REASSIGNMENT_LEGEND if moving else "")
-        parts += [
-            styled_line(""),
-            _partition_table(snapshot, is_wide=is_wide),
-            styled_line(legend, "dim"),
-        ]
+        table = _partition_table(snapshot, is_wide=is_wide)
+        parts += [styled_line(""), table, styled_line(legend, "dim")]
         if moving:
             text = f"{pluralize(moving, 'partition')} being reassigned"
             text += "" if snapshot.external else ": kcluster reassign --status"
             parts.append(styled_line(rewrite_commands(text), "dim"))
     elif snapshot.external and snapshot.brokers:
-        parts += [
-            styled_line(""),
-            styled_line("There are no topics that this user may describe.", "dim"),
-        ]
+        text = "There are no topics that this user may describe."
+        parts += [styled_line(""), styled_line(text, "dim")]
     return Group(*parts)
 
 
@@ -256,45 +238,32 @@ def _controller_text(snapshot: ClusterSnapshot) -> str:
 
 
 def _format_fault(fault: ActiveFault, now_ms: int) -> str:
+    text = f"{fault.number}: {fault.text}"
     if fault.ends_ms is None:
-        return rewrite_commands(
-            f"{fault.number}: {fault.text}; to end it: kcluster heal {fault.number}"
-        )
-    left_ms = max(0, fault.ends_ms - now_ms)
-    return f"{fault.number}: {fault.text}; ends in {duration_text(left_ms)}"
+        return rewrite_commands(f"{text}; to end it: kcluster heal {fault.number}")
+    return f"{text}; ends in {duration_text(max(0, fault.ends_ms - now_ms))}"
 
 
 def _broker_table(snapshot: ClusterSnapshot, *, is_wide: bool) -> Any:
-    columns = ["ID", "STATE", "PID", "ADDRESS", "RSS", "LEADS", "REPLICAS", "SIZE", "SEGMENTS",
-               "MAX LAG"]  # fmt: skip
-    rows: list[list[Any]] = [
-        ["coord", snapshot.coordinator.state, snapshot.coordinator.pid, None,
-         output.size(snapshot.coordinator.rss) if snapshot.coordinator.pid else None,
-         None, None, None, None, None]
-    ]  # fmt: skip
+    def process_row(process: CoordinatorStatus | BrokerStatus) -> dict[str, Any]:
+        rss = output.size(process.rss) if process.pid else None
+        details = {"STARTS": process.starts, "LAST END": process.last_end, "DATA": process.data_dir}
+        return {"STATE": process.state, "PID": process.pid, "RSS": rss, **details}
+
+    rows = [process_row(snapshot.coordinator) | {"ID": "coord"}]
     for broker in snapshot.brokers:
-        rows.append(
-            [broker.id, _broker_state(broker), broker.pid, format_address(broker.host, broker.port),
-             output.size(broker.rss) if broker.pid else None, broker.leads, broker.replicas,
-             output.size(broker.size), broker.segments, broker.max_lag]
-        )  # fmt: skip
+        row = process_row(broker) | {"ID": broker.id, "STATE": _broker_state(broker)}
+        row |= {"ADDRESS": format_address(broker.host, broker.port), "RACK": broker.rack}
+        row |= {"LEADS": broker.leads, "REPLICAS": broker.replicas, "MAX LAG": broker.max_lag}
+        rows.append(row | {"SIZE": output.size(broker.size), "SEGMENTS": broker.segments})
+    figures = ["RSS", "LEADS", "REPLICAS", "SIZE", "SEGMENTS", "MAX LAG"]
+    columns = ["ID", "STATE", "PID", "ADDRESS", *figures]
     if any(broker.rack for broker in snapshot.brokers):
         columns.append("RACK")
-        rows[0].append(None)
-        for row, broker in zip(rows[1:], snapshot.brokers, strict=True):
-            row.append(broker.rack)
     if is_wide:
         columns += ["STARTS", "LAST END", "DATA"]
-        processes: list[CoordinatorStatus | BrokerStatus] = [
-            snapshot.coordinator,
-            *snapshot.brokers,
-        ]
-        for row, process in zip(rows, processes, strict=True):
-            row += [process.starts, process.last_end, process.data_dir]
-    return output.make_table(
-        columns, rows,
-        numbers=["PID", "RSS", "LEADS", "REPLICAS", "SIZE", "SEGMENTS", "MAX LAG", "STARTS"],
-    )  # fmt: skip
+    cells = [[row.get(column) for column in columns] for row in rows]
+    return output.make_table(columns, cells, numbers=["PID", *figures, "STARTS"])
 
 
 def _external_broker_table(
@@ -302,14 +271,13 @@ def _external_broker_table(
 ) -> Any:
     columns = ["ID", "STATE", "ADDRESS", "LEADS", "REPLICAS", "SIZE", "MAX LAG", "RACK",
                "DISK USED", "DISK FREE"]  # fmt: skip
-    rows = [
-        [node.id, "no response" if node.id in silent else node.state,
-         format_address(node.host, node.port) if node.host else None, node.leads, node.replicas,
-         _format_size(node.size), node.max_lag, node.rack,
-         *((_format_size(node.disk_used), _format_size(node.disk_free)) if is_wide else (None,
-             None))]
-        for node in snapshot.brokers
-    ]  # fmt: skip
+    rows = []
+    for node in snapshot.brokers:
+        state = "no response" if node.id in silent else node.state
+        address = format_address(node.host, node.port) if node.host else None
+        figures = node.leads, node.replicas, _format_size(node.size), node.max_lag
+        disk = (node.disk_used, node.disk_free) if is_wide else (None, None)
+        rows.append([node.id, state, address, *figures, node.rack, *map(_format_size, disk)])
     numbers = ["LEADS", "REPLICAS", "SIZE", "MAX LAG", "DISK USED", "DISK FREE"]
     return _table_of_known_columns(columns, rows, numbers)
 
@@ -321,9 +289,8 @@ def _format_size(count: int | None) -> str | None:
 def _table_of_known_columns(columns: list[str], rows: list[list[Any]], numbers: list[str]) -> Any:
     """Return a table without the columns whose values are all None."""
     kept = [at for at in range(len(columns)) if any(row[at] is not None for row in rows)]
-    return output.make_table(
-        [columns[at] for at in kept], [[row[at] for at in kept] for row in rows], numbers=numbers
-    )
+    cells = [[row[at] for at in kept] for row in rows]
+    return output.make_table([columns[at] for at in kept], cells, numbers=numbers)
 
 
 def _broker_state(broker: BrokerStatus) -> str:
@@ -385,27 +352,19 @@ def _replica_cell(replica: ReplicaStatus, *, is_wide: bool) -> str:
     return text
 
 
-def partition_rows(partitions: list[PartitionStatus]) -> list[list[Any]]:
-    """Return the table rows that `kcluster topic describe` prints."""
-    rows = []
-    for partition in partitions:
-        leader = next((r for r in partition.replicas if r.role == "leader"), None)
-        rows.append(
-            [
-                partition.partition,
-                partition.leader if partition.leader != NO_LEADER else "none",
-                partition.leader_epoch,
-                [
-                    f"{replica.broker}{_reassignment_mark(replica.broker, partition)}"
-                    for replica in partition.replicas
-                ],
-                partition.isr,
-                leader.log_start if leader else None,
-                leader.high_watermark if leader else None,
-                output.size(leader.size if leader else None),
-            ]
-        )
-    return rows
+def partition_row(partition: PartitionStatus) -> list[Any]:
+    """Return the table row that `kcluster topic describe` prints for a partition."""
+    leader = next((r for r in partition.replicas if r.role == "leader"), None)
+    return [
+        partition.partition,
+        partition.leader if partition.leader != NO_LEADER else "none",
+        partition.leader_epoch,
+        [f"{r.broker}{_reassignment_mark(r.broker, partition)}" for r in partition.replicas],
+        partition.isr,
+        leader.log_start if leader else None,
+        leader.high_watermark if leader else None,
+        output.size(leader.size if leader else None),
+    ]
 
 
 def _reassignment_mark(broker: int, partition: PartitionStatus) -> str:

@@ -255,14 +255,12 @@ def _restart_kept_cluster(name: str) -> None:
     """Start the cluster of a trial again, in the background."""
     from kcluster.processes.launch import SupervisorProcess
 
-    is_up = False
+    command = "up"
     with closing(SupervisorProcess()) as launch, suppress(UsageError):
         description = ClusterSpec(
             name=name, reader="up", warn=output.note, file=False, ephemeral=False, detached=True
         )
         starting.start(description, launch, lambda _: None)
-        is_up = True
-    output.note(
-        f"cluster {name} is kept; see it with kcluster {'top' if is_up else 'up'} -c {name}"
-    )
+        command = "top"
+    output.note(f"cluster {name} is kept; see it with kcluster {command} -c {name}")
     output.note(f"to delete it: kcluster purge -c {name}")

@@ -100,9 +100,8 @@ def top(
         why = "the one disables the keys that the other enables"
         raise InvalidInput(f"{other} cannot be used with --allow-changes", why)
     name, new = cluster, connection_options.parse_save_options(save, save_read_only)
-    cluster, external = connection_options.resolve_external(
-        name, bootstrap, None if IS_TAB else new, registry
-    )
+    new = None if IS_TAB else new  # The server of --web has saved the name.
+    cluster, external = connection_options.resolve_external(name, bootstrap, new, registry)
     problem = "" if web or IS_TAB else why_no_tui()
     if problem:
         raise UsageError(

@@ -35,9 +35,8 @@ def serve_web_tui(name: str, host: str | None, port: int | None, *, is_read_only
         # The option may come from a config file, which may be changed while the server runs.
         words = [word for word in sys.argv[1:] if word != "--"] + ["--read-only"] * is_read_only
         command = interpreter.python_command("kcluster.cli.main", *words)
-        server = TuiWebServer(
-            command, host, title=f"kcluster top: {name}", is_read_only=is_read_only
-        )
+        title = f"kcluster top: {name}"
+        server = TuiWebServer(command, host, title=title, is_read_only=is_read_only)
 
         def print_address() -> None:
             output.data(f"http://{format_address(host, port)}/{server.token}")

@@ -24,6 +24,7 @@ from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     Bootstrap,
     ClusterName,
+    DeletedConfigs,
     Format,
     IfExists,
     IfNotExists,
@@ -41,7 +42,7 @@ from kcluster.cli.reports.settings import (
 )
 from kcluster.client.admin import Admin
 from kcluster.client_core.operations import EARLIEST, LATEST, try_delete_topics
-from kcluster.client_core.results import Config, CreatedTopic, NewTopic, Topic
+from kcluster.client_core.results import Config, NewTopic, Topic
 from kcluster.errors import ApiError, ErrorCode, InvalidInput
 
 app = typer.Typer(name="topic", help="Create, list, describe, alter, clean up and delete topics.",
@@ -83,65 +84,47 @@ def create(
     """
     topic = NewTopic(name, partitions, replicas, parse_settings(config))
     with open_admin(cluster, bootstrap) as admin:
-        result = _create_topic(
-            admin, topic, target_options(cluster, bootstrap), may_exist=if_not_exists
-        )
-    if result is None:
-        output.note(f"topic {name} already exists, and keeps its partitions and settings")
-        return
-    output.success(
-        f"topic {name}: {pluralize(result.partitions, 'partition')},"
-        f" replication factor {result.replication_factor}"
-    )
+        try:
+            [created] = admin.create_topics([topic])
+        except ApiError as error:
+            if if_not_exists and error.code is ErrorCode.TOPIC_ALREADY_EXISTS:
+                output.note(f"topic {name} already exists, and keeps its partitions and settings")
+                return
+            hint = _creation_hint(admin, topic, error, target_options(cluster, bootstrap))
+            raise to_usage_error(f"topic {name} was not created", error, hint) from None
+    note_ineffective_configs(topic.configs)
+    count = pluralize(created.partitions, "partition")
+    output.success(f"topic {name}: {count}, replication factor {created.replication_factor}")
 
 
-def _create_topic(
-    admin: Admin, topic: NewTopic, at: str, *, may_exist: bool = False
-) -> CreatedTopic | None:
-    """Create a topic. With `may_exist`, the result is None if there is one with this name."""
+def _creation_hint(admin: Admin, topic: NewTopic, error: ApiError, at: str) -> str:
+    """Return the command to try after the cluster has refused to create the topic."""
     name, partitions, replicas = topic.name, topic.partitions, topic.replicas
 
     def retry_command(name: str, partitions: int, replicas: int, options: str = "") -> str:
         counts = {"-p": partitions, "-r": replicas}
         flags = "".join(f" {flag} {count}" for flag, count in counts.items() if count > 0)
-        return command_with_name(
-            "topic create", name, f"{flags}{options or format_x_options(topic.configs)}{at}"
-        )
+        configs = options or format_x_options(topic.configs)
+        return command_with_name("topic create", name, f"{flags}{configs}{at}")
 
-    def hint_for_error(error: ApiError) -> str:
-        match error.code:
-            case ErrorCode.TOPIC_ALREADY_EXISTS:
-                return command_with_name("topic describe", name, at)
-            case ErrorCode.INVALID_REPLICATION_FACTOR if replicas != -1 and replicas < 1:
-                return retry_command(name, partitions, -1)
-            case ErrorCode.INVALID_REPLICATION_FACTOR:
-                brokers = len(admin.ids())
-                is_fewer = replicas == -1 or brokers < replicas
-                return (
-                    retry_command(name, partitions, brokers) if is_fewer else f"kcluster status{at}"
-                )
-            case ErrorCode.INVALID_PARTITIONS if partitions not in (-1, 1):
-                return retry_command(name, -1, replicas)
-            case ErrorCode.INVALID_TOPIC_EXCEPTION if (valid := re.sub(INVALID, "-", name)) != name:
-                return retry_command(valid, partitions, replicas)
-            case ErrorCode.INVALID_CONFIG if options := corrected_options(
-                "topic", topic.configs, [], error
-            ):
+    match error.code:
+        case ErrorCode.TOPIC_ALREADY_EXISTS:
+            return command_with_name("topic describe", name, at)
+        case ErrorCode.INVALID_REPLICATION_FACTOR if replicas != -1 and replicas < 1:
+            return retry_command(name, partitions, -1)
+        case ErrorCode.INVALID_REPLICATION_FACTOR:
+            brokers = len(admin.ids())
+            is_fewer = replicas == -1 or brokers < replicas
+            return retry_command(name, partitions, brokers) if is_fewer else f"kcluster status{at}"
+        case ErrorCode.INVALID_PARTITIONS if partitions not in (-1, 1):
+            return retry_command(name, -1, replicas)
+        case ErrorCode.INVALID_TOPIC_EXCEPTION if (valid := re.sub(INVALID, "-", name)) != name:
+            return retry_command(valid, partitions, replicas)
+        case ErrorCode.INVALID_CONFIG:
+            if options := corrected_options("topic", topic.configs, [], error):
                 return retry_command(name, partitions, replicas, options)
-            case ErrorCode.INVALID_CONFIG:
-                return "kcluster topic create --help"
-        return f"kcluster topic ls{at}"
-
-    try:
-        [created] = admin.create_topics([topic])
-    except ApiError as error:
-        if may_exist and error.code is ErrorCode.TOPIC_ALREADY_EXISTS:
-            return None
-        raise to_usage_error(
-            f"topic {name} was not created", error, hint_for_error(error)
-        ) from None
-    note_ineffective_configs(topic.configs)
-    return created
+            return "kcluster topic create --help"
+    return f"kcluster topic ls{at}"
 
 
 @app.command()
@@ -226,7 +209,7 @@ class _PartitionListing(NamedTuple):
 
 def _local_partitions(cluster: str, name: str) -> _PartitionListing:
     """Describe a topic's partitions in a kcluster cluster, whose brokers also report log sizes."""
-    from kcluster.cli.commands.status import partition_rows
+    from kcluster.cli.commands.status import partition_row
     from kcluster.observe.build_status import request_snapshot
     from kcluster.supervisor_client.control import BusClient
     from kcluster.supervisor_client.find import connect
@@ -236,7 +219,7 @@ def _local_partitions(cluster: str, name: str) -> _PartitionListing:
     if not partitions:
         error = ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
         raise to_usage_error(f"there is no topic {name}", error, "kcluster topic ls")
-    return _PartitionListing(partitions, partition_rows(partitions))
+    return _PartitionListing(partitions, list(map(partition_row, partitions)))
 
 
 def _remote_partitions(admin: Admin, topic: Topic) -> _PartitionListing:
@@ -273,9 +256,7 @@ def config(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
     pairs: Configs = None,
-    removed: list[str] | None = option(
-        "-d, --delete KEY", "Set a setting back to its default; can be repeated."
-    ),
+    removed: DeletedConfigs = None,
     bootstrap: Bootstrap = None,
     output_format: OutputFormat = Format.TABLE,
     if_exists: IfExists = False,
@@ -341,9 +322,8 @@ def _alter_configs(
         options = corrected_options("topic", pairs, removed, error) or " -o wide"
         return command_with_name("topic config", name, f"{options}{at}")
 
-    with explain_errors(
-        f"the settings of topic {name} were not changed", hint_for_error, admin, name
-    ):
+    what = f"the settings of topic {name} were not changed"
+    with explain_errors(what, hint_for_error, admin, name):
         alter_configs(admin, "topic", name, pairs, removed)
     note_ineffective_configs(pairs)
 

@@ -82,17 +82,14 @@ def _print_list(
          txn.coordinator]
         for txn in transactions
     ]  # fmt: skip
-    rows += [
-        [None, "Hanging", _format_age(txn.last_timestamp, now_ms),
-            format_partitions([_partition_of(txn)]),
-         txn.producer_id, txn.producer_epoch, None]
-        for txn in hanging
-    ]  # fmt: skip
+    for txn in hanging:
+        age = _format_age(txn.last_timestamp, now_ms)
+        partition = format_partitions([_partition_of(txn)])
+        rows.append([None, "Hanging", age, partition, txn.producer_id, txn.producer_epoch, None])
     output.table(columns, rows, numbers=columns[4:])
     for txn in hanging:
-        output.note(
-            f"{_partition_of(txn)} has a hanging transaction; to end it: {_abort_command(txn)}"
-        )
+        command = _abort_command(txn)
+        output.note(f"{_partition_of(txn)} has a hanging transaction; to end it: {command}")
 
 
 @app.command()
@@ -209,11 +206,9 @@ def explain_stable_offset(
         return
     first = transactions[0]
     offset = _last_stable_offset(transactions, high_watermark)
-    whose = (
-        f"transactional id {first.transaction.transactional_id}"
-        if first.transaction
-        else f"a hanging transaction of producer {first.producer_id}"
-    )
+    whose = f"a hanging transaction of producer {first.producer_id}"
+    if first.transaction:
+        whose = f"transactional id {first.transaction.transactional_id}"
     age = _format_age(_start_time_ms(first), _now_ms())
     output.data(
         f"{tp}: the last stable offset has been {offset} for {age}, because of {whose};"
@@ -236,9 +231,8 @@ def _start_time_ms(txn: OpenTransaction) -> int:
 def _abort_command(txn: OpenTransaction) -> str:
     if txn.transaction is not None:
         return command_with_name("transaction abort", txn.transaction.transactional_id)
-    return command_with_name(
-        "transaction abort", str(_partition_of(txn)), f" --offset {txn.first_offset}"
-    )
+    partition = str(_partition_of(txn))
+    return command_with_name("transaction abort", partition, f" --offset {txn.first_offset}")
 
 
 def _find_partitions(admin: Admin, name: str, at: str) -> list[TopicPartition]:
@@ -252,13 +246,11 @@ def _find_partitions(admin: Admin, name: str, at: str) -> list[TopicPartition]:
 
 def _unknown_id_error(admin: Admin, id: str, at: str) -> UsageError:
     near = similar_names(id, [txn.transactional_id for txn in admin.transactions()])
-    return NotFound(
-        f"there is no transactional id {id}",
-        similar_names_text(id, near) or "no coordinator knows it",
-        command_with_name("transaction describe", near[0], at)
-        if near
-        else f"kcluster transaction ls{at}",
-    )
+    what = f"there is no transactional id {id}"
+    if not near:
+        return NotFound(what, "no coordinator knows it", f"kcluster transaction ls{at}")
+    hint = command_with_name("transaction describe", near[0], at)
+    return NotFound(what, similar_names_text(id, near), hint)
 
 
 @app.command()

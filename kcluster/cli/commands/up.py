@@ -286,9 +286,8 @@ class _UpCommand(msgspec.Struct):
         if self._metrics_port is not None:
             from kcluster.cli.commands.metrics import start_metrics_process
 
-            output.note(
-                f"metrics: {start_metrics_process(self._description.name, self._metrics_port)}"
-            )
+            url = start_metrics_process(self._description.name, self._metrics_port)
+            output.note(f"metrics: {url}")
 
     def _print_start_event(self, line: starting.Line) -> None:
         name, event = self._description.name, line.get("event", "running")
@@ -302,9 +301,8 @@ class _UpCommand(msgspec.Struct):
             case "running":
                 starting.check_same_options(line)
                 self._is_up = self._was_running = True
-                output.note(
-                    f"cluster {name} is already running; its data is in {line['directory']}"
-                )
+                directory = line["directory"]
+                output.note(f"cluster {name} is already running; its data is in {directory}")
                 output.data(line["bootstrap"])
             case "waiting":
                 output.note(line["text"])

@@ -12,7 +12,7 @@ import typer
 
 from kcluster.basics.command_hints import command_with_name
 from kcluster.cli.framework import output
-from kcluster.cli.framework.kafka import local_admin, similar_names_text, target_options
+from kcluster.cli.framework.kafka import local_admin, similar_names_text
 from kcluster.cli.framework.options import (
     DEFAULT_CLUSTER,
     ClusterName,
@@ -20,6 +20,7 @@ from kcluster.cli.framework.options import (
     IfExists,
     IfNotExists,
     OutputFormat,
+    cluster_option,
 )
 from kcluster.cli.framework.parameters import argument, shared_option
 from kcluster.cli.framework.printer import Table, display
@@ -87,7 +88,7 @@ def add(
             raise UsageError(
                 f"there is a user {name} already",
                 "",
-                command_with_name("user password", name, target_options(cluster, None)),
+                command_with_name("user password", name, cluster_option(cluster)),
             )
         _set_password(admin, cluster, name, password)
 
@@ -123,7 +124,7 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists =
         raise UsageError(
             f"{name} cannot be removed",
             "a cluster with authentication always has this user",
-            command_with_name("user password", name, target_options(cluster, None)),
+            command_with_name("user password", name, cluster_option(cluster)),
         )
     with _admin_for_user_change(name, cluster) as admin:
         users = admin.describe_user_scram_credentials()
@@ -181,14 +182,14 @@ def _list_users(cluster: str) -> dict[str, list[ScramCredentialInfo]]:
 
 
 def _admin_for_user_change(name: str, cluster: str) -> AbstractContextManager[Admin]:
-    hint = f"kcluster user ls{target_options(cluster, None)}"
+    hint = f"kcluster user ls{cluster_option(cluster)}"
     return local_admin(cluster, f"the user {name} was not changed", hint)
 
 
 def _check_user_exists(name: str, users: Collection[str], cluster: str) -> None:
     """Raise NotFound if `name` is not among `users`."""
     if name not in users:
-        hint = f"kcluster user ls{target_options(cluster, None)}"
+        hint = f"kcluster user ls{cluster_option(cluster)}"
         raise NotFound(f"there is no user {name}", similar_names_text(name, users), hint)
 
 

@@ -16,7 +16,7 @@ from kcluster.cli.framework.options import (
     ClusterName,
     Format,
     OutputFormat,
-    parse_duration_ms,
+    optional_seconds,
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
 from kcluster.cli.framework.printer import display
@@ -48,7 +48,7 @@ def attach_with_timeout(name: str, timeout: str | None) -> Iterator[tuple[Cluste
     """Attach to a running cluster, and yield it together with the timeout in seconds."""
     from kcluster.cluster import Cluster
 
-    seconds = None if timeout is None else parse_duration_ms(timeout) / 1000
+    seconds = optional_seconds(timeout)
     with Cluster.attach(name) as cluster:
         yield cluster, seconds
 

@@ -88,9 +88,8 @@ def why(
 
     since_ms = wall_time_ago(since)
     if partition.startswith(GROUP_PREFIX):
-        _explain_group_changes(
-            partition.removeprefix(GROUP_PREFIX), cluster, since_ms, output_format
-        )
+        group = partition.removeprefix(GROUP_PREFIX)
+        _explain_group_changes(group, cluster, since_ms, output_format)
         return
     directory, _ = recorded_cluster(cluster)
     events = list(read_events(directory / "logs"))
@@ -189,9 +188,8 @@ def _explain_in_flight(cluster: str, group: str | None, only: Sequence[TopicPart
         return
     for name, by_partition in sorted(groups.items()):
         states = [state for tp, state in by_partition.items() if not only or tp in only]
-        for text in filter(
-            None, (describe_most_redelivered(states), describe_full_partition(states))
-        ):
+        texts = describe_most_redelivered(states), describe_full_partition(states)
+        for text in filter(None, texts):
             output.line(f"now in group {name}: {text}")
 
 
@@ -217,24 +215,23 @@ def _changes_since(history: PartitionHistory, since_ms: int) -> list[PartitionCh
 
 def _print_history(history: PartitionHistory, since_ms: int) -> None:
     changes = _changes_since(history, since_ms)
-    output.data(
-        f"{history.tp}: {_format_state(history.changes[-1])}"
-        if history.changes
-        else f"{history.tp}:"
-    )
+    state = f" {_format_state(history.changes[-1])}" if history.changes else ""
+    output.data(f"{history.tp}:{state}")
     for end in history.earlier_ends:
         if end.at_ms >= since_ms:
             output.data(f"{format_local_time(end.at_ms)}  {end}")
-    if not history.is_whole:
-        output.data(
-            "the stored events of partitions begin at"
-            f" {format_local_time(history.journal_begins_ms)};"
-            " earlier changes are not known"
-        )
+    _print_journal_start(history, "partitions")
     for change in changes:
         output.data(f"{format_local_time(change.at_ms)}  {change}")
     if not changes:
         output.note("no changes in that time" if since_ms else "no changes are stored")
+
+
+def _print_journal_start(history: PartitionHistory | GroupHistory, kind: str) -> None:
+    """Print when the stored events begin, if earlier ones were deleted."""
+    if not history.is_whole:
+        begins = format_local_time(history.journal_begins_ms)
+        output.data(f"the stored events of {kind} begin at {begins}; earlier changes are not known")
 
 
 def _format_state(change: PartitionChange) -> str:
@@ -338,9 +335,7 @@ def _live_groups(cluster: str) -> list[str] | None:
 def _print_group(history: GroupHistory, since_ms: int) -> None:
     from kcluster.observe.rebalances import entry_lines
 
-    if not history.is_whole:
-        begins = format_local_time(history.journal_begins_ms)
-        output.data(f"the stored events of groups begin at {begins}; earlier changes are not known")
+    _print_journal_start(history, "groups")
     _print_lines(line for entry in history.entries for line in entry_lines(entry))
     if not history.entries:
         output.note("no rebalances in that time" if since_ms else "no rebalances are stored")

@@ -39,9 +39,7 @@ def print_candidates(words: list[str]) -> int:
         prefix_length = words[-1].rindex(":") + 1
     with contextlib.suppress(Exception):
         for word, about in dict(_candidates(resolve_aliases(words[:-1]), words[-1])).items():
-            sys.stdout.write(
-                f"{word[prefix_length:]}\t{about}\n" if about else f"{word[prefix_length:]}\n"
-            )
+            sys.stdout.write(word[prefix_length:] + (f"\t{about}\n" if about else "\n"))
     return 0
 
 
@@ -112,11 +110,8 @@ def _value_candidates(
         return
     metavar = (param.metavar or "").strip("[].")
     words = metavar.split("|")
-    if (
-        param.name == "cluster"
-        or "CLUSTER" in words
-        or (param.name == "confirm" and path == ["purge"])
-    ):
+    confirms_cluster = param.name == "confirm" and path == ["purge"]
+    if param.name == "cluster" or "CLUSTER" in words or confirms_cluster:
         yield from _cluster_candidates()
         return
     if metavar == "SNAPSHOT" and path != ["snapshot", "save"]:
@@ -135,10 +130,8 @@ def _value_candidates(
         yield from ((word, "") for word in words if not word.isupper() or param.name != "mutant")
     takes_topic = "TOPIC" in metavar or param.name in ("topic", "topics")
     if takes_topic or (path[:1] == ["topic"] and metavar.startswith("NAME") and path != CREATE):
-        only_partitions = "TOPIC-PARTITION" in words
-        yield from _topic_candidates(
-            _selected_cluster(before), current, only_partitions=only_partitions
-        )
+        cluster = _selected_cluster(before)
+        yield from _topic_candidates(cluster, current, only_partitions="TOPIC-PARTITION" in words)
 
 
 CREATE = ["topic", "create"]
@@ -159,9 +152,8 @@ def _selected_cluster(before: Sequence[str]) -> str:
         return joined[-1] if joined else os.environ["KCLUSTER_CLUSTER"]
     from kcluster.cli.framework import defaults
 
-    value, _ = defaults.read_values(defaults.existing_files()).get(
-        (defaults.CLUSTER,), (DEFAULT_CLUSTER, None)
-    )
+    values = defaults.read_values(defaults.existing_files())
+    value, _ = values.get((defaults.CLUSTER,), (DEFAULT_CLUSTER, None))
     return str(value)
 
 

@@ -267,9 +267,8 @@ def _save_cluster(new: SaveRequest, cluster: str, to: Target, url: str | None) -
     if not new.is_read_only:
         saved_clusters.require_writable(name, "--save", f"kcluster forget -c {name}")
         if to.is_read_only:
-            saved_clusters.require_writable(
-                cluster, "--save", "the option --save-read-only in its place"
-            )
+            hint = "the option --save-read-only in its place"
+            saved_clusters.require_writable(cluster, "--save", hint)
     to.connect().close()
     values = _security_values(cluster) | _registry_values(cluster, url)
     if "registry" in values:
@@ -322,9 +321,7 @@ def _saved_values(name: str, *, of_registry: bool = False) -> dict[str, Any]:
 
     saved = read_saved_cluster(name)
     values = {} if saved is None else saved.options()
-    return {
-        key: value for key, value in values.items() if key.startswith("registry") == of_registry
-    }
+    return {key: values[key] for key in values if key.startswith("registry") == of_registry}
 
 
 @functools.cache

@@ -118,16 +118,11 @@ def _normalize_key(key: str, *config: str) -> str:
 
 def _command_defaults(command: Any, path: Keys, values: Values) -> dict[str, Any]:
     if hasattr(command, "commands"):
-        for keys_in_file, (_, file) in values.items():
-            is_below = keys_in_file[: len(path)] == path
-            if is_below and (
-                len(keys_in_file) < len(path) + 2 or keys_in_file[len(path)] not in command.commands
-            ):
-                _raise_unknown_key(keys_in_file, len(path), file, list(command.commands))
-        return {
-            name: _command_defaults(below, (*path, name), values)
-            for name, below in command.commands.items()
-        }
+        depth, below = len(path), command.commands
+        for keys, (_, file) in values.items():
+            if keys[:depth] == path and (len(keys) < depth + 2 or keys[depth] not in below):
+                _raise_unknown_key(keys, depth, file, list(below))
+        return {name: _command_defaults(below[name], (*path, name), values) for name in below}
     known = options_by_key(command)
     result: dict[str, Any] = {}
     pairs: list[str] = []
@@ -188,7 +183,6 @@ def _to_option_value(param: Any, path: Keys, value: Any, file: Path) -> Any:
     Raises UsageError when it is not valid. Click would raise an error, too, but without the name of
     the file.
     """
-    why = ""
     if param.is_flag:
         if isinstance(value, bool):
             return value
@@ -233,10 +227,8 @@ def assign_env_variables(root: Any) -> None:
     for path, command in parameters.commands_in(root):
         for key, option in options_by_key(command).items():
             variable = re.sub("[ -]", "_", f"{ENVIRONMENT} {path} {key}").upper()
-            is_free = not option.envvar or (
-                len(_option_keys(option)) > 1 and os.environ.get(variable)
-            )
-            if is_free and key not in ONLY_ON_COMMAND_LINE:
+            is_set_by_alias = len(_option_keys(option)) > 1 and os.environ.get(variable)
+            if (not option.envvar or is_set_by_alias) and key not in ONLY_ON_COMMAND_LINE:
                 option.envvar = variable
 
 

@@ -57,9 +57,8 @@ def _connect_admin(cluster: str, bootstrap: str | None, timeout_ms: int) -> Admi
 def target_options(cluster: str, bootstrap: str | None) -> str:
     """Return the options that a hint has to repeat so that its command uses the same cluster, such
     as " -c NAME". Empty for the default cluster."""
-    return (
-        cluster_option(cluster) if bootstrap is None or is_saved_cluster() else f" -b {bootstrap}"
-    )
+    has_name = bootstrap is None or is_saved_cluster()
+    return cluster_option(cluster) if has_name else f" -b {bootstrap}"
 
 
 @contextmanager
@@ -126,9 +125,8 @@ def partitions_json(partitions: Iterable[TopicPartition]) -> list[dict[str, obje
 def note_deleted_records(counts: Mapping[TopicPartition, int]) -> None:
     """Print how many records of which partitions were deleted before they were read, if any."""
     if counts:
-        output.note(
-            f"{deleted_unread_text(sum(counts.values()))}: {format_partitions(list(counts))}"
-        )
+        deleted = deleted_unread_text(sum(counts.values()))
+        output.note(f"{deleted}: {format_partitions(list(counts))}")
 
 
 def find_partitions(admin: Admin, texts: Sequence[str], at: str = "") -> list[TopicPartition]:

@@ -12,18 +12,7 @@ from kcluster.basics.quantities import (
     parse_duration_ms,
     parse_integer,
     parse_number,
-    parse_percentage,
-    parse_size,
 )
-
-__all__ = [
-    "parse_duration_ms",
-    "parse_integer",
-    "parse_number",
-    "parse_percentage",
-    "parse_size",
-    "read",
-]
 
 SIZES: Final = ("BYTES", "SIZE")
 """Metavars of options that take a size."""

@@ -8,8 +8,8 @@ from collections.abc import Container
 from typing import Annotated
 
 from kcluster.basics.model import CONTROLLER_NAMES, COORDINATOR, TopicPartition, bus_address_of_id
+from kcluster.basics.quantities import parse_duration_ms
 from kcluster.cli.framework import connection_options, output
-from kcluster.cli.framework.numbers import parse_duration_ms
 from kcluster.cli.framework.parameters import shared_option
 from kcluster.errors import InvalidInput, UsageError
 
@@ -65,6 +65,11 @@ IfNotExists = Annotated[
     shared_option(
         "--if-not-exists", "Do not fail if the name exists; then nothing is compared or changed."
     ),
+]
+
+DeletedConfigs = Annotated[
+    list[str] | None,
+    shared_option("-d, --delete KEY", "Set a setting back to its default; can be repeated."),
 ]
 
 DryRun = Annotated[bool, shared_option("-n, --dry-run", "Print the plan and change nothing.")]
@@ -157,6 +162,16 @@ def process_ids(texts: list[str] | None, brokers: Container[int]) -> list[int]:
         else:
             chosen += [bus_address_of_id(id, brokers) for id in broker_ids([text])]
     return list(dict.fromkeys(chosen))
+
+
+def optional_ms(text: str | None) -> int | None:
+    """Parse a duration into milliseconds; None if its option is not set."""
+    return None if text is None else parse_duration_ms(text)
+
+
+def optional_seconds(text: str | None) -> float | None:
+    """Parse a duration into seconds; None if its option is not set."""
+    return None if text is None else parse_duration_ms(text) / 1000
 
 
 def wall_time_ago(text: str | None) -> int:

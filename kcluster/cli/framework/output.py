@@ -112,14 +112,22 @@ def _write_note(text: str) -> None:
 
 
 def show_progress(text: str) -> None:
-    """Print progress on a terminal, in place of the current line."""
-    if not _is_quiet:
+    """Print progress in place of the current line of the terminal, or without one as a note."""
+    if not sys.stderr.isatty():
+        note(text)
+    elif not _is_quiet:
         import shutil
 
         # The text is cut, because a line that wraps could not be replaced later.
         width = shutil.get_terminal_size().columns - 1
         sys.stderr.write(f"\r\x1b[K{printable(text)[:width]}")
         sys.stderr.flush()
+
+
+def erase_progress() -> None:
+    """Remove the progress from the terminal, if there is one, so that other text can follow."""
+    if sys.stderr.isatty():
+        show_progress("")
 
 
 def success(text: str) -> None:

@@ -195,9 +195,7 @@ def ignore_config_values(
         key = "kcluster.overruled"
         if key not in context.meta:
             values = {name: consumer(context, parsed) for name, consumer in consumers.items()}
-            typed = {
-                name: value for name, (value, source) in values.items() if source.name == TYPED
-            }
+            typed = {name: value for name, (value, place) in values.items() if place.name == TYPED}
             context.meta[key] = choose(context, typed)
         value, source = consumers[param.name](context, parsed)
         if param.name in context.meta[key]:

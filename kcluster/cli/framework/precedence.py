@@ -132,38 +132,28 @@ def report_choice(context: Any) -> None:
 
 def _options_by_source(command: str, context: Any, typed: Mapping[str, Any]) -> Options:
     options = defaults.options_by_key(context.command)
-    places = [
-        {name: SourcedValue(value, OptionSource.COMMAND_LINE) for name, value in typed.items()},
-        {
-            param.name: SourcedValue(value, OptionSource.VARIABLE, param.envvar)
-            for param in options.values()
-            if (value := os.environ.get(param.envvar or ""))
-        },
-    ]
-    names = {key: option.name for key, option in options.items()}
+    typed_values = {name: SourcedValue(typed[name], OptionSource.COMMAND_LINE) for name in typed}
+    variables = {}
+    for param in options.values():
+        if value := os.environ.get(param.envvar or ""):
+            variables[param.name] = SourcedValue(value, OptionSource.VARIABLE, param.envvar)
+    places = [typed_values, variables]
     for file in reversed(defaults.existing_files() if context.default_map else []):
-        place = (
-            OptionSource.USER_FILE
-            if file == defaults.user_config_file()
-            else OptionSource.PROJECT_FILE
-        )
-        values = defaults.values_in_file(file, command)
-        places.append(
-            {
-                names[k]: SourcedValue(values[k], place, f"{k} in {file}")
-                for k in values
-                if k in names
-            }
-        )
+        is_user_file = file == defaults.user_config_file()
+        place = OptionSource.USER_FILE if is_user_file else OptionSource.PROJECT_FILE
+        in_file = {}
+        for key, value in defaults.values_in_file(file, command).items():
+            if key in options:
+                in_file[options[key].name] = SourcedValue(value, place, f"{key} in {file}")
+        places.append(in_file)
     return ChainMap(*places)
 
 
 def _overridden_by(given: Options, name: str, others: tuple[str, ...]) -> set[str]:
     """Return those options in `others` whose source has lower precedence than that of `name`."""
-    first = given.get(name)
-    return {
-        other for other in others if first and other in given and given[other].place < first.place
-    }
+    if name not in given:
+        return set()
+    return {other for other in others if other in given and given[other].place < given[name].place}
 
 
 def _unused_params(given: Options, choice: TargetParams) -> set[str]:
@@ -174,9 +164,7 @@ def _unused_params(given: Options, choice: TargetParams) -> set[str]:
         return set()
     named = [option for place in given.maps for option in _named_targets(place, choice)]
     # A properties file that another one overrides chooses no cluster.
-    visible = (
-        {n: option for n, option in place.items() if option is given[n]} for place in given.maps
-    )
+    visible = ({n: place[n] for n in place if place[n] is given[n]} for place in given.maps)
     chosen = next((option for place in visible for option in _named_targets(place, choice)), None)
     if chosen is None:
         return set()
@@ -192,12 +180,8 @@ def _unused_params(given: Options, choice: TargetParams) -> set[str]:
             return True
         return "registry" not in name and not is_saved_name(chosen.value)
 
-    return {
-        name
-        for name, option in options.items()
-        if option.place < chosen.place
-        and (name in choice.names or not applies_to_chosen(name, option.place))
-    }
+    weaker = {name: option.place for name, option in options.items() if option.place < chosen.place}
+    return {n for n in weaker if n in choice.names or not applies_to_chosen(n, weaker[n])}
 
 
 def _named_targets(

@@ -50,6 +50,28 @@ def handle_signals(
             signal.signal(number, previous)
 
 
+class Interrupt(threading.Event):
+    """The event that is set when the user asks a command to finish its work and exit."""
+
+    signal_number = 0
+
+
+@contextmanager
+def catch_interrupts() -> Iterator[Interrupt]:
+    """Yield an event that the first Ctrl-C or SIGTERM sets, so that the command can finish its
+    work. A second signal raises KeyboardInterrupt."""
+    interrupted = Interrupt()
+
+    def on_signal(number: int, _: object) -> None:
+        if interrupted.is_set():
+            raise KeyboardInterrupt
+        interrupted.signal_number = number
+        interrupted.set()
+
+    with handle_signals((signal.SIGINT, signal.SIGTERM), on_signal):
+        yield interrupted
+
+
 @contextmanager
 def until_terminated(*, has_children: bool = False) -> Iterator[None]:
     """A context manager or decorator for a command that prints until it is terminated.
@@ -60,9 +82,8 @@ def until_terminated(*, has_children: bool = False) -> Iterator[None]:
     child processes.
     """
     is_terminal = os.isatty(1)
-    if threading.current_thread() is not threading.main_thread() or not (
-        is_terminal or has_children
-    ):
+    is_main_thread = threading.current_thread() is threading.main_thread()
+    if not is_main_thread or not (is_terminal or has_children):
         yield
         return
     received: list[int] = []
@@ -74,20 +95,18 @@ def until_terminated(*, has_children: bool = False) -> Iterator[None]:
         if number != signal.SIGHUP or len(received) == 1:
             raise KeyboardInterrupt
 
-    def exit_on_terminal_close() -> None:
+    def exit_on_hangup() -> None:
         while not is_left.wait(POLL_S):
             if not os.isatty(1):
                 if not received:
-                    _signal_main_thread(signal.SIGTERM)
+                    signal_main_thread(signal.SIGTERM)
                 return
 
     numbers = [sig for sig in ENDING_SIGNALS if signal.getsignal(sig) is not signal.SIG_IGN]
     try:
         with handle_signals(numbers, interrupt):
             if is_terminal:
-                threading.Thread(
-                    target=exit_on_terminal_close, name="terminal", daemon=True
-                ).start()
+                threading.Thread(target=exit_on_hangup, name="terminal", daemon=True).start()
             yield
     finally:
         is_left.set()
@@ -111,7 +130,7 @@ def _abandon_when_blocked(descriptor: int) -> None:
     while os.isatty(descriptor) and select.select([], [descriptor], [], STUCK_S)[1]:
         time.sleep(POLL_S)
     _abandon_terminal(descriptor)
-    _signal_main_thread(WAKE)  # Python repeats the interrupted write, with the new file
+    signal_main_thread(WAKE)  # Python repeats the interrupted write, with the new file
 
 
 def _abandon_terminal(descriptor: int) -> None:
@@ -127,5 +146,5 @@ def _abandon_terminal(descriptor: int) -> None:
     os.close(writer)
 
 
-def _signal_main_thread(number: int) -> None:
+def signal_main_thread(number: int) -> None:
     signal.pthread_kill(threading.main_thread().ident or 0, number)

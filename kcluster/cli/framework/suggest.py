@@ -202,9 +202,8 @@ def _guess_commands(typed: Words, tail: Words, commands: CommandTree) -> Iterato
         yield CommandCandidate(target.split(), rest, tail)
         if count == 1 and not commands.traits(target.split()).deletes:  # `describe orders`
             for kind in ("topic", "group"):
-                yield CommandCandidate(
-                    [kind, _matching_subcommand(typed[0], commands.root.commands[kind])], rest, tail
-                )
+                verb = _matching_subcommand(typed[0], commands.root.commands[kind])
+                yield CommandCandidate([kind, verb], rest, tail)
         return
     word = _matching_subcommand(below[0].lower(), command) if below else ""
     if similar := _closest_name(word, command.commands):
@@ -383,9 +382,8 @@ def translate_options(words: Words, command: Any) -> Words:
     line: Words = []
     for word in words:
         name, equals, value = word.partition("=")
-        own_name = (
-            _equivalent_option(name, command) if name[:1] == "-" and name not in flags else None
-        )
+        is_unknown = name[:1] == "-" and name not in flags
+        own_name = _equivalent_option(name, command) if is_unknown else None
         if own_name is None:
             line.append(word)
         else:

@@ -60,9 +60,8 @@ def open_masker(
 
     def mask_records(taken: Sequence[ConsumerRecord]) -> list[ConsumerRecord]:
         records = list(map(mask_record, taken))
-        refuse_or_warn(
-            masks.recheck_rules(names), "the output is incomplete: later records are refused"
-        )
+        doubts = masks.recheck_rules(names)
+        refuse_or_warn(doubts, "the output is incomplete: later records are refused")
         return records
 
     with connect_admin(source.brokers) as admin:
@@ -80,9 +79,8 @@ def open_masker(
     refuse_or_warn(masks.check_rules(names), "no record was printed")
     warn_once((name, masks.lookalike_warning(name)) for name in names)
     yield mask_records
-    warn_once(
-        [*masks.result_notes(names), *((name, masks.lookalike_warning(name)) for name in names)]
-    )
+    warn_once(masks.result_notes(names))
+    warn_once((name, masks.lookalike_warning(name)) for name in names)
 
 
 def _mask_error(what: str, why: str, hint: str) -> UsageError:

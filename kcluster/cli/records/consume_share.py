@@ -5,17 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-import typer
-
 from kcluster.basics.command_hints import shell_quote
 from kcluster.cli.framework import output
 from kcluster.cli.framework.kafka import open_admin
-from kcluster.cli.records.reading import (
-    MEMBER_POLL_MS,
-    WAIT_FOR_TOPIC,
-    ConsumeSession,
-    catch_signals,
-)
+from kcluster.cli.framework.signal_handlers import catch_interrupts
+from kcluster.cli.records.reading import MEMBER_POLL_MS, WAIT_FOR_TOPIC, ConsumeSession
 from kcluster.client.runners.driver import Transport
 from kcluster.client.share_consumer import ShareConsumer
 from kcluster.client_core.consumer_types import Place
@@ -89,8 +83,8 @@ def read_share_group(transport: Transport, reading: ConsumeSession, group: str, 
     )  # fmt: skip
     acknowledge = getattr(consumer, ack)
     named = f"{shell_quote(group)}{reading.at}"
-    with catch_signals() as received, consumer:
-        while not received and not reading.has_reached_limit:
+    with catch_interrupts() as interrupted, consumer:
+        while not interrupted.is_set() and not reading.has_reached_limit:
             try:
                 taken = consumer.poll(*reading.next_poll_limits(MEMBER_POLL_MS))
             except ApiError as problem:
@@ -111,6 +105,4 @@ def read_share_group(transport: Transport, reading: ConsumeSession, group: str, 
                         "a share group begins at the end, unless its first member has --from start;"
                         f" without members, this moves it: kcluster group reset {named} --to start"
                     )
-    if received:
-        reading.print_count()
-        raise typer.Exit(128 + received[0])
+    reading.exit_if_interrupted(interrupted)

@@ -16,11 +16,9 @@ from kcluster.errors import ErrorCode, InvalidInput, NotFound, UsageError
 def open_transport(cluster: str, bootstrap: str | None) -> Iterator[Transport]:
     """Yield a connection to the brokers of a kcluster cluster, or of any Kafka at `bootstrap`."""
     with waiting.show_reasons():
-        transport = connection_options.broker_target(cluster, bootstrap).connect()
-        try:
+        target = connection_options.broker_target(cluster, bootstrap)
+        with contextlib.closing(target.connect()) as transport:
             yield transport
-        finally:
-            transport.close()
 
 
 def error_for_code(

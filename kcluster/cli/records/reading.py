@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import enum
-import signal
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
+
+import typer
 
 from kcluster.basics import command_hints
 from kcluster.basics.model import pluralize, similar_names
 from kcluster.cli.framework import output
 from kcluster.cli.framework.kafka import note_deleted_records
-from kcluster.cli.framework.signal_handlers import handle_signals
+from kcluster.cli.framework.signal_handlers import Interrupt
 from kcluster.cli.reports import waiting
 from kcluster.cli.reports.search_progress import GrepSearch
 from kcluster.client.consumer import Consumer
@@ -155,6 +155,12 @@ class ConsumeSession:
             output.note("")
             output.note(f"{pluralize(self._count, 'record')} read")
 
+    def exit_if_interrupted(self, interrupted: Interrupt) -> None:
+        """After a signal, print the number of records, and exit with the code for that signal."""
+        if interrupted.is_set():
+            self.print_count()
+            raise typer.Exit(128 + interrupted.signal_number)
+
     def check_topics(self, listed: Callable[[], list[str]]) -> None:
         """Print which topics do not exist yet, with similar names. With --exit that is a
         UsageError, because the command would wait for them without end."""
@@ -173,8 +179,11 @@ class ConsumeSession:
                 continue
             near = similar_names(topic, known)
             if not self.exits_at_end:
+                from kcluster.client_core.explanation import WORDS
+
+                reason = WORDS[ErrorCode.UNKNOWN_TOPIC_OR_PARTITION].format(f"topic {topic}")
                 similar = f" (did you mean {' or '.join(near)}?)" if near else ""
-                waiting.print_reason(f"topic {topic} does not exist", f"{similar}; waiting for it")
+                waiting.print_reason(reason, f"{similar}; waiting for it")
                 continue
             hint = "topic ls" if command_hints.is_saved_cluster() else f"topic create {topic}"
             if near:
@@ -190,18 +199,3 @@ class ConsumeSession:
         if self._missing:
             self._missing -= set(consumer.topics())
         return len(self._missing) < len(set(self.topics))
-
-
-@contextmanager
-def catch_signals() -> Iterator[list[int]]:
-    """Yield a list that receives the number of the first SIGINT or SIGTERM, so that the command can
-    finish its work. A second signal raises KeyboardInterrupt."""
-    received: list[int] = []
-
-    def on_signal(number: int, _: object) -> None:
-        if received:
-            raise KeyboardInterrupt
-        received.append(number)
-
-    with handle_signals((signal.SIGINT, signal.SIGTERM), on_signal):
-        yield received

@@ -9,7 +9,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 import typer
@@ -94,11 +94,24 @@ class Sender:
         self._outcome = TransactionOutcome.ABORTED
         """What has become of the transaction, if the settings have a transactional id."""
 
-    def handling_signals(self) -> AbstractContextManager[None]:
-        """In the block, SIGTERM and SIGHUP abort a transaction as Ctrl-C does, because readers
-        would otherwise wait for it."""
+    @contextmanager
+    def sending(self) -> Iterator[None]:
+        """At the end of the block, wait for the records that it has sent, and report the result.
+
+        SIGTERM and SIGHUP abort a transaction as Ctrl-C does, because readers would otherwise wait
+        for it."""
         numbers = [] if self.settings.transactional_id is None else [signal.SIGTERM, signal.SIGHUP]
-        return handle_signals(numbers, signal.default_int_handler)
+        with handle_signals(numbers, signal.default_int_handler):
+            try:
+                yield
+                self._flush()
+            except KeyboardInterrupt:
+                output.note("")
+                self._finish_interrupted()
+            except (UsageError, ApiError) as problem:
+                self._fail(problem)
+            else:
+                self._print_result()
 
     @contextmanager
     def in_transaction(self, *, aborts: bool) -> Iterator[None]:
@@ -140,11 +153,7 @@ class Sender:
     ) -> None:
         self.producer._raise_background_error()
         timestamp_ms = record.timestamp_ms
-        if (
-            timestamp_ms is not None
-            and not self._has_warned_of_seconds
-            and may_be_seconds(timestamp_ms)
-        ):
+        if timestamp_ms and not self._has_warned_of_seconds and may_be_seconds(timestamp_ms):
             self._has_warned_of_seconds = True
             output.note(
                 f"line {record.number}: timestamp {timestamp_ms} is in 1970; timestamps are in"
@@ -168,19 +177,7 @@ class Sender:
         elif self._sent % RESULT_CHECK_RECORDS == 0:
             self._check_deliveries(self.producer.take())
 
-    def finish(self) -> None:
-        """Wait until all records are acknowledged, and print how many there were."""
-        try:
-            self._flush()
-        except KeyboardInterrupt:
-            output.note("")
-            self.finish_interrupted()
-            return
-        except (UsageError, ApiError) as problem:
-            self.fail(problem)
-        self._print_result()
-
-    def finish_interrupted(self) -> None:
+    def _finish_interrupted(self) -> None:
         """Finish after Ctrl-C: wait up to GIVE_UP_S for the records in flight, and print the
         result."""
         self._wait_for_in_flight()
@@ -188,7 +185,7 @@ class Sender:
         if self._acknowledged < self._sent or self.settings.transactional_id is not None:
             raise typer.Exit(128 + 2)
 
-    def fail(self, problem: UsageError | ApiError) -> None:
+    def _fail(self, problem: UsageError | ApiError) -> None:
         """Raise the error, with the number of records that were written before it."""
         self._wait_for_in_flight()
         failed, size = self._failed, 0
@@ -213,9 +210,8 @@ class Sender:
                 "it is longer than the setting transaction.max.timeout.ms of the brokers",
                 "--transaction-timeout 1m",
             )  # fmt: skip
-        hint = command_with_name(
-            "transaction describe", self.settings.transactional_id or "", self.at
-        )
+        name = self.settings.transactional_id or ""
+        hint = command_with_name("transaction describe", name, self.at)
         return UsageError(str(problem), problem.code.name, hint)
 
     @uninterrupted

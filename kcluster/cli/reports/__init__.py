@@ -7,5 +7,7 @@ recovery         the progress of log recovery while brokers start
 search_progress  the progress of `consume --grep`
 settings         the settings of a topic or a group
 share_group      the records in flight of a share group
+start_plan       the changes that `up --dry-run` lists
+streams_group    the topology and the tasks of a streams group
 waiting          the reason why a command waits
 """

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from typing import Final
 
 from kcluster.basics.model import duration_text, join_first_names, pluralize, printable
-from kcluster.cli.commands.load import catch_interrupts
 from kcluster.cli.framework import output
+from kcluster.cli.framework.signal_handlers import catch_interrupts
 from kcluster.errors import UsageError
 from kcluster.tools.copy.report import CopyPlan, CopyProblem, CopyResult, CopyWatcher
 from kcluster.tools.copy.request import CopyRequest
@@ -30,17 +30,12 @@ INTERRUPTED: Final = "interrupted: the same command goes on, and gives the topic
 def show_plan(plan: CopyPlan, source: str, target: str, request: CopyRequest) -> None:
     only = f", only {request.label}" if request.label else ""
     output.data(f"{pluralize(len(plan.topics), 'topic')} from {source} to {target}{only}")
-    rows = [
-        [
-            topic.name,
-            "exists" if topic.partitions_before else "new",
-            topic.partitions,
-            topic.replicas if topic.replicas > 0 else None,
-            f"{topic.offsets:,}",
-            " ".join(f"{name}={value}" for name, value in topic.settings.items()) or None,
-        ]
-        for topic in plan.topics
-    ]
+    rows = []
+    for topic in plan.topics:
+        state = "exists" if topic.partitions_before else "new"
+        replicas = topic.replicas if topic.replicas > 0 else None
+        settings = " ".join(f"{name}={value}" for name, value in topic.settings.items()) or None
+        rows.append([topic.name, state, topic.partitions, replicas, f"{topic.offsets:,}", settings])
     if rows:
         columns = ["TOPIC", "IN TARGET", "PARTITIONS", "REPLICAS", "OFFSETS", "SETTINGS"]
         output.table(columns, rows, numbers=columns[2:5], is_whole=True)
@@ -78,17 +73,14 @@ def refusal_error(plan: CopyPlan) -> UsageError:
 
 
 def show_result(plan: CopyPlan, result: CopyResult) -> None:
-    copied = (
-        f"{pluralize(result.records, 'record')} ({output.size(result.bytes)}) copied in this run"
-    )
-    output.print_check("ok" if result.is_complete else "warning", "records", copied)
+    amount = f"{pluralize(result.records, 'record')} ({output.size(result.bytes)})"
+    verdict = "ok" if result.is_complete else "warning"
+    output.print_check(verdict, "records", f"{amount} copied in this run")
     if not result.is_complete:
         _print_problems("warning", result.notes)
         return
     if same := [group.name for group in result.groups if not group.note]:
-        _print_problems(
-            "ok", [CopyProblem("groups", f"go on at the same records: {_abbreviate_names(same)}")]
-        )
+        output.print_check("ok", "groups", f"go on at the same records: {_abbreviate_names(same)}")
     noted = [group for group in result.groups if group.note and not group.is_missing]
     _print_problems("warning", [CopyProblem(f"group {group.name}", group.note) for group in noted])
     if plan.acls and not any(problem.subject == "ACLs" for problem in result.differences):
@@ -104,9 +96,8 @@ def show_result(plan: CopyPlan, result: CopyResult) -> None:
 
 def _missing_users_warning(plan: CopyPlan) -> list[CopyProblem]:
     text = "passwords cannot be read, so create these in the target: "
-    return [CopyProblem("users", text + ", ".join(plan.users_to_create))][
-        : len(plan.users_to_create)
-    ]
+    users = plan.users_to_create
+    return [CopyProblem("users", text + ", ".join(users))] if users else []
 
 
 def _print_problems(verdict: str, problems: Iterable[CopyProblem]) -> None:
@@ -140,11 +131,11 @@ class CopyProgressPrinter(CopyWatcher):
             try:
                 yield
             except KeyboardInterrupt:
-                self._erase_progress()
+                output.erase_progress()
                 output.note(INTERRUPTED)
                 raise
             finally:
-                self._erase_progress()
+                output.erase_progress()
         if self._latest.records and not self._follows:
             took_s = self._latest_at - began
             rate = _format_rate(self._latest, CopyProgress(0, 0, 0, 0), took_s)
@@ -166,23 +157,19 @@ class CopyProgressPrinter(CopyWatcher):
             self._print_progress(f"{_format_percent(progress)} compared")
 
     def on_problem(self, problem: CopyProblem) -> None:
-        self._erase_progress()
+        output.erase_progress()
         output.note(f"{problem.subject}: {problem.text}")
 
     def wants_end(self) -> bool:
         if self._interrupted.is_set() and not self._is_ending:
             self._is_ending = True
-            self._erase_progress()
+            output.erase_progress()
             output.note("ending the copy; another Ctrl-C stops it at once")
         return self._is_ending
 
     def _print_progress(self, text: str) -> None:
         self._shown_at = time.monotonic()
-        (output.show_progress if self._is_terminal else output.note)(text)
-
-    def _erase_progress(self) -> None:
-        if self._is_terminal:
-            output.show_progress("")
+        output.show_progress(text)
 
 
 def _format_percent(progress: CopyProgress) -> str:

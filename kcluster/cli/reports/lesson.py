@@ -7,6 +7,7 @@ import sys
 import threading
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from kcluster.cli.framework import output
@@ -87,13 +88,11 @@ class LessonDialog:
         output.note("x runs the command, s skips the step, q ends the course.")
         session.printed.clear()
         while (noticed := session.poll()) is None:
-            answer = self._poll_answer()
+            answer, now_ns = self._poll_answer(), time.monotonic_ns()
             if answer == "s":
-                course.go_forward(time.monotonic_ns())
+                course.go_forward(now_ns)
                 return
-            if answer == "x" and (
-                why := course.start_commands(session.commands.run, time.monotonic_ns())
-            ):
+            if answer == "x" and (why := course.start_commands(session.commands.run, now_ns)):
                 output.note(why)
         self._print_step_result(noticed)
 
@@ -115,19 +114,14 @@ def run_lessons(cluster: str, lessons: Sequence[CheckedLesson]) -> None:
     """Run one lesson after another, until the user quits."""
     file = progress.progress_path()
     course = LessonCourse(lessons, progress.load_progress(file))
-    with CourseSession(cluster, course) as session:
-        talk = LessonDialog(session)
+    question = "\nEnter begins the next lesson, a number that lesson, and q ends the course."
+    with CourseSession(cluster, course) as session, suppress(CourseQuit):
+        dialog = LessonDialog(session)
         number = 0
-        try:
-            while True:
-                try:
-                    talk.run_lesson(lessons[number - 1].name if number else course.next_lesson())
-                finally:
-                    if problem := progress.save_progress(course.progress, file):
-                        output.note(problem)
-                answer = talk.ask(
-                    "\nEnter begins the next lesson, a number that lesson, and q ends the course."
-                )
-                number = _parse_choice(answer, len(lessons))
-        except CourseQuit:
-            return
+        while True:
+            try:
+                dialog.run_lesson(lessons[number - 1].name if number else course.next_lesson())
+            finally:
+                if problem := progress.save_progress(course.progress, file):
+                    output.note(problem)
+            number = _parse_choice(dialog.ask(question), len(lessons))

@@ -28,7 +28,6 @@ class RecoveryLine:
 
     def __init__(self) -> None:
         self._brokers: dict[int, str] = {}
-        self._is_live = sys.stderr.isatty()
         self._is_shown = False
         self._printed_s = -REPEATED_S
 
@@ -39,19 +38,16 @@ class RecoveryLine:
     def show_activity(self, broker: int, doing: str) -> None:
         self._brokers[broker] = f"broker {broker} {doing}"
         now = time.monotonic()
-        if self._is_live:
+        if sys.stderr.isatty() or now - self._printed_s >= REPEATED_S:
             output.show_progress("; ".join(self._brokers.values()))
-            self._is_shown = True
-        elif now - self._printed_s >= REPEATED_S:
-            output.note("; ".join(self._brokers.values()))
-            self._printed_s = now
+            self._is_shown, self._printed_s = True, now
 
     def end(self, broker: int | None = None) -> None:
         """Clear the progress line, so that other output can follow. With `broker`, which has
         started, also leave that broker out of later progress lines."""
         self._brokers.pop(-1 if broker is None else broker, None)
         if self._is_shown:
-            output.show_progress("")
+            output.erase_progress()
             self._is_shown = False
 
 
@@ -65,9 +61,8 @@ def show_recoveries(control: ControlClient) -> Iterator[RecoveryLine]:
             line.show_recovery(recovery.id, recovery.done_bytes, recovery.total_bytes)
         for id, left_ms in working.sessions_left_ms.items():
             left = duration_text(left_ms)
-            line.show_activity(
-                id, f"waits for up to {left}, until the session of its last process has ended"
-            )
+            activity = f"waits for up to {left}, until the session of its last process has ended"
+            line.show_activity(id, activity)
 
     control.on_working = on_progress
     try:

@@ -47,8 +47,7 @@ class GrepSearch:
         self._progress: dict[TopicPartition, Progress] = {}
         """The position in each partition up to which matches have been printed. At Ctrl-C, the
         consumer may already be further."""
-        self._is_terminal = sys.stderr.isatty()
-        self._every_s = LIVE_S if self._is_terminal else LOGGED_S
+        self._every_s = LIVE_S if sys.stderr.isatty() else LOGGED_S
         self._due = time.monotonic() + self._every_s
         self._has_line = False
         """Whether the last line of the terminal shows the progress."""
@@ -66,7 +65,7 @@ class GrepSearch:
             raise
         except BaseException:
             # The terminal has echoed Ctrl-C in the last line.
-            self._has_line = self._is_terminal
+            self._has_line = True
             if self._progress:
                 self.print_summary()
             raise
@@ -87,11 +86,9 @@ class GrepSearch:
         self._due = now + self._every_s
         if self._consumer.is_at_end or not self._progress:
             self.erase()
-        elif self._is_terminal:
+        else:
             output.show_progress(self._format_summary())
             self._has_line = True
-        else:
-            output.note(self._format_summary())
 
     def check_complete(self) -> None:
         """Raise UsageError if matches may be missing because a schema was unavailable."""
@@ -105,7 +102,7 @@ class GrepSearch:
     def erase(self) -> None:
         """Remove the progress from the terminal, so that other text can take its line."""
         if self._has_line:
-            output.show_progress("")
+            output.erase_progress()
             self._has_line = False
 
     def print_summary(self) -> None:

@@ -7,8 +7,8 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from kcluster.basics import quantities
 from kcluster.basics.command_hints import shell_quote
-from kcluster.cli.framework import numbers
 from kcluster.cli.framework.options import Format
 from kcluster.cli.framework.printer import Table, display
 from kcluster.client.admin import Admin
@@ -75,9 +75,8 @@ def corrected_options(
     `kind` is topic or group. `removed` has the keys of --delete."""
     if error.code is not ErrorCode.INVALID_CONFIG:
         return ""
-    meant = dict(
-        next(_guess_settings(*pair, _config_definitions(kind)), pair) for pair in pairs.items()
-    )
+    known = _config_definitions(kind)
+    meant = dict(next(_guess_settings(*pair, known), pair) for pair in pairs.items())
     if len(meant) < len(pairs) or meant == pairs:
         return ""
     return format_x_options(meant) + "".join(f" --delete {shell_quote(key)}" for key in removed)
@@ -113,9 +112,9 @@ def _guess_settings(
         texts = [value, *get_close_matches(value, known[name].choices, 1, SIMILARITY_MIN)]
         with contextlib.suppress(UsageError, ValueError):
             if name.endswith(".ms") and has_unit:
-                texts.append(str(numbers.parse_duration_ms(value)))
+                texts.append(str(quantities.parse_duration_ms(value)))
             elif name.endswith(".bytes"):
-                texts.append(str(numbers.parse_integer(value, is_size=True)))
+                texts.append(str(quantities.parse_integer(value, is_size=True)))
         for text in texts:
             with contextlib.suppress(ApiError):
                 known[name].parse(text)

@@ -49,9 +49,8 @@ def dead_letters(cluster: str, group: str, states: InFlight) -> list[DeadLetterE
     from kcluster.processes.datadir.journal import read_events
 
     events = read_events(locate(cluster) / "logs")
-    return redeliveries.dead_letter_events(
-        event for event in events if rebalances.is_about_group(event, group)
-    )
+    of_group = (event for event in events if rebalances.is_about_group(event, group))
+    return redeliveries.dead_letter_events(of_group)
 
 
 def print_dead_letters(letters: list[DeadLetterEvent], states: InFlight, *, is_wide: bool) -> None:
@@ -62,10 +61,8 @@ def print_dead_letters(letters: list[DeadLetterEvent], states: InFlight, *, is_w
     output.line(f"dead-letter topic: {topic}")
     shown = letters if is_wide else letters[-RANGES_SHOWN:]
     for letter in shown:
-        output.line(
-            f"{format_local_time(letter.at_ms)}  {letter.topic}-{letter.partition}"
-            f" {describe_dead_letters(letter)}"
-        )
+        when = format_local_time(letter.at_ms)
+        output.line(f"{when}  {letter.topic}-{letter.partition} {describe_dead_letters(letter)}")
     if left_out := len(letters) - len(shown):
         output.note(f"and {pluralize(left_out, 'earlier range')}; -o wide shows them")
     if len(letters) >= SHOWN:
@@ -103,9 +100,8 @@ def print_partitions(group: Group, states: InFlight | None, *, is_wide: bool) ->
     for partition in group.partitions:
         tp = TopicPartition(partition.topic, partition.partition)
         state = (states or {}).get(tp)
-        names = [
-            member_name(m.member, m.client_id, None) for m in group.members if tp in m.partitions
-        ]
+        members = [member for member in group.members if tp in member.partitions]
+        names = [member_name(member.member, member.client_id, None) for member in members]
         rows.append([
             *tp, partition.committed, partition.log_end, partition.lag,
             None if state is None else shares.count_offsets(state.ranges),

@@ -39,9 +39,8 @@ def print_plan(description: ClusterSpec) -> None:
             require_same_release(recorded, request.like_kafka)
             check_broker_count(recorded, len(expected.brokers))
         output.data(f"would start cluster {name} with {pluralize(len(expected.brokers), 'broker')}")
-        for config, value in sorted(
-            expected.options.items() - description.last_start.options.items()
-        ):
+        changed = expected.options.items() - description.last_start.options.items()
+        for config, value in sorted(changed):
             output.data(f"would set {config}={value} for the brokers")
         for config, value in description.dropped_configs().items():
             output.data(f"would drop -X {config}={value} of the last start")

@@ -21,11 +21,8 @@ def print_tasks(group: Group) -> None:
             "STANDBY": _format_tasks(current.standby, target.standby),
             "WARM-UP": _format_tasks(current.warmup, target.warmup),
         })  # fmt: skip
-    columns = [
-        name
-        for name in rows[0]
-        if name not in ("INSTANCE", "WARM-UP") or any(row[name] for row in rows)
-    ]
+    unused = [name for name in ("INSTANCE", "WARM-UP") if not any(row[name] for row in rows)]
+    columns = [name for name in rows[0] if name not in unused]
     cells = [[row[name] or None for name in columns] for row in rows]
     output.table(columns, cells, numbers=["EPOCH"], is_whole=True)
 

@@ -10,7 +10,7 @@ import typer
 
 from kcluster.basics.model import pluralize
 from kcluster.cli.framework import output
-from kcluster.cli.framework.parameters import shared_option
+from kcluster.cli.framework.parameters import shared_option, source_of
 from kcluster.errors import EXIT_CHECK_FAILED, EXIT_UNHEALTHY
 
 if TYPE_CHECKING:
@@ -36,9 +36,7 @@ NOT_REPEATED = ("output_format", "progress")
 """The parameters that `rebuild_command_line` leaves out, because they only affect the output."""
 
 
-def store_report(
-    report: LoadReport, cluster: str, bootstrap: str | None, command: str
-) -> LoadReport:
+def store_report(report: LoadReport, cluster: str, command: str) -> LoadReport:
     """Add the command that repeats the run to the report, store the report for `chaos report`, and
     return it."""
     import msgspec
@@ -46,7 +44,7 @@ def store_report(
     from kcluster.tools.chaos.reports import last_verdict
 
     report = msgspec.structs.replace(report, command=command)
-    if problem := last_verdict.save_report(report, cluster, bootstrap):
+    if problem := last_verdict.save_report(report, cluster, None):
         output.note(problem)
     return report
 
@@ -60,14 +58,12 @@ def rebuild_command_line(context: typer.Context, **further: object) -> str:
     arguments: list[str] = []
     for param in context.command.params:
         name = param.name or ""
-        source = context.get_parameter_source(name)
         value = further.get(name, context.params.get(name))
-        is_given = name in further or (source is not None and source.name != "DEFAULT")
+        is_given = name in further or source_of(context, name) != "DEFAULT"
         if not is_given or value is None or name in NOT_REPEATED:
             continue
-        texts = [
-            _format_value(item) for item in (value if isinstance(value, list | tuple) else [value])
-        ]
+        items = value if isinstance(value, list | tuple) else [value]
+        texts = [f"{item:g}" if isinstance(item, float) else str(item) for item in items]
         if param.param_type_name == "argument":
             arguments += ["--", *texts] if texts[0].startswith("-") or name == "program" else texts
         elif isinstance(value, bool):
@@ -75,10 +71,6 @@ def rebuild_command_line(context: typer.Context, **further: object) -> str:
         else:
             words += [word for text in texts for word in (param.opts[-1], text)]
     return shlex.join([*words, *arguments])
-
-
-def _format_value(value: object) -> str:
-    return f"{value:g}" if isinstance(value, float) else str(value)
 
 
 def print_verdict(report: LoadReport, output_format: VerdictFormat) -> None:
@@ -115,10 +107,8 @@ def print_report(report: LoadReport) -> None:
     if struck := wording.fault_count_sentence(report):
         output.data(f"warning: {struck}" if wording.few_faults_warning(report) else struck)
     load = report.load
-    output.data(
-        f"{report.records_per_s:,.0f} records/s of {load.value_bytes} bytes"
-        f" to {load.topic}, {load.seconds:.1f} s"
-    )
+    rate = f"{report.records_per_s:,.0f} records/s"
+    output.data(f"{rate} of {load.value_bytes} bytes to {load.topic}, {load.seconds:.1f} s")
     if report.transactions is None:
         output.data(
             f"sent {report.sent:,}  acknowledged {report.acknowledged:,}  failed {report.failed:,}"
@@ -145,9 +135,8 @@ def print_report(report: LoadReport) -> None:
     for who, outage in wording.outages(report):
         output.data(f"time without service for {who}: {wording.describe_outage(outage)}")
     if load.readers:
-        output.data(
-            f"read {pluralize(report.polled, 'record')}, {report.repeated:,} of them repeatedly"
-        )
+        records = pluralize(report.polled, "record")
+        output.data(f"read {records}, {report.repeated:,} of them repeatedly")
     if report.share is not None:
         output.data(f"share group {load.group}:")
         for name, count, note in wording.share_outcomes(report.share):
@@ -172,8 +161,5 @@ def print_report(report: LoadReport) -> None:
     for number, note in enumerate(report.notes, 1):
         (output.data if has_program and number == len(report.notes) else output.note)(note)
     whole = [replica for replica in report.replicas if not replica.problem]
-    output.data(
-        f"{len(whole)} of {pluralize(len(report.replicas), 'replica')}"
-        " read to their high watermark;"
-        f" {wording.conclusion(report)}"
-    )
+    replicas = f"{len(whole)} of {pluralize(len(report.replicas), 'replica')}"
+    output.data(f"{replicas} read to their high watermark; {wording.conclusion(report)}")

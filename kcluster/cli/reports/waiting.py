@@ -7,7 +7,6 @@ these warnings to standard error.
 from __future__ import annotations
 
 import logging
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -40,8 +39,7 @@ class _PrintingHandler(logging.Handler):
         is_printed = not _printed.isdisjoint(map(str, record.args or ()))
         if not is_printed and now - self._last_logged.get(text, -REPEATED_S) >= REPEATED_S:
             # The text replaces a line of progress, if there is one. That line is printed again.
-            if sys.stderr.isatty():
-                output.show_progress("")
+            output.erase_progress()
             output.note(text)
         self._last_logged[text] = now
 

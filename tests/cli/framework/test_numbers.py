@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from kcluster.basics import quantities
 from kcluster.cli import main
 from kcluster.cli.framework import loader, numbers, parameters
 from kcluster.client import positions
@@ -22,21 +23,21 @@ from kcluster.errors import UsageError
     ],
 )  # fmt: skip
 def test_numbers_have_units(text: str, count: float, size: float) -> None:
-    assert numbers.parse_number(text) == count
-    assert numbers.parse_number(text, is_size=True) == size
+    assert quantities.parse_number(text) == count
+    assert quantities.parse_number(text, is_size=True) == size
 
 
 def test_sizes_may_name_bytes() -> None:
     for text in ("64k", "64K", "64kb", "64 KiB", "65536", "65_536B"):
-        assert numbers.parse_size(text, "--bytes", "64k") == 65536
+        assert quantities.parse_size(text, "--bytes", "64k") == 65536
 
 
 @pytest.mark.parametrize("text", ["", "k", "1,000", "1x", "nan", "inf", "1k5", "0x10", "1__0", "٣"])
 def test_other_text_is_not_a_number(text: str) -> None:
     with pytest.raises(ValueError, match="is not a number"):
-        numbers.parse_number(text)
+        quantities.parse_number(text)
     with pytest.raises(UsageError, match="is not a size"):
-        numbers.parse_size(text, "--bytes", "64k")
+        quantities.parse_size(text, "--bytes", "64k")
 
 
 @pytest.mark.parametrize(
@@ -49,13 +50,13 @@ def test_other_text_is_not_a_number(text: str) -> None:
     ],
 )  # fmt: skip
 def test_durations_have_units(text: str, ms: int) -> None:
-    assert numbers.parse_duration_ms(text) == ms
+    assert quantities.parse_duration_ms(text) == ms
 
 
 @pytest.mark.parametrize("text", ["", "s", "-5s", "5x", "1m30", "5 5", "nan", "1e99s", "5s!"])
 def test_other_text_is_not_a_duration(text: str) -> None:
     with pytest.raises(UsageError):
-        numbers.parse_duration_ms(text)
+        quantities.parse_duration_ms(text)
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,8 @@ NAME = "a\x1b[2J\x9b\r\ntry: b"
 def test_a_name_cannot_control_the_terminal_or_begin_a_line(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    monkeypatch.setenv("NO_COLOR", "1")
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True, readline=str))
     for show in (
         output.data,
@@ -52,7 +54,7 @@ def test_json_keeps_the_real_value(
 
 @pytest.mark.extended
 def test_no_command_prints_past_output_or_gives_it_several_lines_as_one() -> None:
-    one_line = {f"output.{name}" for name in ("data", "line", "note", "tick", "live")}
+    one_line = {f"output.{name}" for name in ("data", "line", "note", "success", "show_progress")}
     printing = set()
     for path in Path(output.__file__).parents[1].rglob("*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
