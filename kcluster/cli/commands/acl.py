@@ -162,11 +162,9 @@ def add(
         rules = acl_rules.acls_to_add(chosen)
     else:
         if chosen.operations or chosen.denied or chosen.denied_hosts:
-            raise InvalidInput(
-                "--producer and --consumer only allow something",
-                "they say themselves for which operations, and deny nothing",
-                acl_rules.CONSUMER,
-            )
+            what = "--producer and --consumer only allow something"
+            why = "they say themselves for which operations, and deny nothing"
+            raise InvalidInput(what, why, acl_rules.CONSUMER)
         rules = acl_rules.producer_acls(chosen, is_idempotent=idempotent) if producer else []
         rules += acl_rules.consumer_acls(chosen) if consumer else []
     with open_admin(cluster, bootstrap) as admin:
@@ -267,11 +265,8 @@ def rm(
     """
     chosen = _collect_acl_options(context)
     if not (chosen.resources or chosen.allowed or chosen.denied):
-        raise InvalidInput(
-            "nothing is named whose ACLs are to be removed",
-            "a resource or a user is required",
-            "kcluster acl rm --help",
-        )
+        what = "nothing is named whose ACLs are to be removed"
+        raise InvalidInput(what, "a resource or a user is required", "kcluster acl rm --help")
     hint = f"kcluster acl ls{target_options(cluster, bootstrap)}"
     with open_admin(cluster, bootstrap) as admin, explain_errors("the ACLs were not removed", hint):
         removed = admin.delete_acls(acl_rules.acl_filters(chosen))

@@ -87,18 +87,14 @@ def acls_to_add(chosen: AclOptions) -> list[Acl]:
     """Return the ACLs that `acl add` creates. Raises UsageError if required options are missing."""
     operations = chosen.parsed_operations or [Operation.ALL]
     if not chosen.resources:
-        raise _input_error(
-            "nothing is named that the ACL is about",
-            "--topic, --group, --transactional-id or --kafka-cluster is required",
-        )
+        why = "--topic, --group, --transactional-id or --kafka-cluster is required"
+        raise _input_error("nothing is named that the ACL is about", why)
     for kind, _, _ in chosen.resources:
         for operation in operations:
             if operation not in (*OPERATIONS[kind], Operation.ALL):
                 possible = ", ".join(enum_word(allowed) for allowed in OPERATIONS[kind])
-                raise _input_error(
-                    f"there is no permission to {enum_word(operation)} a {enum_word(kind)}",
-                    f"possible operations: {possible}",
-                )
+                what = f"there is no permission to {enum_word(operation)} a {enum_word(kind)}"
+                raise _input_error(what, f"possible operations: {possible}")
     return _combine_into_acls(chosen, chosen.resources, operations)
 
 
@@ -123,9 +119,8 @@ def consumer_acls(chosen: AclOptions) -> list[Acl]:
     """Return the ACLs that a consumer needs, as `kafka-acls --consumer` creates them."""
     if not chosen.topics or not chosen.groups:
         missing = "--group" if chosen.topics else "--topic"
-        raise _input_error(
-            "--consumer needs a topic and a group", f"{missing} is missing", CONSUMER
-        )
+        why = f"{missing} is missing"
+        raise _input_error("--consumer needs a topic and a group", why, CONSUMER)
     acls = []
     for resource in chosen.resources:
         if resource[0] == Resource.TOPIC:
@@ -178,11 +173,9 @@ def normalize_address(text: str, option: str) -> str:
     try:
         return str(ipaddress.ip_address(text.strip()))
     except ValueError:
-        raise _input_error(
-            f"{text!r} is not an IP address",
-            "brokers know from which address a client connects, not the name of its host",
-            f"{option} 127.0.0.1",
-        ).about(text) from None
+        what = f"{text!r} is not an IP address"
+        why = "brokers know from which address a client connects, not the name of its host"
+        raise _input_error(what, why, f"{option} 127.0.0.1").about(text) from None
 
 
 def host_warnings(rules: Iterable[Acl]) -> list[str]:

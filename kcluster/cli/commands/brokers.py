@@ -50,9 +50,8 @@ def check_ids(ids: list[str] | None, what: str, *, is_enough: bool = False) -> N
     """
     process_ids(ids, ())
     if not ids and not is_enough:
-        raise InvalidInput(
-            f"{what} needs the id of a broker", "no id was given", f"kcluster {what} 2"
-        )
+        why = "no id was given"
+        raise InvalidInput(f"{what} needs the id of a broker", why, f"kcluster {what} 2")
 
 
 def all_broker_ids(control: ControlClient) -> list[int]:

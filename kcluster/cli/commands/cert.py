@@ -77,11 +77,9 @@ def _install_certificate(kind: str, cluster: str) -> None:
     directory = _certificate_dir(cluster, cluster_file)
     pem_file = directory / "broker.pem"
     if certificates.read_certificate_info(directory) is None and pem_file.exists():
-        raise UsageError(
-            f"the certificate of cluster {cluster} is your own",
-            "this command would delete it, and its key",
-            f"mv {pem_file.parent}/broker.* ELSEWHERE",
-        )
+        what = f"the certificate of cluster {cluster} is your own"
+        why = "this command would delete it, and its key"
+        raise UsageError(what, why, f"mv {pem_file.parent}/broker.* ELSEWHERE")
     from kcluster.processes.datadir.certificate_authority import issue_for_brokers
 
     hosts = certificates.certificate_hosts(cluster_file)
@@ -156,11 +154,9 @@ def client(
     try:
         subject = issue_for_client(directory, name.strip(), path)
     except ValueError as error:
-        raise InvalidInput(
-            f"{name!r} cannot be the subject of a certificate",
-            str(error) or "its parts can be CN, OU, O, L, ST, C, STREET, DC and UID",
-            "kcluster cert client CN=alice,OU=Dev",
-        ) from None
+        what = f"{name!r} cannot be the subject of a certificate"
+        why = str(error) or "its parts can be CN, OU, O, L, ST, C, STREET, DC and UID"
+        raise InvalidInput(what, why, "kcluster cert client CN=alice,OU=Dev") from None
     output.document(str(path))
     output.note(f"its subject is {subject}")
 
@@ -169,9 +165,6 @@ def _certificate_dir(name: str, cluster_file: ClusterFile) -> Path:
     from kcluster.supervisor_client.find import locate, security_dir
 
     if not cluster_file.security.has_tls:
-        raise UsageError(
-            f"cluster {name} does not use TLS",
-            "its Kafka port speaks plain text, so that there are no certificates",
-            f"kcluster up -c {name} --tls",
-        )
+        why = "its Kafka port speaks plain text, so that there are no certificates"
+        raise UsageError(f"cluster {name} does not use TLS", why, f"kcluster up -c {name} --tls")
     return security_dir(locate(name))

@@ -77,8 +77,6 @@ def cleanup(
     table = Table(["PARTITION", "RESULT"], rows, is_whole=True, if_empty=NO_TOPICS)
     display(output_format, table, partitions=partitions, unfinished=done.unfinished)
     if done.unfinished:
-        raise TimedOut(
-            f"not everything that is due was deleted and compacted in {timeout}",
-            f"broker {', '.join(map(str, done.unfinished))} is not done",
-            f"kcluster topic cleanup --timeout 2m{cluster_option(cluster)}",
-        )
+        what = f"not everything that is due was deleted and compacted in {timeout}"
+        why = f"broker {', '.join(map(str, done.unfinished))} is not done"
+        raise TimedOut(what, why, f"kcluster topic cleanup --timeout 2m{cluster_option(cluster)}")

@@ -67,11 +67,9 @@ def advance(
     table = Table(["WHAT", "NAME", "RESULT"], rows) if rows else None
     display(output_format, table, now_ms=now_ms, ahead_ms=done.ahead_ms, happened=rows)
     if done.unfinished:
-        raise TimedOut(
-            f"the clock was moved, but not all that is due has happened in {timeout}",
-            f"broker {', '.join(map(str, done.unfinished))} is not done",
-            f"kcluster clock advance 0s --timeout 2m -c {cluster}",
-        )
+        what = f"the clock was moved, but not all that is due has happened in {timeout}"
+        why = f"broker {', '.join(map(str, done.unfinished))} is not done"
+        raise TimedOut(what, why, f"kcluster clock advance 0s --timeout 2m -c {cluster}")
     nothing = "" if happened else "; nothing was due"
     ahead = f"{format_duration(done.ahead_ms)} ahead of the real time"
     now = (output.format_time(now_ms) or "")[:-4]

@@ -177,17 +177,14 @@ def forget(
     if not is_data_missing(cluster):
         directory, _ = recorded_cluster(cluster)
         if lock_holder_pid(directory) is not None:
-            raise UsageError(
-                f"cluster {cluster} is running", "only a stopped cluster can be forgotten",
-                f"kcluster down -c {cluster} && kcluster forget -c {cluster}",
-            )  # fmt: skip
+            why = "only a stopped cluster can be forgotten"
+            hint = f"kcluster down -c {cluster} && kcluster forget -c {cluster}"
+            raise UsageError(f"cluster {cluster} is running", why, hint)
         if directory == data_home() / cluster:
             other = shlex.quote(str(directory.with_name(suggest_unused_name(cluster))))
-            raise UsageError(
-                f"cluster {cluster} is in the default place, {directory}",
-                "its name is that of this directory: rename the directory to free the name",
-                f"mv {shlex.quote(str(directory))} {other}",
-            )
+            what = f"cluster {cluster} is in the default place, {directory}"
+            why = "its name is that of this directory: rename the directory to free the name"
+            raise UsageError(what, why, f"mv {shlex.quote(str(directory))} {other}")
     remove_link(cluster)
     output.success(f"cluster {cluster} is no longer listed")
     command = f"kcluster up -c {cluster} --dir {shlex.quote(str(directory))}"

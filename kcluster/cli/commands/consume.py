@@ -183,22 +183,18 @@ def consume(
         conflicts |= {"-e": exit_at_end or None, "--isolation-level": is_committed or None}
         consume_share.check_options(share, start, conflicts, command)
     elif ack is not None or "d" in (fields or ()):
-        raise InvalidInput(
-            f"{'%d' if ack is None else '--ack'} needs --share",
-            "only a share group counts deliveries and takes acknowledgements",
-            f"{command} --share GROUP",
-        )  # fmt: skip
+        what = f"{'%d' if ack is None else '--ack'} needs --share"
+        why = "only a share group counts deliveries and takes acknowledgements"
+        raise InvalidInput(what, why, f"{command} --share GROUP")
     default_start = "end" if text is None else "start"
     position = positions.parse_position(default_start if start is None else start)
     if template is not None and output_format is ConsumeFormat.JSONL:
-        raise InvalidInput("-f and -o jsonl exclude each other", "-f prints text, not JSON",
-                         "kcluster consume TOPIC -o jsonl")  # fmt: skip
+        what = "-f and -o jsonl exclude each other"
+        raise InvalidInput(what, "-f prints text, not JSON", "kcluster consume TOPIC -o jsonl")
     if group is not None and partition:
-        raise InvalidInput(
-            "-g and -p exclude each other",
-            "the group decides which partitions this member reads",
-            f"kcluster consume {' '.join(topics)} -g {shell_quote(group)}",
-        )
+        why = "the group decides which partitions this member reads"
+        hint = f"kcluster consume {' '.join(topics)} -g {shell_quote(group)}"
+        raise InvalidInput("-g and -p exclude each other", why, hint)
 
     _check_grep(text, group, command, ignores_case=ignores_case)
     client, decoder, grep = None, None, None
@@ -295,17 +291,12 @@ def _check_grep(text: str | None, group: str | None, command: str, *, ignores_ca
     """Raise UsageError if --grep is empty, is combined with -g, or is missing for --ignore-case.
     The hints begin with `command`."""
     if text == "" or (text is None and ignores_case):
-        raise InvalidInput(
-            "there is no text to search for",
-            "--ignore-case needs --grep" if text is None else "the text of --grep is empty",
-            f"{command} --grep TEXT -e",
-        )
+        why = "--ignore-case needs --grep" if text is None else "the text of --grep is empty"
+        raise InvalidInput("there is no text to search for", why, f"{command} --grep TEXT -e")
     if text is not None and group is not None:
-        raise InvalidInput(
-            "-g and --grep exclude each other",
-            f"group {group} would commit the records that do not match, and never get them",
-            f"{command} --grep {shlex.quote(text)} -e",
-        )
+        what = "-g and --grep exclude each other"
+        why = f"group {group} would commit the records that do not match, and never get them"
+        raise InvalidInput(what, why, f"{command} --grep {shlex.quote(text)} -e")
 
 
 def _read_without_group(

@@ -73,9 +73,8 @@ def dump_segment(
         except BrokenPipeError:
             raise
         except OSError as error:
-            raise UsageError(
-                f"cannot read {path}", error.strerror or str(error), LISTING
-            ) from error
+            why = error.strerror or str(error)
+            raise UsageError(f"cannot read {path}", why, LISTING) from error
     display(output_format, None, files=files)
     return EXIT_CHECK_FAILED if is_damaged else 0
 
@@ -84,19 +83,16 @@ def _check_file(path: Path, kind: str) -> None:
     from kcluster.observe.files.dump import NAMES
 
     if not path.exists():
-        raise InvalidInput(f"there is no file {path}", "kcluster segments -o wide lists all files",
-                         LISTING)  # fmt: skip
+        why = "kcluster segments -o wide lists all files"
+        raise InvalidInput(f"there is no file {path}", why, LISTING)
     if path.is_dir():
         hint = f"kcluster dump-segment {shlex.quote(str(path))}/*.log"
         raise InvalidInput(f"{path} is not a file", "it is a directory", hint)
     if not path.is_file():
         raise InvalidInput(f"{path} is not a file", "it is a device, a socket or a pipe", LISTING)
     if not kind:
-        raise InvalidInput(
-            f"the kind of file cannot be told from the name {path.name}",
-            f"known are {', '.join(NAMES)}",
-            LISTING,
-        )
+        what = f"the kind of file cannot be told from the name {path.name}"
+        raise InvalidInput(what, f"known are {', '.join(NAMES)}", LISTING)
 
 
 def _file_json(path: Path, kind: str, entries: Iterator[Entry]) -> dict[str, Any]:

@@ -107,11 +107,8 @@ def events(
         return
     directory, cluster_file = recorded_cluster(cluster)
     if follow and lock_holder_pid(directory) is None:
-        raise NotRunning(
-            f"cluster {cluster} is not running",
-            "there are no new events to wait for",
-            f"kcluster events -c {cluster}",
-        )
+        why = "there are no new events to wait for"
+        raise NotRunning(f"cluster {cluster} is not running", why, f"kcluster events -c {cluster}")
     processes = process_ids(broker, [node.id for node in cluster_file.brokers])
     wanted = _parse_filter(what, types, processes, since)
     last = -1
@@ -153,9 +150,8 @@ def _parse_filter(
 ) -> EventFilter:
     chosen = frozenset(word.strip().lower() for word in (types or "").split(",") if word.strip())
     if unknown := sorted(chosen - TYPES.keys()):
-        raise InvalidInput(
-            f"there is no event type {unknown[0]!r}", f"types are {', '.join(TYPES)}", "--type isr"
-        )
+        why = f"types are {', '.join(TYPES)}"
+        raise InvalidInput(f"there is no event type {unknown[0]!r}", why, "--type isr")
     topic, dash, number = (what or "").rpartition("-")
     is_partition = bool(dash and topic) and number.isdigit()
     topic, partition = (topic, int(number)) if is_partition else (what or "", -1)

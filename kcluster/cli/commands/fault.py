@@ -137,11 +137,9 @@ def link(
     kcluster fault link 2-all --delay 200ms --share 10%
     """
     if between is None:
-        raise InvalidInput(
-            "fault link needs the two sides of a link",
-            "the shell takes 1>2 for a redirection to a file, unless it is in quotes",
-            "kcluster fault link 1-2",
-        )
+        what = "fault link needs the two sides of a link"
+        why = "the shell takes 1>2 for a redirection to a file, unless it is in quotes"
+        raise InvalidInput(what, why, "kcluster fault link 1-2")
     begun = _fault_injector(cluster).link(
         between, one_way=one_way, drop=drop, delay=_seconds_or_zero(delay), reorder=reorder,
         rate=_parse_rate(rate), repeat=repeat, share=_parse_share(share),

@@ -57,9 +57,8 @@ Name = Annotated[str, argument("GROUP", "Name of the group.")]
 
 
 def _group_not_found(name: str, at: str) -> UsageError:
-    return NotFound(
-        f"there is no group {name}", "no broker has a group of this name", f"kcluster group ls{at}"
-    )
+    why = "no broker has a group of this name"
+    return NotFound(f"there is no group {name}", why, f"kcluster group ls{at}")
 
 
 def _describe_groups(
@@ -370,11 +369,9 @@ def reset(
     kcluster group reset jobs --share --topic orders --to earliest
     """
     if (to is None) == (shift is None):
-        raise InvalidInput(
-            "group reset needs either --to or --shift",
-            "--to sets a position, and --shift moves the committed offset",
-            command_with_name("group reset", name, " --to earliest --dry-run"),
-        )  # fmt: skip
+        why = "--to sets a position, and --shift moves the committed offset"
+        hint = command_with_name("group reset", name, " --to earliest --dry-run")
+        raise InvalidInput("group reset needs either --to or --shift", why, hint)
     target = parse_position(to, "--to start") if to is not None else shift or 0
     at = target_options(cluster, bootstrap)
     with coordinators_admin(cluster, bootstrap) as admin:
@@ -422,11 +419,9 @@ def _parse_topic_options(admin: Admin, texts: Sequence[str], at: str) -> list[To
             continue
         for index in indexes.split(","):
             if not index.strip().isdecimal():
-                raise InvalidInput(
-                    f"--topic {text!r}: {index!r} is not a partition number",
-                    "partitions are numbered from 0",
-                    f"--topic {name}:0,2",
-                ).about(text)  # fmt: skip
+                what = f"--topic {text!r}: {index!r} is not a partition number"
+                why = "partitions are numbered from 0"
+                raise InvalidInput(what, why, f"--topic {name}:0,2").about(text)
             tp = TopicPartition(name, int(index))
             if tp not in existing:
                 what = f"topic {name} has partitions 0 to {len(existing) - 1}"

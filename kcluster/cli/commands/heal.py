@@ -86,9 +86,6 @@ def _parse_fault_numbers(words: list[str]) -> list[int]:
         return []
     for text in texts:
         if not (text.isascii() and text.isdigit() and len(text) < 10):
-            raise InvalidInput(
-                f"{text!r} is not the number of a fault",
-                "each active fault has a number, which `kcluster fault ls` shows",
-                "kcluster heal",
-            )
+            why = "each active fault has a number, which `kcluster fault ls` shows"
+            raise InvalidInput(f"{text!r} is not the number of a fault", why, "kcluster heal")
     return [int(text) for text in texts]

@@ -139,17 +139,12 @@ def load(
         retention_bytes=retention_bytes,
     )
     if transactions and (acks is not Acks.ALL or not idempotent):
-        raise InvalidInput(
-            "--transactions needs --acks all and --idempotent",
-            "otherwise a committed transaction could lack records, or have them twice",
-            "kcluster load --transactions",
-        )
+        what = "--transactions needs --acks all and --idempotent"
+        why = "otherwise a committed transaction could lack records, or have them twice"
+        raise InvalidInput(what, why, "kcluster load --transactions")
     if share and group is not None:
-        raise InvalidInput(
-            "--share and --group exclude each other",
-            "the load makes a share group of its own, because it has to know all members",
-            "kcluster load --share",
-        )
+        why = "the load makes a share group of its own, because it has to know all members"
+        raise InvalidInput("--share and --group exclude each other", why, "kcluster load --share")
     if (share or group is not None) and not plan.readers:
         name = "--share" if share else "--group"
         raise InvalidInput(f"{name} needs readers", "--readers is 0", "--readers 2")

@@ -52,11 +52,8 @@ def logs(
     names = ["coordinator" if name in CONTROLLER_NAMES else name for name in names]
     for name in names:
         if name not in valid:
-            raise NotFound(
-                f"there is no log of {name}",
-                f"there are logs of {', '.join(valid)}",
-                "kcluster logs",
-            )
+            why = f"there are logs of {', '.join(valid)}"
+            raise NotFound(f"there is no log of {name}", why, "kcluster logs")
     tails = [_LogFileTail(directory / "logs" / f"{name}.log", name) for name in names]
     merged = [line for tail in tails for line in tail.read_new_lines()]
     merged.sort(key=lambda line: line[0])

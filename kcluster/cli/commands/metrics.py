@@ -69,7 +69,6 @@ def start_metrics_process(cluster: str, port: int) -> str:
             # The child is the command, so that its options come from config files, too. The user
             # sees its first line as the reason; nothing depends on what that says.
             why = server.stderr.readline().strip().removeprefix("error: ")
-            raise UsageError(
-                "the metrics server did not start", why, f"kcluster {' '.join(command)}"
-            )
+            what = "the metrics server did not start"
+            raise UsageError(what, why, f"kcluster {' '.join(command)}")
     return address

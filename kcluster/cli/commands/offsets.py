@@ -92,9 +92,8 @@ def _parse_position(text: str, example: str, *places: Place) -> From:
     parsed = positions.parse_position(text, example)
     if parsed.place not in places:
         known = {Place.END: "end", Place.OFFSET: "an offset", Place.TIME: "@TIME"}
-        raise InvalidInput(f"{text!r} cannot be used here",
-                         f"it must be {' or '.join(known[place] for place in places)}",
-                         example)  # fmt: skip
+        why = f"it must be {' or '.join(known[place] for place in places)}"
+        raise InvalidInput(f"{text!r} cannot be used here", why, example)
     return parsed
 
 
@@ -153,11 +152,9 @@ def trim(
         partitions = kafka.find_partitions(admin, [name], kafka.target_options(cluster, bootstrap))
         topic = partitions[0].topic
         if position.place is Place.OFFSET and len(partitions) > 1:
-            raise InvalidInput(
-                f"--before {before} needs a single partition",
-                f"{name} has {len(partitions)} partitions, and each has its own offsets",
-                f"kcluster topic trim {name}-0 --before {before}",
-            )
+            what = f"--before {before} needs a single partition"
+            why = f"{name} has {len(partitions)} partitions, and each has its own offsets"
+            raise InvalidInput(what, why, f"kcluster topic trim {name}-0 --before {before}")
         with _report_offset_errors(topic):
             wanted = trimming.offsets_at(admin, partitions, position)
         results = trimming.trim_partitions(admin, wanted, parse_duration_ms(timeout)).items()

@@ -249,9 +249,8 @@ def _warn_if_subject_exists(
 def _parse_timeout_ms(option: str, text: str) -> int:
     timeout_ms = parse_duration_ms(text)
     if not 0 < timeout_ms <= TIMEOUT_MS_MAX:
-        raise InvalidInput(
-            f"{option} cannot be {text}", "it must be at least 1ms and at most 24d", f"{option} 10s"
-        )
+        why = "it must be at least 1ms and at most 24d"
+        raise InvalidInput(f"{option} cannot be {text}", why, f"{option} 10s")
     return timeout_ms
 
 
@@ -261,16 +260,12 @@ def _check_transaction(
     """Raise UsageError if --abort lacks --transaction, or if a transaction lacks acks=all or
     idempotence."""
     if transaction is None and aborts:
-        raise InvalidInput(
-            "--abort needs --transaction", "records without a transaction cannot be aborted",
-            "--transaction ID --abort",
-        )  # fmt: skip
+        why = "records without a transaction cannot be aborted"
+        raise InvalidInput("--abort needs --transaction", why, "--transaction ID --abort")
     if transaction is not None and not (acks is Acks.ALL and enable_idempotence):
-        raise InvalidInput(
-            "--transaction needs --acks all and --idempotence",
-            "otherwise a committed record could be lost or stored twice",
-            "leave out --acks and --no-idempotence",
-        )  # fmt: skip
+        what = "--transaction needs --acks all and --idempotence"
+        why = "otherwise a committed record could be lost or stored twice"
+        raise InvalidInput(what, why, "leave out --acks and --no-idempotence")
 
 
 # --- from lines to records ------------------------------------------------------------------

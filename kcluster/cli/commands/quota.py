@@ -143,9 +143,8 @@ def set_(
     }
     changes = {key: value for key, value in values.items() if value is not None}
     if not changes:
-        raise InvalidInput(
-            "no quota is given", "--produce, --consume or --request is required", EXAMPLE
-        )
+        why = "--produce, --consume or --request is required"
+        raise InvalidInput("no quota is given", why, EXAMPLE)
     _alter_quotas(cluster, entity, changes, [])
     quotas = ", ".join(f"{KEYS[key]} {_format_quota(key, value)}" for key, value in changes.items())
     output.success(f"{_format_entity(entity)}: {quotas}")
@@ -191,11 +190,8 @@ def _parse_entity(
     if "" in (client_id, user):
         raise InvalidInput("the client or user is not clear", "a name is empty", example)
     if not (default or default_user or client_id or user):
-        raise InvalidInput(
-            "no client or user is given",
-            "--client-id, --user, --default or --default-user is required",
-            example,
-        )
+        why = "--client-id, --user, --default or --default-user is required"
+        raise InvalidInput("no client or user is given", why, example)
     return entity_of(None if default_user else user or "", None if default else client_id or "")
 
 

@@ -95,17 +95,13 @@ def reassign(
     modes = [bool(to or from_broker), balance, file is not None, cancel, status]
     is_plan = any(modes[:3]) or replicas is not None
     if sum(modes) > 1:
-        raise InvalidInput(
-            "these options of reassign cannot be used together",
-            "use only one of --to/--from-broker, --balance, -f, --cancel and --status",
-            "kcluster reassign --help",
-        )
+        what = "these options of reassign cannot be used together"
+        why = "use only one of --to/--from-broker, --balance, -f, --cancel and --status"
+        raise InvalidInput(what, why, "kcluster reassign --help")
     if not (is_plan or cancel or status or wait) and throttle is None:
-        raise InvalidInput(
-            "reassign needs to know where the replicas shall go",
-            "none of --to, --from-broker, --replicas, --balance and -f is given",
-            "kcluster reassign --balance --dry-run",
-        )
+        what = "reassign needs to know where the replicas shall go"
+        why = "none of --to, --from-broker, --replicas, --balance and -f is given"
+        raise InvalidInput(what, why, "kcluster reassign --balance --dry-run")
     rate = throttle_rate(throttle)
     from kcluster.cluster.operations.reassign import (
         check_assignment,

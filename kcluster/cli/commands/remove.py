@@ -46,11 +46,9 @@ def remove(
 
     chosen = broker_ids([id])
     if len(chosen) != 1:
-        raise InvalidInput(
-            f"remove-broker {id} names several brokers",
-            "brokers are removed one at a time, because the others take over their replicas",
-            f"kcluster remove-broker {chosen[0]}",
-        )
+        what = f"remove-broker {id} names several brokers"
+        why = "brokers are removed one at a time, because the others take over their replicas"
+        raise InvalidInput(what, why, f"kcluster remove-broker {chosen[0]}")
     rate, timeout_ms = reassign.throttle_rate(throttle), parse_duration_ms(timeout)
     with reassign.open_reassigner(cluster, output_format) as reassigner:
         remove_broker(reassigner, chosen[0], rate, timeout_ms, is_dry_run=dry_run)

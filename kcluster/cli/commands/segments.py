@@ -102,22 +102,17 @@ def _select_replicas(
 
     for id in brokers:
         if id not in (COORDINATOR, *known_ids):
-            raise NotFound(
-                f"there is no broker {id}",
-                f"brokers are {', '.join(map(str, known_ids))}",
-                f"kcluster segments --broker {(*known_ids, 'coordinator')[0]} -c {cluster}",
-            )
+            why = f"brokers are {', '.join(map(str, known_ids))}"
+            hint = f"kcluster segments --broker {(*known_ids, 'coordinator')[0]} -c {cluster}"
+            raise NotFound(f"there is no broker {id}", why, hint)
     is_metadata = what is not None and DIRECTORY in (what, f"{what}-0")
     processes = brokers or ([COORDINATOR] if is_metadata else known_ids)
     on_disk = [(tp, id) for id in processes for tp in list_stored_partitions(directory, id)]
     replicas = [(tp, id) for tp, id in on_disk if what is None or what in (tp.topic, str(tp))]
     if what is not None and not replicas:
         topics = sorted({tp.topic for tp, _ in on_disk})
-        raise NotFound(
-            f"there is no replica of {what}",
-            f"topics on disk: {', '.join(topics[:8])}" if topics else "there are no partitions",
-            f"kcluster segments -c {cluster}",
-        )
+        why = f"topics on disk: {', '.join(topics[:8])}" if topics else "there are no partitions"
+        raise NotFound(f"there is no replica of {what}", why, f"kcluster segments -c {cluster}")
     return sorted(replicas)
 
 

@@ -120,16 +120,16 @@ def sim(
     if mutant == "list":
         return _list_mutants(output_format)
     if seed is None and seeds is None:
-        raise InvalidInput("no seed is given", "use --seed for one seed, or --seeds for many",
-                         "kcluster sim --seeds 100")  # fmt: skip
+        why = "use --seed for one seed, or --seeds for many"
+        raise InvalidInput("no seed is given", why, "kcluster sim --seeds 100")
     single = {"--seed": seed, "--trace": trace, "--shrink": shrink, "--without": without}
     many = {"--seeds": seeds, "--from": first, "--jobs": jobs, "--resume": resume,
             "--exit-first": exit_first}  # fmt: skip
     _refuse_mixed_options(single, many)
     _refuse_mixed_options({"--trace": trace}, {"--shrink": shrink})
     if shrink_runs is not None and not shrink:
-        raise InvalidInput("--shrink-runs needs --shrink", "it limits the runs of --shrink",
-                         "kcluster sim --seed 7 --shrink")  # fmt: skip
+        why = "it limits the runs of --shrink"
+        raise InvalidInput("--shrink-runs needs --shrink", why, "kcluster sim --seed 7 --shrink")
     limit_s = parse_duration_ms(timeout) / 1000
     if limit_s <= 0:
         raise InvalidInput("--timeout must be more than 0", "", "--timeout 5m")
@@ -160,11 +160,8 @@ def _refuse_mixed_options(some: dict[str, Any], others: dict[str, Any]) -> None:
         return [name for name, v in options.items() if v is not False and v not in (None, "")]
 
     if given(some) and given(others):
-        raise InvalidInput(
-            f"{given(some)[0]} and {given(others)[0]} exclude each other",
-            "they belong to different kinds of runs",
-            "kcluster sim --help",
-        )
+        what = f"{given(some)[0]} and {given(others)[0]} exclude each other"
+        raise InvalidInput(what, "they belong to different kinds of runs", "kcluster sim --help")
 
 
 def _list_mutants(output_format: Format) -> int:

@@ -115,11 +115,9 @@ def status(
         while wait_healthy and not snapshot.is_healthy:
             if deadline.has_passed(time.monotonic(), distances_from_healthy(snapshot)):
                 waited = timeout or f"{STALLED_S:g}s without progress"
-                raise TimedOut(
-                    f"cluster {cluster} is still {snapshot.health} after {waited}",
-                    "; ".join(snapshot.problems),
-                    f"kcluster status -c {cluster}" if external is None else "kcluster status",
-                )
+                what = f"cluster {cluster} is still {snapshot.health} after {waited}"
+                hint = f"kcluster status -c {cluster}" if external is None else "kcluster status"
+                raise TimedOut(what, "; ".join(snapshot.problems), hint)
             # Large responses take the brokers time that they need to recover.
             time.sleep(min(max(HEALTHY_POLL_S, time.monotonic() - requested_s), HEALTHY_POLL_MAX_S))
             requested_s = time.monotonic()

@@ -90,9 +90,8 @@ def top(
     """
     interval_ms = parse_duration_ms(refresh)
     if not REFRESH_MS_MIN <= interval_ms <= REFRESH_MS_MAX:
-        raise InvalidInput(
-            f"{refresh!r} is out of range for --refresh", "the range is 50ms to 60s", "250ms"
-        ).about(refresh)
+        what = f"{refresh!r} is out of range for --refresh"
+        raise InvalidInput(what, "the range is 50ms to 60s", "250ms").about(refresh)
     if not web and any(word.partition("=")[0] in ("--host", "--port") for word in sys.argv):
         raise InvalidInput("--host and --port need --web", "", "kcluster top --web")
     if allow_changes and (read_only or save_read_only is not None):
@@ -104,11 +103,8 @@ def top(
     cluster, external = connection_options.resolve_external(name, bootstrap, new, registry)
     problem = "" if web or IS_TAB else why_no_tui()
     if problem:
-        raise UsageError(
-            "the TUI needs a terminal",
-            problem,
-            f"kcluster status --watch{cluster_option(cluster) if external is None else ''}",
-        )
+        hint = f"kcluster status --watch{cluster_option(cluster) if external is None else ''}"
+        raise UsageError("the TUI needs a terminal", problem, hint)
     if external is None:
         running_cluster(cluster)
     else:
@@ -196,11 +192,9 @@ def _handle_tui_exit(
     from kcluster.tui.app import STOP_CLUSTER
 
     if app.return_code:
-        raise UsageError(
-            "the TUI was closed by a bug in kcluster",
-            "the cluster is still running",
-            f"kcluster status{'' if is_external else cluster_option(cluster)}",
-        )
+        why = "the cluster is still running"
+        hint = f"kcluster status{'' if is_external else cluster_option(cluster)}"
+        raise UsageError("the TUI was closed by a bug in kcluster", why, hint)
     if is_external:
         return
     if app.load_left is not None:

@@ -60,23 +60,16 @@ def open_listener(host: str, port: int, *, is_read_only: bool) -> socket.socket:
     try:
         infos = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
-        raise InvalidInput(
-            f"--host {host!r} is neither an IP address nor a known name",
-            "it is an address of this machine, without a port; 0.0.0.0 stands for all of them",
-            "kcluster top --web --read-only --host 0.0.0.0",
-        ) from None
+        what = f"--host {host!r} is neither an IP address nor a known name"
+        why = "it is an address of this machine, without a port; 0.0.0.0 stands for all of them"
+        raise InvalidInput(what, why, "kcluster top --web --read-only --host 0.0.0.0") from None
     family, *_, address = min(infos, key=lambda info: info[0] != socket.AF_INET)
     if not (is_read_only or ipaddress.ip_address(address[0]).is_loopback):
-        raise InvalidInput(
-            f"--host {host} needs --read-only",
-            "other machines can connect to that address, and must not change the cluster",
-            f"kcluster top --web --read-only --host {shlex.quote(host)}",
-        )
+        what = f"--host {host} needs --read-only"
+        why = "other machines can connect to that address, and must not change the cluster"
+        raise InvalidInput(what, why, f"kcluster top --web --read-only --host {shlex.quote(host)}")
     try:
         return socket.create_server(address, family=family)
     except OSError as error:
-        raise UsageError(
-            f"cannot listen on {f'port {port} of ' if port else ''}{host}",
-            os.strerror(error.errno or 0),
-            "kcluster top --web",
-        ) from None
+        what = f"cannot listen on {f'port {port} of ' if port else ''}{host}"
+        raise UsageError(what, os.strerror(error.errno or 0), "kcluster top --web") from None

@@ -297,11 +297,9 @@ def alter(
     """
     pairs = parse_settings(config)
     if partitions is None and not pairs and not delete_config:
-        raise InvalidInput(
-            f"topic alter {name}: nothing to change",
-            "-p, -X or --delete-config is required",
-            command_with_name("topic alter", name, " -p 12"),
-        )
+        what = f"topic alter {name}: nothing to change"
+        why = "-p, -X or --delete-config is required"
+        raise InvalidInput(what, why, command_with_name("topic alter", name, " -p 12"))
     at = target_options(cluster, bootstrap)
     with open_admin(cluster, bootstrap) as admin, ignore_missing_topic(name, is_wanted=if_exists):
         if partitions is not None:

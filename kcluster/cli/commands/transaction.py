@@ -290,20 +290,17 @@ def abort(
             except ApiError as error:
                 if error.code is not ErrorCode.INVALID_TXN_STATE:
                     raise
-                raise UsageError(
-                    "nothing was aborted", str(error), f"kcluster transaction describe {tp}{at}"
-                ) from None
+                hint = f"kcluster transaction describe {tp}{at}"
+                raise UsageError("nothing was aborted", str(error), hint) from None
         output.success(f"the transaction at offset {offset} of {tp} is aborted")
         return
     with coordinators_admin(cluster, bootstrap, SUBJECT) as admin:
         transactions = admin.describe_transactions([name])
         if not transactions:
             _find_partitions(admin, name, at)
-            raise InvalidInput(
-                f"{name} is no transactional id",
-                "a transaction in a partition is named by its first offset, too",
-                f"kcluster transaction describe {name}{at}",
-            )
+            what = f"{name} is no transactional id"
+            why = "a transaction in a partition is named by its first offset, too"
+            raise InvalidInput(what, why, f"kcluster transaction describe {name}{at}")
         [transaction] = transactions
         what = "and abort its transaction" if transaction.is_open else "which has no transaction"
         _confirm_abort(f"fence the producer of {name}, {what}?", name, confirm, at)
@@ -316,8 +313,7 @@ def _confirm_abort(question: str, name: str, confirm: str | None, options: str) 
     """Ask the question, unless `--confirm` has the name. Raises UsageError if the answer is no."""
     hint = command_with_name("transaction abort", name, f"{options} --confirm {shell_quote(name)}")
     if confirm is not None and confirm != name:
-        raise InvalidInput(
-            f"--confirm {confirm} is not the name of what to abort", f"that is {name}", hint
-        )
+        why = f"that is {name}"
+        raise InvalidInput(f"--confirm {confirm} is not the name of what to abort", why, hint)
     if confirm is None and not output.ask_yes_no(question):
         raise UsageError("nothing was aborted", "aborting has to be confirmed", hint)

@@ -74,22 +74,16 @@ def add(
     kcluster user add bob --password-file bob.txt
     """
     if not name or len(name) > NAME_CHARACTERS or not name.isprintable():
-        raise InvalidInput(
-            f"a user cannot be called {name!r}",
-            f"a name has 1 to {NAME_CHARACTERS} characters, and none that cannot be printed",
-            "kcluster user add alice",
-        )
+        why = f"a name has 1 to {NAME_CHARACTERS} characters, and none that cannot be printed"
+        raise InvalidInput(f"a user cannot be called {name!r}", why, "kcluster user add alice")
     password = _read_or_make_password(password_file)
     with _admin_for_user_change(name, cluster) as admin:
         if name in admin.describe_user_scram_credentials():
             if if_not_exists:
                 output.note(f"user {name} already exists, and keeps the present password")
                 return
-            raise UsageError(
-                f"there is a user {name} already",
-                "",
-                command_with_name("user password", name, cluster_option(cluster)),
-            )
+            hint = command_with_name("user password", name, cluster_option(cluster))
+            raise UsageError(f"there is a user {name} already", "", hint)
         _set_password(admin, cluster, name, password)
 
 
@@ -121,11 +115,9 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists =
     kcluster user rm alice
     """
     if name == passwords.ADMIN:
-        raise UsageError(
-            f"{name} cannot be removed",
-            "a cluster with authentication always has this user",
-            command_with_name("user password", name, cluster_option(cluster)),
-        )
+        why = "a cluster with authentication always has this user"
+        hint = command_with_name("user password", name, cluster_option(cluster))
+        raise UsageError(f"{name} cannot be removed", why, hint)
     with _admin_for_user_change(name, cluster) as admin:
         users = admin.describe_user_scram_credentials()
         if if_exists and name not in users:

@@ -141,11 +141,8 @@ def _partitions_named(
     _refuse_bare_group_name(name, cluster)
     kind, topic = ("partition", topic) if index.isdecimal() else ("topic", name)
     similar = similar_names(topic, {tp.topic for tp in known})
-    raise NotFound(
-        f"there is no {kind} {name}",
-        f"similar topics: {', '.join(similar)}" if similar else "it never had any events",
-        f"kcluster topic ls -c {cluster}",
-    )
+    why = f"similar topics: {', '.join(similar)}" if similar else "it never had any events"
+    raise NotFound(f"there is no {kind} {name}", why, f"kcluster topic ls -c {cluster}")
 
 
 def _may_have_leader(history: PartitionHistory) -> bool:
@@ -259,9 +256,8 @@ def _explain_group_changes(
 
     listing = f"kcluster group ls -c {cluster}"
     if not group:
-        raise InvalidInput(
-            "the name of the group is missing", "write it as in group:billing", listing
-        )
+        why = "write it as in group:billing"
+        raise InvalidInput("the name of the group is missing", why, listing)
     directory, _ = recorded_cluster(cluster)
     history = explain_group(list(read_events(directory / "logs")), group, format_local_time)
     if not history.entries and not history.returned:
@@ -271,11 +267,9 @@ def _explain_group_changes(
         if group not in known:
             similar = printable(", ".join(similar_names(group, known)))
             what = "there is no group" if live is not None else "no stored event is about the group"
-            raise NotFound(
-                f"{what} {group}",
-                f"similar groups: {similar}" if similar else "no group has a similar name",
-                listing if live is not None else f"kcluster events --type group -c {cluster}",
-            )
+            why = f"similar groups: {similar}" if similar else "no group has a similar name"
+            hint = listing if live is not None else f"kcluster events --type group -c {cluster}"
+            raise NotFound(f"{what} {group}", why, hint)
     ongoing = [entry for entry in history.entries[-1:] if entry.is_unfinished]
     entries = [e for e in history.entries if (e.ended_ms or e.at_ms) >= since_ms or e in ongoing]
     returned = _unaccepted_since(history.returned, since_ms)
@@ -314,11 +308,9 @@ def _refuse_bare_group_name(name: str, cluster: str) -> None:
     from kcluster.supervisor_client.find import locate
 
     if name in groups_in_journal(locate(cluster) / "logs"):
-        raise InvalidInput(
-            f"{name!r} names a group, not a topic or partition",
-            "a group is written as group:NAME",
-            command_with_name("why", GROUP_PREFIX + name, f" -c {cluster}"),
-        )
+        why = "a group is written as group:NAME"
+        hint = command_with_name("why", GROUP_PREFIX + name, f" -c {cluster}")
+        raise InvalidInput(f"{name!r} names a group, not a topic or partition", why, hint)
 
 
 def _live_groups(cluster: str) -> list[str] | None:

@@ -354,11 +354,9 @@ def _build_target(cluster: str, bootstrap: str | None, given: Mapping[str, Any])
         security = replace(security, has_tls=has_tls, ca=ca or security.ca)
         return Target(bootstrap, security=security)
     if user and not password:
-        raise InvalidInput(
-            "--user needs --password-file",
-            "kcluster knows only the passwords of users that it has made",
-            f"--user {command_hints.shell_quote(user)} --password-file FILE",
-        )
+        why = "kcluster knows only the passwords of users that it has made"
+        hint = f"--user {command_hints.shell_quote(user)} --password-file FILE"
+        raise InvalidInput("--user needs --password-file", why, hint)
     security = ClientSecurity(has_tls=has_tls, ca=ca, user=user, password=password)
     return Target(bootstrap, security=security)
 
@@ -370,10 +368,8 @@ def _target_from_file(cluster: str, bootstrap: str | None, given: Mapping[str, A
 
     if len(given) > 1:
         other = next(name for name in given if name != "client_config").replace("_", "-")
-        raise InvalidInput(
-            f"--{other} cannot be used with --client-config",
-            "the file has all settings of security",
-        )
+        why = "the file has all settings of security"
+        raise InvalidInput(f"--{other} cannot be used with --client-config", why)
     file = given["client_config"]
     with waiting.show_reasons():
         security = properties.parse_security(_read_properties(file), str(Path(file)))
@@ -402,9 +398,8 @@ def _read_password(given: Mapping[str, Any]) -> str:
     if path is None:
         return ""
     if "user" not in given:
-        raise InvalidInput(
-            "--password-file needs --user", "a password belongs to a user", "--user NAME"
-        )
+        why = "a password belongs to a user"
+        raise InvalidInput("--password-file needs --user", why, "--user NAME")
     from kcluster.supervisor_client.passwords import read_password_file
 
     return read_password_file(Path(path))

@@ -197,11 +197,8 @@ def _to_option_value(param: Any, path: Keys, value: Any, file: Path) -> Any:
             return [value_text(item) for item in several] if param.multiple else value_text(value)
         except parameters.ClickException as error:
             why = error.message
-    raise InvalidInput(
-        f"{locate_key(file, path)}: {'.'.join(path)} = {value_text(value)}",
-        why,
-        "kcluster config path",
-    ) from None
+    what = f"{locate_key(file, path)}: {'.'.join(path)} = {value_text(value)}"
+    raise InvalidInput(what, why, "kcluster config path") from None
 
 
 def _raise_unknown_key(keys: Keys, at: int, file: Path, known: list[str]) -> NoReturn:
@@ -216,9 +213,8 @@ def _raise_unknown_key(keys: Keys, at: int, file: Path, known: list[str]) -> NoR
     elif keys[at] in known:
         is_value = len(keys) == at + 1
         why = f"{keys[at]} is a table, not a value" if is_value else f"{keys[at]} is not a table"
-    raise InvalidInput(
-        f"{locate_key(file, keys)}: unknown key {'.'.join(keys)}", why, "kcluster config --help"
-    )
+    what = f"{locate_key(file, keys)}: unknown key {'.'.join(keys)}"
+    raise InvalidInput(what, why, "kcluster config --help")
 
 
 def assign_env_variables(root: Any) -> None:

@@ -119,17 +119,13 @@ def cluster_option(cluster: str) -> str:
 def check_confirmation(command: str, cluster: str, confirm: str | None, question: str) -> None:
     """Raise UsageError unless `--confirm` has the cluster's name, or the user answers yes."""
     if confirm is not None and confirm != cluster:
-        raise InvalidInput(
-            f"--confirm {confirm} is not the name of the cluster",
-            f"the cluster to {command} is {cluster}; -c chooses another one",
-            "kcluster ls",
-        )
+        what = f"--confirm {confirm} is not the name of the cluster"
+        why = f"the cluster to {command} is {cluster}; -c chooses another one"
+        raise InvalidInput(what, why, "kcluster ls")
     if confirm is None and not output.ask_yes_no(question):
-        raise UsageError(
-            "nothing was deleted",
-            f"{command} deletes data, and has to be confirmed",
-            f"kcluster {command} -c {cluster} --confirm {cluster}",
-        )
+        what = "nothing was deleted"
+        why = f"{command} deletes data, and has to be confirmed"
+        raise UsageError(what, why, f"kcluster {command} -c {cluster} --confirm {cluster}")
 
 
 def broker_ids(texts: list[str] | None) -> list[int]:
@@ -142,9 +138,8 @@ def broker_ids(texts: list[str] | None) -> list[int]:
         for part in text.split(","):
             number = part.strip().removeprefix("broker-")
             if not number.isdigit():
-                raise InvalidInput(
-                    f"{part!r} is not a broker id", "a broker id is a number", "kcluster status"
-                )
+                why = "a broker id is a number"
+                raise InvalidInput(f"{part!r} is not a broker id", why, "kcluster status")
             ids.append(int(number))
     return list(dict.fromkeys(ids))
 
@@ -183,9 +178,8 @@ def parse_partition(text: str, example: str) -> TopicPartition:
     """Parse "orders-0". The partition need not exist. Raises UsageError for any other form."""
     topic, _, number = text.rpartition("-")
     if not topic or not number.isdecimal():
-        raise InvalidInput(
-            f"{text!r} does not name a partition", "a partition is written as TOPIC-NUMBER", example
-        )
+        why = "a partition is written as TOPIC-NUMBER"
+        raise InvalidInput(f"{text!r} does not name a partition", why, example)
     return TopicPartition(topic, int(number))
 
 
@@ -193,11 +187,8 @@ def rack_names(text: str, example: str) -> list[str]:
     """Parse "a,b,c"; "" gives no racks. Raises UsageError when a name is empty."""
     names = [name.strip() for name in text.split(",")] if text else []
     if not all(names):
-        raise InvalidInput(
-            f"{text!r} contains an empty rack name",
-            "rack names are separated by single commas",
-            example,
-        )
+        why = "rack names are separated by single commas"
+        raise InvalidInput(f"{text!r} contains an empty rack name", why, example)
     return names
 
 
@@ -207,10 +198,8 @@ def parse_settings(texts: list[str] | None, *, option: str = "-X") -> dict[str, 
     for text in texts or []:
         key, equals, value = text.partition("=")
         if not equals or not key:
-            raise InvalidInput(
-                f"{option} {text!r} is not key=value",
-                "it has no =, or no key before the =",
-                f"{option} {key or 'log.segment.bytes'}=VALUE",
-            ).about(text)
+            why = "it has no =, or no key before the ="
+            hint = f"{option} {key or 'log.segment.bytes'}=VALUE"
+            raise InvalidInput(f"{option} {text!r} is not key=value", why, hint).about(text)
         pairs[key.strip()] = value.strip()
     return pairs

@@ -220,9 +220,7 @@ def _unused_copy_params(given: Options) -> set[str]:
         unused |= _unused_params(given, side._replace(names=(*side.names, "cluster")))
         unused |= _overridden_by(given, "cluster", (side.file,))
     elif later and not free and cluster.place is OptionSource.COMMAND_LINE:
-        raise InvalidInput(
-            f"-c {cluster.value} could be the source or the target",
-            "config files or variables name both of them",
-            f"--from {cluster.value}, or --to {cluster.value}",
-        )
+        what = f"-c {cluster.value} could be the source or the target"
+        why = "config files or variables name both of them"
+        raise InvalidInput(what, why, f"--from {cluster.value}, or --to {cluster.value}")
     return unused - {"cluster"}

@@ -164,7 +164,7 @@ def has_registry(context: typer.Context, wish: bool | None, schemas: Path | None
         return True if schemas is not None else wish
     on, off = (source_of(context, name) == TYPED for name in ("schemas", "schema_registry"))
     if on == off:
-        raise InvalidInput("--schemas and --no-schema-registry cannot be used together",
-                         "schemas are registered in the registry",
-                         f"kcluster {context.info_name} --help")  # fmt: skip
+        what = "--schemas and --no-schema-registry cannot be used together"
+        why = "schemas are registered in the registry"
+        raise InvalidInput(what, why, f"kcluster {context.info_name} --help")
     return on

@@ -145,9 +145,8 @@ def unknown_command_error(arguments: Sequence[str]) -> UsageError:
         why = f"it is called {' '.join(commands.find(line).name)!r} here"
     else:
         why = "kcluster --help lists all commands"
-    return _error_with_suggestion(
-        f"there is no command {' '.join([*found.name, *found.rest[:1]])!r}", why, line
-    )
+    what = f"there is no command {' '.join([*found.name, *found.rest[:1]])!r}"
+    return _error_with_suggestion(what, why, line)
 
 
 def _error_with_suggestion(what: str, why: str, line: Sequence[str]) -> UsageError:
@@ -310,9 +309,8 @@ def extra_argument_error(arguments: Sequence[str]) -> UsageError | None:
         return _error_with_suggestion(what, f"the command for a broker is called {other!r}", line)
     if name == ["reset"]:
         line = commands.best_suggestion([CommandCandidate(["group", "reset"], rest[:1], rest[1:])])
-        return _error_with_suggestion(
-            what, "it empties a whole cluster; a group has its own command", line
-        )
+        why = "it empties a whole cluster; a group has its own command"
+        return _error_with_suggestion(what, why, line)
     if {"-c", "--cluster"}.isdisjoint(rest):
         for at, word in enumerate(rest):
             line = [*name, *rest[:at], "-c", *rest[at:]]
@@ -409,9 +407,8 @@ def config_as_cluster_error(arguments: Sequence[str], value: str) -> UsageError:
     """Return the error for `-c retention.ms=1000`, because -c sets a config in rpk."""
     line = ["-X" if arguments[at + 1 : at + 2] == [value] else word
             for at, word in enumerate(arguments)]  # fmt: skip
-    return _error_with_suggestion(
-        f"{value!r} is not the name of a cluster", "configs are set with -X", line
-    )
+    why = "configs are set with -X"
+    return _error_with_suggestion(f"{value!r} is not the name of a cluster", why, line)
 
 
 def complete_hint(hint: str, value: str | None, arguments: Sequence[str]) -> str:

@@ -42,11 +42,9 @@ def check_options(group: str, start: str | None, given: Mapping[str, object], co
         if given[name] is not None:
             raise InvalidInput(f"--share and {name} exclude each other", why, hint)
     if start not in (None, "start", "end"):
-        raise InvalidInput(
-            f"--share and --from {start} exclude each other",
-            "a new share group begins at start or end; `kcluster group reset` moves it",
-            f"{hint} --from start",
-        )  # fmt: skip
+        what = f"--share and --from {start} exclude each other"
+        why = "a new share group begins at start or end; `kcluster group reset` moves it"
+        raise InvalidInput(what, why, f"{hint} --from start")
 
 
 def prepare_group(

@@ -32,42 +32,29 @@ def error_for_code(
         case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if message and not lacks_topic:
             return NotFound(message, code.name, f"kcluster topic describe {topic}{at}")
         case ErrorCode.UNKNOWN_TOPIC_OR_PARTITION | ErrorCode.LEADER_NOT_AVAILABLE:
-            return NotFound(
-                f"there is no topic {topic}", code.name, f"kcluster topic create {topic}{at}"
-            )
+            what = f"there is no topic {topic}"
+            return NotFound(what, code.name, f"kcluster topic create {topic}{at}")
         case ErrorCode.INVALID_TOPIC_EXCEPTION if topic_name_problem(topic) is None:
-            return UsageError(
-                f"topic {topic} cannot be used",
-                "it is internal, or its name is too similar to that of another topic",
-                f"kcluster topic create {topic}{at}, which says what is wrong",
-            )
+            why = "it is internal, or its name is too similar to that of another topic"
+            hint = f"kcluster topic create {topic}{at}, which says what is wrong"
+            return UsageError(f"topic {topic} cannot be used", why, hint)
         case ErrorCode.INVALID_TOPIC_EXCEPTION:
-            return InvalidInput(
-                f"{topic!r} is not a valid topic name",
-                "a name has up to 249 letters, digits, '.', '_' and '-'",
-            )
+            why = "a name has up to 249 letters, digits, '.', '_' and '-'"
+            return InvalidInput(f"{topic!r} is not a valid topic name", why)
         case ErrorCode.MESSAGE_TOO_LARGE | ErrorCode.RECORD_LIST_TOO_LARGE:
-            return UsageError(
-                f"a record is larger than topic {topic} allows",
-                code.name,
-                f"kcluster topic alter {topic} -X max.message.bytes={size or '...'}{at}",
-            )
+            hint = f"kcluster topic alter {topic} -X max.message.bytes={size or '...'}{at}"
+            return UsageError(f"a record is larger than topic {topic} allows", code.name, hint)
         case (
             ErrorCode.TOPIC_AUTHORIZATION_FAILED
             | ErrorCode.GROUP_AUTHORIZATION_FAILED
             | ErrorCode.CLUSTER_AUTHORIZATION_FAILED
         ):
-            return UsageError(
-                message.replace(code.name, "access is denied"),
-                f"{code.name}: no ACL allows this to the user, or one denies it",
-                f"kcluster acl ls{at}",
-            )
+            what = message.replace(code.name, "access is denied")
+            why = f"{code.name}: no ACL allows this to the user, or one denies it"
+            return UsageError(what, why, f"kcluster acl ls{at}")
         case ErrorCode.OFFSET_OUT_OF_RANGE:
             return UsageError(message, code.name, f"kcluster consume {topic} --from start{at}")
         case ErrorCode.NOT_ENOUGH_REPLICAS | ErrorCode.REQUEST_TIMED_OUT:
-            return UsageError(
-                f"the request to topic {topic} timed out",
-                f"{code.name}: {message}",
-                f"kcluster status{at}",
-            )
+            what = f"the request to topic {topic} timed out"
+            return UsageError(what, f"{code.name}: {message}", f"kcluster status{at}")
     return UsageError(message, code.name, f"kcluster status{at}")

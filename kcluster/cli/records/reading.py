@@ -188,11 +188,8 @@ class ConsumeSession:
             hint = "topic ls" if command_hints.is_saved_cluster() else f"topic create {topic}"
             if near:
                 hint = f"consume {near[0]} --from start -e"
-            raise NotFound(
-                f"there is no topic {topic}",
-                f"similar names: {', '.join(near)}" if near else "UNKNOWN_TOPIC_OR_PARTITION",
-                f"kcluster {hint}{self.at}",
-            )
+            why = f"similar names: {', '.join(near)}" if near else "UNKNOWN_TOPIC_OR_PARTITION"
+            raise NotFound(f"there is no topic {topic}", why, f"kcluster {hint}{self.at}")
 
     def has_topics(self, consumer: Consumer) -> bool:
         """Whether at least one of the topics exists."""

@@ -205,11 +205,9 @@ class Sender:
         """Return the error for a transaction that could not begin or was not committed. The message
         of `problem` says what has become of it."""
         if problem.code is ErrorCode.INVALID_TRANSACTION_TIMEOUT:
-            return InvalidInput(
-                "the cluster allows no transaction with this timeout",
-                "it is longer than the setting transaction.max.timeout.ms of the brokers",
-                "--transaction-timeout 1m",
-            )  # fmt: skip
+            what = "the cluster allows no transaction with this timeout"
+            why = "it is longer than the setting transaction.max.timeout.ms of the brokers"
+            return InvalidInput(what, why, "--transaction-timeout 1m")
         name = self.settings.transactional_id or ""
         hint = command_with_name("transaction describe", name, self.at)
         return UsageError(str(problem), problem.code.name, hint)
@@ -223,11 +221,9 @@ class Sender:
         self._check_deliveries(self.producer.take())
         self.producer._raise_background_error()
         if not is_done:
-            raise UsageError(
-                "not all records were acknowledged",
-                "the brokers did not respond in time",
-                f"kcluster topic describe {self.topic}{self.at}",
-            )
+            what = "not all records were acknowledged"
+            why = "the brokers did not respond in time"
+            raise UsageError(what, why, f"kcluster topic describe {self.topic}{self.at}")
 
     def _wait_for_in_flight(self) -> None:
         self.producer.flush(GIVE_UP_S)

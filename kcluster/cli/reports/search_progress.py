@@ -93,11 +93,9 @@ class GrepSearch:
     def check_complete(self) -> None:
         """Raise UsageError if matches may be missing because a schema was unavailable."""
         if self._decoder is not None and self._decoder.is_incomplete:
-            raise UsageError(
-                "the search may have missed records, because it could not decode all of them",
-                self._decoder.problem,
-                "the same command again, or with --no-decode to search only the stored bytes",
-            )
+            what = "the search may have missed records, because it could not decode all of them"
+            hint = "the same command again, or with --no-decode to search only the stored bytes"
+            raise UsageError(what, self._decoder.problem, hint)
 
     def erase(self) -> None:
         """Remove the progress from the terminal, so that other text can take its line."""
