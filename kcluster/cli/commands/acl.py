@@ -24,7 +24,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.client.admin import Admin
 from kcluster.client_core.security_operations import try_create_acls
 from kcluster.core.metadata.acls import Acls, AclSubject, AuthorizationResult, Authorizer
@@ -123,7 +123,7 @@ def _collect_acl_options(context: typer.Context) -> AclOptions:
 
 
 @app.command()
-@Traits(needs_one_of=("allow_principal", "deny_principal"))
+@traits(needs_one_of=("allow_principal", "deny_principal"))
 def add(
     context: typer.Context,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -187,7 +187,7 @@ def _create_acls(admin: Admin, rules: Sequence[Acl], at: str) -> None:
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def ls(
     context: typer.Context,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -235,7 +235,7 @@ def _describe_acls(admin: Admin, matching: AclFilter, at: str) -> list[Acl]:
 
 
 @app.command()
-@Traits(
+@traits(
     deletes=True,
     needs_one_of=("topic", "group", "transactional_id", "allow_principal", "deny_principal"),
     question=lambda **_: "remove all ACLs that match these options",
@@ -277,7 +277,7 @@ def rm(
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def why(
     who: str = argument("USER", "Name of the user."),
     operation: str = argument("OPERATION", "read, write, ..."),

@@ -13,7 +13,7 @@ from kcluster.cli.framework import connection_options, output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.printer import Table, display, display_object
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.client.security.local_user import local_security
 from kcluster.client.transport.connect import parse_bootstrap
 from kcluster.errors import InvalidInput
@@ -111,7 +111,7 @@ def _print_outcomes(outcomes: list[ClusterResult]) -> None:
 
 
 @app.command()
-@Traits(cluster_params=("first", "second"))
+@traits(cluster_params=("first", "second"))
 def compare(
     first: str = argument("A", "Name or HOST:PORT of a cluster."),
     second: str = argument("B", "Name or HOST:PORT of the cluster to compare with."),

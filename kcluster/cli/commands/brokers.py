@@ -17,7 +17,7 @@ from kcluster.cli.framework.options import (
     process_ids,
 )
 from kcluster.cli.framework.parameters import argument, option, shared_option
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.cli.reports.recovery import show_recoveries
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.control import ControlClient
@@ -66,7 +66,7 @@ def _run_process_command(control: ControlClient, command: ProcessCommand) -> Non
 
 
 @app.command(name="start-broker")
-@Traits(needs_one_of=("ids", "all", "coordinator"), example="--all")
+@traits(needs_one_of=("ids", "all", "coordinator"), example="--all")
 def start_broker(
     ids: Ids = None,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -90,7 +90,7 @@ def start_broker(
 
 
 @app.command(name="stop-broker")
-@Traits(needs_one_of=("ids",), example="2")
+@traits(needs_one_of=("ids",), example="2")
 def stop_broker(
     ids: Ids = None, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout = "30s"
 ) -> None:
@@ -108,7 +108,7 @@ def stop_broker(
 
 
 @app.command(name="restart-broker")
-@Traits(needs_one_of=("ids", "coordinator"), example="2")
+@traits(needs_one_of=("ids", "coordinator"), example="2")
 def restart_broker(
     ids: Ids = None,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -127,7 +127,7 @@ def restart_broker(
 
 
 @app.command(name="pause-broker")
-@Traits(needs_one_of=("ids", "coordinator"), example="2")
+@traits(needs_one_of=("ids", "coordinator"), example="2")
 def pause_broker(
     ids: Ids = None,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -164,7 +164,7 @@ def _followers_of(cluster: str, text: str) -> list[int]:
 
 
 @app.command(name="resume-broker")
-@Traits(needs_one_of=("ids", "coordinator"), example="2")
+@traits(needs_one_of=("ids", "coordinator"), example="2")
 def resume_broker(
     ids: Ids = None, cluster: ClusterName = DEFAULT_CLUSTER, coordinator: Coordinator = False
 ) -> None:

@@ -11,7 +11,7 @@ from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import argument
 from kcluster.cli.framework.printer import display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput, UsageError
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ def _install_certificate(kind: str, cluster: str) -> None:
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def show(
     cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE
 ) -> None:

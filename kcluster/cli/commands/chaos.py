@@ -7,7 +7,7 @@ import typer
 from kcluster.cli.commands.chaos_run import ls, run, show_scenario
 from kcluster.cli.framework import output
 from kcluster.cli.framework.parameters import option
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.cli.reports.verdict import VerdictFormat, VerdictOutput, print_verdict
 
 app = typer.Typer(
@@ -19,7 +19,7 @@ app.command(name="show")(show_scenario)
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def report(
     cluster: str | None = option("-c, --cluster NAME", "The last one about this cluster."),
     output_format: VerdictOutput = VerdictFormat.TABLE,

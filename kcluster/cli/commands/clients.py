@@ -7,13 +7,13 @@ from msgspec.structs import asdict
 
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 
 app = typer.Typer()
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def clients(
     cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE
 ) -> None:

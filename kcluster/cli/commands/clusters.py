@@ -21,7 +21,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import NotRunning, UsageError
 from kcluster.processes.datadir.directories import suggest_unused_name
 from kcluster.processes.datadir.links import remove_link
@@ -47,7 +47,7 @@ app = typer.Typer()
 
 
 @app.command()
-@Traits(all_clusters_flag="all")
+@traits(all_clusters_flag="all")
 def down(
     cluster: ClusterName = DEFAULT_CLUSTER,
     timeout: str = option(
@@ -121,7 +121,7 @@ def _wait_for_lock_release(directory: Path, pid: int | None) -> None:
 
 
 @app.command()
-@Traits(deletes=True)
+@traits(deletes=True)
 def purge(
     cluster: ClusterName = DEFAULT_CLUSTER,
     confirm: str | None = option(
@@ -147,7 +147,7 @@ def purge(
 
 
 @app.command()
-@Traits(only_reads=True, all_clusters_flag="missing")
+@traits(only_reads=True, all_clusters_flag="missing")
 def forget(
     cluster: ClusterName = DEFAULT_CLUSTER,
     missing: bool = flag("--missing", "Forget all clusters whose directory is not there."),

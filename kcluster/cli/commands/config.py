@@ -20,7 +20,7 @@ from kcluster.cli.framework.options import (
     RegistryUrl,
 )
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import EXIT_UNHEALTHY
 
 app = typer.Typer(
@@ -129,7 +129,7 @@ def path(output_format: OutputFormat = Format.TABLE) -> None:
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def export(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,

@@ -25,7 +25,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import catch_interrupts, until_terminated
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.cli.records import options
 from kcluster.cli.records.reading import (
     ALONE_POLL_MS,
@@ -79,7 +79,7 @@ class AckOption(enum.StrEnum):
 
 
 @app.command()
-@Traits(changes_only_with=("group", "share"))
+@traits(changes_only_with=("group", "share"))
 def consume(
     topics: list[str] = argument("TOPIC...", "Topics to read."),
     cluster: ClusterName = DEFAULT_CLUSTER,

@@ -23,7 +23,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.printer import display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import (
     EXIT_CHECK_FAILED,
     EXIT_INTERRUPTED,
@@ -41,7 +41,7 @@ EXAMPLE = "kcluster copy --from HOST:PORT orders --last 10000"
 
 
 @app.command()
-@Traits(cluster_params=())  # Only `resolve_copy_side` knows the target, and checks it.
+@traits(cluster_params=())  # Only `resolve_copy_side` knows the target, and checks it.
 def copy(
     topics: list[str] | None = argument(
         "[TOPIC]...", "Topics to copy; without any, all except internal ones.", None

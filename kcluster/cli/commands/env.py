@@ -23,7 +23,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import option
 from kcluster.cli.framework.printer import display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 
 app = typer.Typer()
 
@@ -46,7 +46,7 @@ class ClientLibrary(enum.StrEnum):
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def env(
     cluster: ClusterName = DEFAULT_CLUSTER,
     shell: EnvShell | None = option("--shell", "Shell whose syntax to print ($SHELL by default)."),

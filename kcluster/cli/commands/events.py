@@ -17,7 +17,7 @@ from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, process_ids, wall_time_ago
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import until_terminated
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput, NotRunning
 from kcluster.observe.local_time import format_local_time
 from kcluster.wire.bus.events import (
@@ -64,7 +64,7 @@ class EventFilter(NamedTuple):
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 @until_terminated()
 def events(
     what: str | None = argument(

@@ -24,7 +24,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.cluster.faults import BegunFault, Faults
 from kcluster.errors import InvalidInput
 from kcluster.supervisor_client.find import connect
@@ -53,7 +53,7 @@ ForTime = Annotated[str | None, shared_option("--for TIME", "End the fault after
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
     """List the active faults.
 
@@ -77,7 +77,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def wait(
     number: int = argument("NUMBER", "Number of a request fault, which may have ended."),
     cluster: ClusterName = DEFAULT_CLUSTER,

@@ -33,7 +33,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.cli.records import options as records
 from kcluster.cli.reports import streams_group
 from kcluster.cli.reports.settings import alter_configs, corrected_options, print_configs
@@ -73,7 +73,7 @@ def _describe_groups(
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def ls(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
@@ -110,7 +110,7 @@ def ls(
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def describe(
     names: Names,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -206,7 +206,7 @@ def _group_headline(group: Group) -> str:
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def members(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -295,7 +295,7 @@ def evict(
 
 
 @app.command()
-@Traits(changes_only_with=("pairs", "removed"))
+@traits(changes_only_with=("pairs", "removed"))
 def config(
     name: Name,
     pairs: list[str] | None = option("-X KEY=VALUE", "Set a group setting; can be repeated."),
@@ -334,7 +334,7 @@ def config(
 
 
 @app.command()
-@Traits(
+@traits(
     only_reads_with="dry_run",
     deletes=True,
     needs_one_of=("to", "shift"),
@@ -432,7 +432,7 @@ def _parse_topic_options(admin: Admin, texts: Sequence[str], at: str) -> list[To
 
 
 @app.command()
-@Traits(
+@traits(
     deletes=True, question=lambda names, **_: f"delete group {', '.join(names)} and all offsets"
 )
 def delete(

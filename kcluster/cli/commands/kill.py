@@ -37,7 +37,7 @@ from kcluster.cli.framework.options import (
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.framework.printer import display
 from kcluster.cli.framework.signal_handlers import catch_interrupts
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.cli.reports.verdict import (
     as_json,
     exit_code,
@@ -73,7 +73,7 @@ KAFKA_SESSION_MS = 9_000
 
 
 @app.command(name="kill-broker")
-@Traits(needs_one_of=("ids", "random_one", "leader_of", "coordinator"), example="2")
+@traits(needs_one_of=("ids", "random_one", "leader_of", "coordinator"), example="2")
 def kill_broker(
     context: typer.Context,
     ids: Ids = None,

@@ -13,7 +13,7 @@ from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.signal_handlers import until_terminated
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import NotFound
 from kcluster.processes.datadir.workdir import process_name
 from kcluster.supervisor_client.find import recorded_cluster
@@ -26,7 +26,7 @@ TAIL_BYTES = 4 << 20
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 @until_terminated()
 def logs(
     who: list[str] | None = argument(

@@ -8,7 +8,7 @@ from kcluster.basics import interpreter
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName
 from kcluster.cli.framework.parameters import flag, option
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import UsageError
 
 app = typer.Typer()
@@ -18,7 +18,7 @@ PORT = 9404
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def metrics(
     cluster: ClusterName = DEFAULT_CLUSTER,
     port: int = option(

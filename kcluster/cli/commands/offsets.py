@@ -20,7 +20,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.client import positions, trimming
 from kcluster.client.admin import Admin
 from kcluster.client_core.consumer_types import From, Place
@@ -38,7 +38,7 @@ Name = Annotated[
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def offsets(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -122,7 +122,7 @@ def _report_offset_errors(topic: str) -> Iterator[None]:
 
 
 @app.command()
-@Traits(
+@traits(
     deletes=True, question=lambda name, before, **_: f"delete the records of {name} before {before}"
 )
 def trim(

@@ -15,7 +15,7 @@ from kcluster.cli.framework.kafka import local_admin
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.parameters import flag, option, shared_option
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.client_core.results import ClientQuota
 from kcluster.core.metadata.quotas import (
     CLIENT_ID,
@@ -60,7 +60,7 @@ DefaultUser = Annotated[
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def ls(
     cluster: ClusterName = DEFAULT_CLUSTER,
     client_id: ClientId = None,
@@ -111,7 +111,7 @@ def _format_quota(key: str, value: float | None) -> str | None:
 
 
 @app.command(name="set")
-@Traits(needs_one_of=("client_id", "user", "default", "default_user"))
+@traits(needs_one_of=("client_id", "user", "default", "default_user"))
 def set_(
     cluster: ClusterName = DEFAULT_CLUSTER,
     client_id: ClientId = None,
@@ -151,7 +151,7 @@ def set_(
 
 
 @app.command()
-@Traits(deletes=True, needs_one_of=("client_id", "user", "default", "default_user"))
+@traits(deletes=True, needs_one_of=("client_id", "user", "default", "default_user"))
 def unset(
     cluster: ClusterName = DEFAULT_CLUSTER,
     client_id: ClientId = None,

@@ -26,7 +26,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, flag, option
 from kcluster.cli.framework.printer import display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ REMOVES_THROTTLE = "kcluster reassign --wait, or --throttle none"
 
 
 @app.command()
-@Traits(
+@traits(
     needs_one_of=("to", "from_broker", "replicas", "balance", "file", "cancel", "status"),
     example="--balance --dry-run",
 )

@@ -17,14 +17,14 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import argument, option
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput
 
 app = typer.Typer()
 
 
 @app.command(name="remove-broker")
-@Traits(deletes=True)
+@traits(deletes=True)
 def remove(
     id: str = argument("ID", "Broker id."),
     cluster: ClusterName = DEFAULT_CLUSTER,

@@ -18,7 +18,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import TYPED, option, source_of
 from kcluster.cli.framework.printer import display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.cluster.project.content import cluster_named_in
 from kcluster.cluster.project.origin import ClusterOrigin
 from kcluster.cluster.reset import consumers_warning
@@ -28,7 +28,7 @@ app = typer.Typer()
 
 
 @app.command()
-@Traits(deletes=True)
+@traits(deletes=True)
 def reset(
     context: typer.Context,
     cluster: ClusterName = DEFAULT_CLUSTER,

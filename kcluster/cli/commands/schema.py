@@ -25,7 +25,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput, NotFound
 from kcluster.registry.client import RegistryRefused, SchemaEntry
 from kcluster.registry.errors import Code
@@ -61,7 +61,7 @@ MISSING = (Code.NO_SUBJECT, Code.NO_VERSION, *SOFT_DELETED)
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def ls(
     cluster: ClusterName = DEFAULT_CLUSTER,
     output_format: OutputFormat = Format.TABLE,
@@ -87,7 +87,7 @@ def ls(
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def show(
     subject: str | None = argument("[SUBJECT]", "Subject, such as orders-value.", default=None),
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -178,7 +178,7 @@ def register(
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def check(
     files: list[Path] = argument("FILE...", FILES),
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -257,7 +257,7 @@ def _deletion_question(subject: str, version: int | None, permanent: bool, **_: 
 
 
 @app.command()
-@Traits(deletes=True, question=_deletion_question)
+@traits(deletes=True, question=_deletion_question)
 def delete(
     subject: str = argument("SUBJECT", "Subject, such as orders-value."),
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -302,7 +302,7 @@ def delete(
 
 
 @app.command()
-@Traits(changes_only_with=("level", "reset"))
+@traits(changes_only_with=("level", "reset"))
 def config(
     subject: str | None = argument("[SUBJECT]", "Subject; without it, the registry.", default=None),
     cluster: ClusterName = DEFAULT_CLUSTER,

@@ -20,7 +20,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.printer import display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import NotFound
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ WIDE_COLUMNS = ["BATCHES", "BYTES", "FIRST TIMESTAMP", "LAST TIMESTAMP", "FILE"]
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def segments(
     what: str | None = argument(
         "[TOPIC[-PARTITION]]", "Only segments of this topic or partition.", default=None

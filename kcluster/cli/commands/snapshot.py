@@ -18,7 +18,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, shared_option
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 
 app = typer.Typer(
     name="snapshot",
@@ -69,7 +69,7 @@ def _snapshot_exists(name: str, cluster: str) -> bool:
 
 
 @app.command()
-@Traits(deletes=True)
+@traits(deletes=True)
 def restore(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout = "30s") -> None:
     """Replace the state of the cluster by that of a snapshot.
 
@@ -93,7 +93,7 @@ def restore(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
     """List the snapshots of a cluster, the oldest first.
 
@@ -119,7 +119,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
 
 
 @app.command()
-@Traits(deletes=True)
+@traits(deletes=True)
 def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists = False) -> None:
     """Delete a snapshot. The cluster keeps its data.
 

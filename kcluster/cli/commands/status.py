@@ -32,7 +32,7 @@ from kcluster.cli.framework.output import styled_line
 from kcluster.cli.framework.parameters import flag, option
 from kcluster.cli.framework.printer import display_object
 from kcluster.cli.framework.signal_handlers import until_terminated
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import EXIT_UNHEALTHY, TimedOut
 from kcluster.observe.build_status import request_snapshot
 from kcluster.observe.held_back_texts import held_back_texts
@@ -69,7 +69,7 @@ REASSIGNMENT_LEGEND = "  + being added  - being removed"
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def status(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,

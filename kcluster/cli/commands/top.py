@@ -24,7 +24,7 @@ from kcluster.cli.framework.options import (
     parse_duration_ms,
 )
 from kcluster.cli.framework.parameters import flag, option
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput, UsageError
 from kcluster.supervisor_client.find import running_cluster
 
@@ -48,7 +48,7 @@ IS_TAB = "KCLUSTER_TAB" in os.environ
 
 
 @app.command()
-@Traits(changes_only_with=("allow_changes",))
+@traits(changes_only_with=("allow_changes",))
 def top(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,

@@ -33,7 +33,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.cli.reports.settings import (
     alter_configs,
     corrected_options,
@@ -128,7 +128,7 @@ def _creation_hint(admin: Admin, topic: NewTopic, error: ApiError, at: str) -> s
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def ls(
     cluster: ClusterName = DEFAULT_CLUSTER,
     output_format: OutputFormat = Format.TABLE,
@@ -158,7 +158,7 @@ def ls(
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def describe(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -251,7 +251,7 @@ def _topic_configs(admin: Admin, name: str, at: str) -> list[Config]:
 
 
 @app.command()
-@Traits(changes_only_with=("pairs", "removed"))
+@traits(changes_only_with=("pairs", "removed"))
 def config(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -276,7 +276,7 @@ def config(
 
 
 @app.command()
-@Traits(needs_one_of=("partitions", "config", "delete_config"))
+@traits(needs_one_of=("partitions", "config", "delete_config"))
 def alter(
     name: Name,
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -335,7 +335,7 @@ def _topic_hint(name: str, at: str, error: ApiError) -> str:
 
 
 @app.command()
-@Traits(
+@traits(
     deletes=True, question=lambda names, **_: f"delete topic {', '.join(names)} and all records"
 )
 def delete(

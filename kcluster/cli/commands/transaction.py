@@ -31,7 +31,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.printer import display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.client.admin import Admin
 from kcluster.client_core.results import OpenTransaction, Transaction
 from kcluster.errors import ApiError, ErrorCode, InvalidInput, NotFound, UsageError
@@ -45,7 +45,7 @@ SUBJECT = "transactions"
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def ls(
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
@@ -93,7 +93,7 @@ def _print_list(
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def describe(
     names: list[str] = argument(
         "NAME|TOPIC[-PARTITION]...", "Transactional ids, topics, or partitions like orders-0."
@@ -254,7 +254,7 @@ def _unknown_id_error(admin: Admin, id: str, at: str) -> UsageError:
 
 
 @app.command()
-@Traits(deletes=True)
+@traits(deletes=True)
 def abort(
     name: str = argument(
         "NAME|TOPIC-PARTITION", "A transactional id, or with --offset a partition like orders-0."

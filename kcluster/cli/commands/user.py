@@ -24,7 +24,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, shared_option
 from kcluster.cli.framework.printer import Table, display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.client.admin import Admin
 from kcluster.client_core.credentials import WITH_PASSWORD
 from kcluster.client_core.results import ScramCredentialInfo
@@ -105,7 +105,7 @@ def password(
 
 
 @app.command()
-@Traits(deletes=True)
+@traits(deletes=True)
 def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists = False) -> None:
     """Remove a user.
 
@@ -130,7 +130,7 @@ def rm(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, if_exists: IfExists =
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
     """List the users and the files with their passwords.
 

@@ -13,7 +13,7 @@ from kcluster.basics.model import COORDINATOR, pluralize, process_output_id
 from kcluster.cli.framework import output
 from kcluster.cli.framework.options import DEFAULT_CLUSTER, ClusterName, Format, OutputFormat
 from kcluster.cli.framework.printer import display_object
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import EXIT_CHECK_FAILED
 from kcluster.supervisor_client.find import recorded_cluster
 
@@ -25,7 +25,7 @@ app = typer.Typer()
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def verify(
     cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE
 ) -> int:

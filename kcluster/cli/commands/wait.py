@@ -20,7 +20,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, flag, option, shared_option
 from kcluster.cli.framework.printer import display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 
 if TYPE_CHECKING:
     from kcluster.cluster import Cluster
@@ -54,7 +54,7 @@ def attach_with_timeout(name: str, timeout: str | None) -> Iterator[tuple[Cluste
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def group(
     name: str = argument("GROUP", "Consumer, share or streams group."),
     members: int | None = option(
@@ -92,7 +92,7 @@ def group(
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def leader(
     partition: str = argument("TOPIC-PARTITION", "Partition, such as orders-0."),
     cluster: ClusterName = DEFAULT_CLUSTER,
@@ -111,7 +111,7 @@ def leader(
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def isr(
     partition: str | None = argument(
         "[TOPIC-PARTITION]", "Partition, such as orders-0; by default all.", default=None
@@ -132,7 +132,7 @@ def isr(
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def records(
     topic: str = argument("TOPIC", "Topic, which need not exist yet."),
     count: int = argument("N", "Least number of records."),

@@ -26,7 +26,7 @@ from kcluster.cli.framework.options import (
 )
 from kcluster.cli.framework.parameters import argument, option
 from kcluster.cli.framework.printer import display
-from kcluster.cli.framework.traits import Traits
+from kcluster.cli.framework.traits import traits
 from kcluster.errors import InvalidInput, KclusterError, NotFound
 from kcluster.observe.local_time import format_local_time
 from kcluster.wire.bus.events import format_isr
@@ -52,7 +52,7 @@ class WhyFormat(enum.StrEnum):
 
 
 @app.command()
-@Traits(only_reads=True)
+@traits(only_reads=True)
 def why(
     partition: str = argument(
         "TOPIC[-PARTITION]|group:NAME", "A topic, a partition such as orders-0, or a group."

@@ -15,9 +15,6 @@ from kcluster.cli.framework import output
 SCHEMA_FIELD: Final = {"schema": 1}
 """The first field of a result in JSON: the version of its format."""
 
-View = Callable[[], None] | None
-"""Prints a result as text. It is None if the command has already printed all its text."""
-
 
 class Table(NamedTuple):
     """The view that prints a result with `output.table`."""
@@ -36,6 +33,10 @@ class Table(NamedTuple):
             return
         cells = [list(row.values()) if isinstance(row, Mapping) else row for row in self.rows]
         output.table(self.columns, cells, numbers=self.numbers, is_whole=self.is_whole)
+
+
+View = Table | Callable[[], None] | None
+"""Prints a result as text. It is None if the command has no text left to print."""
 
 
 def display(output_format: str, view: View, /, **fields: object) -> None:

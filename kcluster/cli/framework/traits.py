@@ -1,7 +1,7 @@
-"""A command declares with `Traits` what the framework has to know about it:
+"""A command declares with the decorator `traits` what the framework has to know about it:
 
     @app.command()
-    @Traits(only_reads=True)
+    @traits(only_reads=True)
     def ls(...) -> None:
 
 What has to be known before the command's module is imported is in `command_hints.SECTIONS`.
@@ -16,7 +16,7 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 class Traits(NamedTuple):
-    """The properties of a command, and the decorator that attaches them to its function.
+    """The properties of a command that the read-only guard and the suggestions use.
 
     A command that declares nothing counts as a change, so a read-only name refuses it.
     """
@@ -42,9 +42,15 @@ class Traits(NamedTuple):
     example: str = ""
     """The arguments that a suggestion adds if those that the user has typed are not enough."""
 
-    def __call__(self, function: Function) -> Function:
-        vars(function)["traits"] = self
+
+def traits(**fields: Any) -> Callable[[Function], Function]:
+    """Return a decorator that gives a command's function the `Traits` with these fields."""
+
+    def attach(function: Function) -> Function:
+        vars(function)["traits"] = Traits(**fields)
         return function
+
+    return attach
 
 
 def traits_of(command: Any) -> Traits:
