@@ -83,8 +83,8 @@ def test_a_resource_is_a_topic_unless_its_type_is_named() -> None:
 @pytest.mark.parametrize(
     ("fields", "says"),
     [
-        ({}, "nothing is named"),
-        ({"topics": ["a"]}, "nobody is named"),
+        ({}, "has no resource"),
+        ({"topics": ["a"]}, "has no principal"),
         ({"topics": ["a"], "allowed": ["User: "]}, "names no user"),
         ({"topics": ["a"], "allowed": ["u"], "operations": ["raed"]}, "is no operation"),
         ({"groups": ["a"], "allowed": ["u"], "operations": ["write"]}, "no permission to write a"),

@@ -43,10 +43,10 @@ from kcluster.wire.acl import (
 
 app = typer.Typer(
     name="acl",
-    help="""Allow and deny users to do something.
+    help="""Allow or deny operations to users.
 
-ACLs hold in a cluster that was started with --acls. There, users may only do what an ACL allows
-them, except for the super user admin. A denial counts more than a permission. Without
+ACLs apply in a cluster that was started with --acls. There, users may only do what an ACL allows
+them, except for the super user admin. A deny takes precedence over an allow. Without
 authentication, every client is the user ANONYMOUS.
 """,
     no_args_is_help=True,
@@ -79,10 +79,10 @@ KafkaCluster = Annotated[
     bool, shared_option("--kafka-cluster", "The cluster itself (--cluster of kafka-acls).")
 ]
 Allowed = Annotated[
-    Names, _list_option("--allow-principal User:NAME", "Whom to allow it; User:* for all.")
+    Names, _list_option("--allow-principal User:NAME", "User to allow; User:* for all.")
 ]
 Denied = Annotated[
-    Names, _list_option("--deny-principal User:NAME", "Whom to deny it; User:* for all.")
+    Names, _list_option("--deny-principal User:NAME", "User to deny; User:* for all.")
 ]
 AllowedHosts = Annotated[
     Names, _list_option("--allow-host ADDRESS", "Allow it only from this address.")
@@ -162,8 +162,8 @@ def add(
         rules = acl_rules.acls_to_add(chosen)
     else:
         if chosen.operations or chosen.denied or chosen.denied_hosts:
-            what = "--producer and --consumer only allow something"
-            why = "they say themselves for which operations, and deny nothing"
+            what = "--producer and --consumer cannot be used with --operation or --deny-*"
+            why = "they allow a fixed set of operations, and deny nothing"
             raise InvalidInput(what, why, acl_rules.CONSUMER)
         rules = acl_rules.producer_acls(chosen, is_idempotent=idempotent) if producer else []
         rules += acl_rules.consumer_acls(chosen) if consumer else []
@@ -265,7 +265,7 @@ def rm(
     """
     chosen = _collect_acl_options(context)
     if not (chosen.resources or chosen.allowed or chosen.denied):
-        what = "nothing is named whose ACLs are to be removed"
+        what = "no ACLs are selected for removal"
         raise InvalidInput(what, "a resource or a user is required", "kcluster acl rm --help")
     hint = f"kcluster acl ls{target_options(cluster, bootstrap)}"
     with open_admin(cluster, bootstrap) as admin, explain_errors("the ACLs were not removed", hint):

@@ -88,7 +88,7 @@ def acls_to_add(chosen: AclOptions) -> list[Acl]:
     operations = chosen.parsed_operations or [Operation.ALL]
     if not chosen.resources:
         why = "--topic, --group, --transactional-id or --kafka-cluster is required"
-        raise _input_error("nothing is named that the ACL is about", why)
+        raise _input_error("the ACL has no resource", why)
     for kind, _, _ in chosen.resources:
         for operation in operations:
             if operation not in (*OPERATIONS[kind], Operation.ALL):
@@ -138,7 +138,7 @@ def _combine_into_acls(
     parties = chosen.access_entries(EVERYTHING)
     if not parties:
         why = "--allow-principal or --deny-principal is required"
-        raise _input_error("nobody is named to allow or deny it to", why)
+        raise _input_error("the ACL has no principal", why)
     _check_topics_and_hosts(chosen)
     return [
         Acl(*resource, who, host, operation, permission)
@@ -213,7 +213,7 @@ def parse_principal(text: str) -> str:
 def parse_operation(text: str) -> Operation:
     operation = code_of(Operation, "operation", text, ADD)
     if operation == Operation.ANY:
-        raise _input_error("any is no operation", "all stands for every operation")
+        raise _input_error("any is not an operation", "all stands for every operation")
     return operation
 
 

@@ -39,7 +39,7 @@ def produce(
         "-b, --bootstrap HOST:PORT", "Address of a cluster of any kind, instead of -c."
     ),
     versus: str | None = option(
-        "--vs HOST:PORT", "A second cluster, measured in turns with the first."
+        "--vs HOST:PORT", "A second cluster, measured alternately with the first."
     ),
     batch_size: str = option(
         "--batch-size SIZE", "Size of a record batch: 16k, 64k, 1000000.", "64k"
@@ -122,12 +122,12 @@ def compare(
     duration: float = option("--duration SECONDS", "Time of a round: 3, 500ms, 1m.", 2.0),
     warm_up: float = option(
         "--warm-up SECONDS",
-        "Longest time until the throughput of both stands still. A JVM needs a minute.",
+        "Longest time until the throughput of both is stable. A JVM needs a minute.",
         120.0,
     ),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
-    """Compare the speed of two clusters of any kind, in turns.
+    """Compare the speed of two clusters of any kind.
 
     It writes and reads with several workloads, and prints medians, their spread, and the ratio of
     the two clusters. For brokers on this machine it also prints the processor time that a request

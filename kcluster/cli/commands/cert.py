@@ -165,6 +165,6 @@ def _certificate_dir(name: str, cluster_file: ClusterFile) -> Path:
     from kcluster.supervisor_client.find import locate, security_dir
 
     if not cluster_file.security.has_tls:
-        why = "its Kafka port speaks plain text, so that there are no certificates"
+        why = "its Kafka port uses plaintext, so it has no certificates"
         raise UsageError(f"cluster {name} does not use TLS", why, f"kcluster up -c {name} --tls")
     return security_dir(locate(name))

@@ -41,11 +41,11 @@ def run(
     like_kafka: LikeKafka = None,
     duration: str | None = option(
         "--duration TIME",
-        "How long it lasts. By default, until the program ends, or as the scenario says.",
+        "How long it lasts. By default, until the program exits, or as the scenario says.",
     ),
     seed: int | None = option("--seed SEED", "Make the same choices as a run with this seed."),
     min_faults: int = option(
-        "--min-faults N", "End with exit code 10 if fewer faults strike during the run.", 0, min=0
+        "--min-faults N", "Exit with code 10 if the run triggers fewer faults.", 0, min=0
     ),
     acks: AcksOption = Acks.ALL,
     output_format: VerdictOutput = VerdictFormat.TABLE,
@@ -72,7 +72,7 @@ def run(
     time in the scenario, because its command has to start. After a silent kill, the interval of its
     step counts from the fencing of the broker.
 
-    The exit code is 11 if a promise was broken or an acknowledged record is missing, also where
+    The exit code is 11 if a guarantee is violated or an acknowledged record is missing, also where
     --acks 1 allows that. Otherwise it is that of the program, or 10 if that is 0 and not everything
     could be checked, fewer than --min-faults were triggered, a step names what does not exist, or
     all steps that ran have failed. The verdict always names the exit code of the program. With -o
@@ -141,7 +141,7 @@ def _cluster_to_break(context: typer.Context, cluster: str | None) -> str | None
     origin = "a config file" if source == "DEFAULT_MAP" else "KCLUSTER_CLUSTER"
     output.warning(f"the scenario breaks cluster {cluster}, which {origin} names")
     is_everyday = source != "DEFAULT_MAP" and not recorded_cluster(cluster)[1].is_ephemeral
-    question = "Its records can be lost. Go on?"
+    question = "Its records can be lost. Continue?"
     if is_everyday and sys.stdin.isatty() and not output.ask_yes_no(question):
         hint = "env -u KCLUSTER_CLUSTER kcluster chaos run SCENARIO, for a cluster of its own"
         raise UsageError(f"cluster {cluster} was left alone", "", hint)

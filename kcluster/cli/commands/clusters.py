@@ -58,7 +58,7 @@ def down(
 ) -> None:
     """Stop a cluster and keep its data.
 
-    --force also ends a cluster that does not respond. Acknowledged records are kept.
+    --force also stops a cluster that does not respond. Acknowledged records are kept.
 
     \b
     kcluster down
@@ -125,7 +125,7 @@ def _wait_for_lock_release(directory: Path, pid: int | None) -> None:
 def purge(
     cluster: ClusterName = DEFAULT_CLUSTER,
     confirm: str | None = option(
-        "--confirm NAME", "Repeat the cluster's name here to delete it without a question."
+        "--confirm NAME", "Repeat the cluster's name here to delete it without a prompt."
     ),
     if_exists: IfExists = False,
 ) -> None:

@@ -89,7 +89,7 @@ def events(
 ) -> None:
     """Show what happened in a cluster.
 
-    Events are process starts and ends, leader elections, ISR changes, new segments and more.
+    Events are process starts and exits, leader elections, ISR changes, new segments and more.
 
     A cluster keeps its newest 8 to 16 MiB of events, and also the newest 1 to 2 MiB of the types
     process, broker and chaos. The command says when older events are gone.

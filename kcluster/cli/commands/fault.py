@@ -57,7 +57,7 @@ ForTime = Annotated[str | None, shared_option("--for TIME", "End the fault after
 def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = Format.TABLE) -> None:
     """List the active faults.
 
-    STRUCK says how many requests have triggered a request fault. A late request counts from the
+    TRIGGERED says how many requests have triggered a request fault. A late request counts from the
     start of its delay.
 
     \b
@@ -70,9 +70,9 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
         name, age = f"{fault.kind} {fault.target}", duration_text(max(0, now_ms - fault.since_ms))
         ends_in = None if fault.ends_ms is None else duration_text(max(0, fault.ends_ms - now_ms))
         rows.append([fault.number, name, fault.effect, age, ends_in, fault.struck])
-    columns = ["NUMBER", "FAULT", "EFFECT", "SINCE", "ENDS IN", "STRUCK"]
-    no_faults = "no fault is active; to begin one: kcluster fault --help"
-    table = Table(columns, rows, numbers=["NUMBER", "STRUCK"], if_empty=no_faults)
+    columns = ["NUMBER", "FAULT", "EFFECT", "SINCE", "ENDS IN", "TRIGGERED"]
+    no_faults = "no fault is active; to inject one: kcluster fault --help"
+    table = Table(columns, rows, numbers=["NUMBER", "TRIGGERED"], if_empty=no_faults)
     display(output_format, table, faults=active)
 
 
@@ -81,7 +81,7 @@ def ls(cluster: ClusterName = DEFAULT_CLUSTER, output_format: OutputFormat = For
 def wait(
     number: int = argument("NUMBER", "Number of a request fault, which may have ended."),
     cluster: ClusterName = DEFAULT_CLUSTER,
-    times: int = option("--times N", "How many requests have to meet it.", 1, min=1),
+    times: int = option("--times N", "How many requests must trigger it.", 1, min=1),
     timeout: str = option("--timeout TIME", "Give up after this time.", default="30s"),
     output_format: OutputFormat = Format.TABLE,
 ) -> None:
@@ -99,7 +99,7 @@ def wait(
         BegunFault(fault, control.run_command).wait(times, timeout_s)
         [fault] = control.run_command(DescribeFault(number)).faults
     ids = ", ".join(map(repr, fault.client_ids))
-    text = f"fault {number} has struck {pluralize(fault.struck or 0, 'request')}, of {ids}"
+    text = f"fault {number} was triggered by {pluralize(fault.struck or 0, 'request')} of {ids}"
     display(output_format, partial(output.success, text), faults=[fault])
 
 
@@ -125,7 +125,7 @@ def link(
     """Lose, delay or repeat messages between processes.
 
     This simulates a network partition, or a bad network. The processes keep their connections to
-    clients, and a process that is on neither side hears everybody. A link in quotes can also name
+    clients, and a process that is on neither side reaches both. A link in quotes can also name
     its direction: '1>2' is the same as 1-2 with --one-way.
 
     Delayed messages keep their order, unless --reorder is given. Up to 10,000 messages or 64 MiB
@@ -133,7 +133,7 @@ def link(
 
     \b
     kcluster fault link 1-2 --for 10s
-    kcluster fault link 1,2/3,coordinator      # a split: the two sides do not hear each other
+    kcluster fault link 1,2/3,coordinator      # a split: the two sides cannot reach each other
     kcluster fault link 2-all --delay 200ms --share 10%
     """
     if between is None:
@@ -172,7 +172,7 @@ def clients(
     \b
     kcluster fault clients 2 --delay 200ms
     kcluster fault clients --all --close --share 1%
-    kcluster fault clients 2 --only answers    # requests are carried out, and nobody is told
+    kcluster fault clients 2 --only answers    # requests take effect, but responses are lost
     """
     check_ids(ids, "fault clients", is_enough=all)
     begun = _fault_injector(cluster).clients(
@@ -252,7 +252,7 @@ def disk(
 ) -> None:
     """Fill, slow down or break the disks of brokers.
 
-    A log that cannot be written takes no more records until its broker has started anew. When the
+    A log that cannot be written takes no more records until its broker has restarted. When the
     fault ends, such brokers are restarted. To lose unsynced data: kcluster kill-broker --power-loss
 
     On a full disk, the last write is cut short, and the restart removes that part. The coordinator

@@ -104,7 +104,7 @@ def kill_broker(
     ),
     restart_after: str | None = option(
         "--restart-after TIME",
-        "Start the process again this long after it has ended. Default: never, 1s with"
+        "Start the process again this long after it has exited. Default: never, 1s with"
         " --wait recovered, 3s with --pause-followers.",
     ),
     wait: str = option(
@@ -150,7 +150,7 @@ def kill_broker(
     if random_one and seed is None:
         seed = random.randrange(1 << 32)
     if check and pause_followers:
-        why = "--pause-followers says by itself which records were lost"
+        why = "--pause-followers already reports which records were lost"
         hint = f"{LEADER_EXAMPLE} --pause-followers"
         raise InvalidInput("--pause-followers and --check cannot be used together", why, hint)
     plan = KillPlan(

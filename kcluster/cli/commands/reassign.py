@@ -99,7 +99,7 @@ def reassign(
         why = "use only one of --to/--from-broker, --balance, -f, --cancel and --status"
         raise InvalidInput(what, why, "kcluster reassign --help")
     if not (is_plan or cancel or status or wait) and throttle is None:
-        what = "reassign needs to know where the replicas shall go"
+        what = "reassign needs a destination for the replicas"
         why = "none of --to, --from-broker, --replicas, --balance and -f is given"
         raise InvalidInput(what, why, "kcluster reassign --balance --dry-run")
     rate = throttle_rate(throttle)

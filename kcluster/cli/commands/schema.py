@@ -52,7 +52,9 @@ Subject = Annotated[
 ]
 Type = Annotated[
     SchemaType | None,
-    shared_option("--type", "Type of the schemas, instead of the ending of the file."),
+    shared_option(
+        "--type", "Type of the schemas, instead of the one that the file extension gives."
+    ),
 ]
 FILES = "Files that end with .avsc, .json or .proto, or directories with such files."
 

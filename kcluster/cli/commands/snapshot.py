@@ -25,7 +25,7 @@ app = typer.Typer(
     help="""Save the state of a cluster, and restore it.
 
 A snapshot has all records, topics, groups and settings of one moment. It shares files with the
-brokers, so it takes little room at first, and is saved and restored in a fraction of a second.
+brokers, so it takes little space at first, and is saved and restored in a fraction of a second.
 """,
     no_args_is_help=True,
 )
@@ -75,7 +75,7 @@ def restore(name: Name, cluster: ClusterName = DEFAULT_CLUSTER, timeout: Timeout
 
     Everything that was written since is lost. The snapshot can be used again. Clients lose their
     connections, and continue in the restored cluster. Only producers with a transactional id have
-    to be started anew, and transactions that were open in the snapshot are aborted.
+    to be restarted, and transactions that were open in the snapshot are aborted.
 
     All processes restart with the data, the brokers, the settings and the clock of the snapshot;
     only what kcluster up sets stays as it is. Brokers that did not run when it was saved stay down.

@@ -46,7 +46,7 @@ def test_app(
         " kcluster.toml. Can be repeated. With --feed, only FILE.",
     ),
     expect: ExpectedGuarantee = option(
-        "--expect", "What the program promises.", ExpectedGuarantee.AT_LEAST_ONCE
+        "--expect", "The program's guarantee.", ExpectedGuarantee.AT_LEAST_ONCE
     ),
     strict: bool = flag("--strict", "Fail at warnings, too."),
     fail_on: list[str] | None = option(
@@ -85,7 +85,7 @@ def test_app(
     ),
     reset: str = option(
         "--reset COMMAND",
-        "Shell command that deletes the results of --state before each run. Runs then take turns,"
+        "Shell command that deletes the results of --state before each run. Runs are then serial,"
         " unless each --dependency has {run} in its address. A database file that the program"
         " creates in its working directory needs no reset.",
         "",
@@ -136,7 +136,7 @@ def test_app(
     jobs: int | None = option(
         "-j, --jobs N",
         "Number of runs at once. By default, what memory and processors allow. With a fixed port,"
-        " or with --reset and no {run}, runs take turns.",
+        " or with --reset and no {run}, only one runs at a time.",
         min=1,
     ),
     brokers: start.Brokers = None,

@@ -263,7 +263,7 @@ def abort(
         "--offset N", "First offset of a hanging transaction in the partition.", min=0
     ),
     confirm: str | None = option(
-        "--confirm NAME", "Repeat the name here to abort without a question."
+        "--confirm NAME", "Repeat the name here to abort without a prompt."
     ),
     cluster: ClusterName = DEFAULT_CLUSTER,
     bootstrap: Bootstrap = None,
@@ -298,7 +298,7 @@ def abort(
         transactions = admin.describe_transactions([name])
         if not transactions:
             _find_partitions(admin, name, at)
-            what = f"{name} is no transactional id"
+            what = f"{name} is not a transactional id"
             why = "a transaction in a partition is named by its first offset, too"
             raise InvalidInput(what, why, f"kcluster transaction describe {name}{at}")
         [transaction] = transactions

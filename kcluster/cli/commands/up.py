@@ -105,7 +105,7 @@ def up(
     no_tui: bool = flag("--no-tui", "Stay in the foreground without opening the TUI."),
     restart: str | None = option(
         "--restart no|on-failure|always",
-        "When to restart a server process that has ended (on-failure by default).",
+        "When to restart a server process that has exited (on-failure by default).",
     ),
     timeout: StartTimeout = "30s",
     fresh: bool = flag("--fresh", "Delete the cluster's existing data first."),
@@ -116,7 +116,7 @@ def up(
     attached: bool = flag(
         "--attached",
         "For tests: choose a free name and free ports, print one line of JSON, run the commands on"
-        " standard input, and end with it. Implies --ephemeral; see"
+        " standard input, and exit at its end. Implies --ephemeral; see"
         " docs/guides/other-languages.md.",
     ),
     transport: str | None = option(
@@ -182,7 +182,7 @@ def up(
         what = "--ephemeral and --dir cannot be used together"
         raise InvalidInput(what, why, "kcluster up --ephemeral")
     if no_auth and "auth" in typed:
-        why = "the one requires authentication, and the other ends it"
+        why = "one turns authentication on, and the other turns it off"
         what = "--auth and --no-auth cannot be used together"
         raise InvalidInput(what, why, "kcluster up --auth scram")
     has_tui = not (no_tui or detach or dry_run or output.is_quiet()) and not why_no_tui()

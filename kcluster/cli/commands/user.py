@@ -49,7 +49,7 @@ PasswordFile = Annotated[
     Path | None,
     shared_option(
         "--password-file FILE",
-        "File whose first line is the password. Without it, kcluster makes one up.",
+        "File whose first line is the password. Without it, kcluster generates one.",
     ),
 ]
 

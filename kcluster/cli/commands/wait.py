@@ -29,7 +29,7 @@ app = typer.Typer(
     name="wait",
     help="""Wait for a group, a leader, an ISR or records.
 
-At its timeout, each of these commands says how far things are, and ends with exit code 124.
+At its timeout, each of these commands prints the current state, and exits with code 124.
 """,
     no_args_is_help=True,
 )
@@ -135,7 +135,7 @@ def isr(
 @traits(only_reads=True)
 def records(
     topic: str = argument("TOPIC", "Topic, which need not exist yet."),
-    count: int = argument("N", "Least number of records."),
+    count: int = argument("N", "Minimum number of records."),
     cluster: ClusterName = DEFAULT_CLUSTER,
     timeout: Timeout = None,
     output_format: OutputFormat = Format.TABLE,

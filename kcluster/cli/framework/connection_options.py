@@ -262,7 +262,7 @@ def _save_cluster(new: SaveRequest, cluster: str, to: Target, url: str | None) -
 
     name = new.name
     if find.has_cluster(find.locate(name)) or find.is_data_missing(name) or name == "dev":
-        why = "it is that of a cluster of this machine, or the default one"
+        why = "a local cluster has this name, or it is the default name"
         raise InvalidInput(f"the name {name} is taken", why, "kcluster ls")
     if not new.is_read_only:
         saved_clusters.require_writable(name, "--save", f"kcluster forget -c {name}")
@@ -282,7 +282,7 @@ def _save_cluster(new: SaveRequest, cluster: str, to: Target, url: str | None) -
             )
     for key in [key for key in values if key.endswith(("ca", "password_file", "client_config"))]:
         if not (path := Path(values[key]).expanduser().absolute()).is_file():
-            why = f"a saved name remembers where a file is, and {values[key]} is no regular file"
+            why = f"a saved name remembers where a file is, and {values[key]} is not a regular file"
             raise InvalidInput(f"--{key.replace('_', '-')} cannot be saved", why)
         values[key] = str(path)
     file = find.saved_cluster_file(name)
@@ -368,7 +368,7 @@ def _target_from_file(cluster: str, bootstrap: str | None, given: Mapping[str, A
 
     if len(given) > 1:
         other = next(name for name in given if name != "client_config").replace("_", "-")
-        why = "the file has all settings of security"
+        why = "the file has all security settings"
         raise InvalidInput(f"--{other} cannot be used with --client-config", why)
     file = given["client_config"]
     with waiting.show_reasons():

@@ -21,7 +21,7 @@ ORIGINS: Final = {"ENVIRONMENT": "a variable", "DEFAULT_MAP": "a config file"}
 
 
 def yes_option(
-    yes: bool = flag("-y, --yes", "Do not ask first, as a saved name does on a terminal."),
+    yes: bool = flag("-y, --yes", "Do not ask for confirmation for a saved cluster."),
 ) -> None:
     """Declare the option --yes, which skips the confirmation of commands that delete something."""
 

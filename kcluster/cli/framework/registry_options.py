@@ -74,6 +74,6 @@ def _security_from_file(settings: Mapping[str, str], file: str) -> ClientSecurit
     if source == "URL" or not (user or password):
         return security
     if not (user and password):
-        what = f"{file}: basic.auth.user.info cannot be followed"
+        what = f"{file}: basic.auth.user.info is not valid"
         raise InvalidInput(what, "it has to be USER:PASSWORD")
     return replace(security, user=user, password=password)

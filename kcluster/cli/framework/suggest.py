@@ -137,7 +137,7 @@ def unknown_command_error(arguments: Sequence[str]) -> UsageError:
     line = commands.best_suggestion(candidates) if candidates else ["--help"]
     found = commands.find(typed)
     if leading and not (found.rest and found.is_group):
-        what = f"option {leading[0]} stands before the command"
+        what = f"option {leading[0]} comes before the command"
         return _error_with_suggestion(what, "options of a command follow its name", line)
     if found.name:
         why = f"there are {', '.join(found.command.commands)}"

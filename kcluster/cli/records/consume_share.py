@@ -26,7 +26,7 @@ EXCLUDED: Final = {
     "-g": "a group is either a consumer group or a share group",
     "-p": "the group decides which partitions this member reads",
     "--grep": "the records that do not match would be acknowledged, and no member would get them",
-    "-e": "a queue has no end, because released records come again; -n ends after N records",
+    "-e": "a queue has no end, because released records come again; -n exits after N records",
     "--isolation-level": "all members use the setting share.isolation.level of their group",
 }
 """The options that cannot be used with --share, and why."""
@@ -60,7 +60,7 @@ def prepare_group(
             begin = "earliest" if reading.position.place is Place.START else "latest"
             admin.alter_configs(group, {OFFSET_RESET: begin}, kind="group")
         elif kinds[0].lower() == "share":
-            output.note(f"group {group} exists and goes on where it was: --from has no effect")
+            output.note(f"group {group} exists and keeps its position: --from has no effect")
 
 
 def read_share_group(transport: Transport, reading: ConsumeSession, group: str, ack: str) -> None:

@@ -24,7 +24,7 @@ LOGGED_S: Final = 5.0
 NAMED_MAX: Final = 8
 """The maximum number of topics or groups that one line names."""
 
-INTERRUPTED: Final = "interrupted: the same command goes on, and gives the topics their retention"
+INTERRUPTED: Final = "interrupted: the same command resumes the copy, and sets the retention"
 
 
 def show_plan(plan: CopyPlan, source: str, target: str, request: CopyRequest) -> None:
@@ -80,7 +80,7 @@ def show_result(plan: CopyPlan, result: CopyResult) -> None:
         _print_problems("warning", result.notes)
         return
     if same := [group.name for group in result.groups if not group.note]:
-        output.print_check("ok", "groups", f"go on at the same records: {_abbreviate_names(same)}")
+        output.print_check("ok", "groups", f"resume at the same records: {_abbreviate_names(same)}")
     noted = [group for group in result.groups if group.note and not group.is_missing]
     _print_problems("warning", [CopyProblem(f"group {group.name}", group.note) for group in noted])
     if plan.acls and not any(problem.subject == "ACLs" for problem in result.differences):

@@ -28,7 +28,7 @@ class VerdictFormat(enum.StrEnum):
 VerdictOutput = Annotated[
     VerdictFormat,
     shared_option(
-        "-o, --output", "Output format: text, JSON, JUnit XML, or a page with a time line."
+        "-o, --output", "Output format: text, JSON, JUnit XML, or a page with a timeline."
     ),
 ]
 

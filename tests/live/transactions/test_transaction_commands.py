@@ -113,7 +113,7 @@ def test_a_topic_stands_for_its_partitions(cluster: LiveCluster) -> None:
     for words, why in (
         (("describe", f"{topic}-2"), f"there is no partition {topic}-2"),
         (("abort", f"{topic}-2", "--offset", "1", "--confirm", f"{topic}-2"), "there is no part"),
-        (("abort", f"{topic}-1"), f"{topic}-1 is no transactional id"),
+        (("abort", f"{topic}-1"), f"{topic}-1 is not a transactional id"),
     ):
         done = kcluster("transaction", *words, "-c", "live")
         assert done.returncode in (2, 4) and done.stderr.startswith(f"error: {why}")
