@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from kcluster.cli.framework import output
+from kcluster.cli.framework.printer import Table, display
 from kcluster.errors import ApiError, ErrorCode, UsageError
 
 NAME = "a\x1b[2J\x9b\r\ntry: b"
@@ -50,6 +51,19 @@ def test_json_keeps_the_real_value(
     printed = capsys.readouterr().out
     assert json.loads(printed) == value
     assert ("\x9b" in printed) != is_terminal
+
+
+def test_a_result_is_printed_as_json_as_a_table_or_as_a_note(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    rows = [{"name": "a", "size": 7}]
+    table = Table(["NAME", "SIZE"], rows, numbers=["SIZE"], if_empty="no rows")
+    display("json", table, rows=rows)
+    assert capsys.readouterr() == ('{"schema":1,"rows":[{"name":"a","size":7}]}\n', "")
+    display("table", table, rows=rows)
+    assert capsys.readouterr() == ("NAME  SIZE\na        7\n", "")
+    display("table", table._replace(rows=[]), rows=[])
+    assert capsys.readouterr() == ("", "no rows\n")
 
 
 @pytest.mark.extended
