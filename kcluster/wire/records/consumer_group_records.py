@@ -22,23 +22,35 @@ from kcluster.wire.codec.fields import Message, Struct
 from kcluster.wire.codec.types import ZERO_UUID, Bytes, Int8, Int32, Int64, String, Uuid, versions
 
 
-class ConsumerGroupMetadataKey(Message):
-    KEY: ClassVar[int] = 3
+class GroupKey(Message):
+    """The base class of the record keys of consumer, share and streams groups."""
 
     group_id: Annotated[String, versions("0")] = ""
 
 
-class ConsumerGroupMetadataValue(Message):
+class MemberKey(GroupKey):
+    """The base class of the keys of records about one member of a consumer or share group."""
+
+    member_id: Annotated[String, versions("0")] = ""
+
+
+class GroupValue(Message):
+    """The base class of the record values of consumer, share and streams groups."""
+
     FLEXIBLE: ClassVar[str] = "0+"
 
+
+class ConsumerGroupMetadataKey(GroupKey):
+    KEY: ClassVar[int] = 3
+
+
+class ConsumerGroupMetadataValue(GroupValue):
     epoch: Annotated[Int32, versions("0+")] = 0
     metadata_hash: Annotated[Int64, versions("0+", tag=0, tagged="0+")] = 0
 
 
-class ConsumerGroupPartitionMetadataKey(Message):
+class ConsumerGroupPartitionMetadataKey(GroupKey):
     KEY: ClassVar[int] = 4
-
-    group_id: Annotated[String, versions("0")] = ""
 
 
 class PartitionMetadata(Struct):
@@ -53,17 +65,12 @@ class TopicMetadata(Struct):
     partition_metadata: Annotated[list[PartitionMetadata], versions("0+")] = []
 
 
-class ConsumerGroupPartitionMetadataValue(Message):
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ConsumerGroupPartitionMetadataValue(GroupValue):
     topics: Annotated[list[TopicMetadata], versions("0+")] = []
 
 
-class ConsumerGroupMemberMetadataKey(Message):
+class ConsumerGroupMemberMetadataKey(MemberKey):
     KEY: ClassVar[int] = 5
-
-    group_id: Annotated[String, versions("0")] = ""
-    member_id: Annotated[String, versions("0")] = ""
 
 
 class ClassicProtocol(Struct):
@@ -76,9 +83,7 @@ class ClassicMemberMetadata(Struct):
     supported_protocols: Annotated[list[ClassicProtocol], versions("0+")] = []
 
 
-class ConsumerGroupMemberMetadataValue(Message):
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ConsumerGroupMemberMetadataValue(GroupValue):
     instance_id: Annotated[String | None, versions("0+", nullable="0+")] = ""
     rack_id: Annotated[String | None, versions("0+", nullable="0+")] = ""
     client_id: Annotated[String, versions("0+")] = ""
@@ -93,25 +98,18 @@ class ConsumerGroupMemberMetadataValue(Message):
     """Set for a member that uses the classic protocol."""
 
 
-class ConsumerGroupTargetAssignmentMetadataKey(Message):
+class ConsumerGroupTargetAssignmentMetadataKey(GroupKey):
     KEY: ClassVar[int] = 6
 
-    group_id: Annotated[String, versions("0")] = ""
 
-
-class ConsumerGroupTargetAssignmentMetadataValue(Message):
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ConsumerGroupTargetAssignmentMetadataValue(GroupValue):
     assignment_epoch: Annotated[Int32, versions("0+")] = 0
     assignment_timestamp: Annotated[Int64, versions("0+", tag=0, tagged="0+")] = 0
     """When the target assignment was computed, in ms since 1970."""
 
 
-class ConsumerGroupTargetAssignmentMemberKey(Message):
+class ConsumerGroupTargetAssignmentMemberKey(MemberKey):
     KEY: ClassVar[int] = 7
-
-    group_id: Annotated[String, versions("0")] = ""
-    member_id: Annotated[String, versions("0")] = ""
 
 
 class TopicPartition(Struct):
@@ -119,17 +117,12 @@ class TopicPartition(Struct):
     partitions: Annotated[list[Int32], versions("0+")] = []
 
 
-class ConsumerGroupTargetAssignmentMemberValue(Message):
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ConsumerGroupTargetAssignmentMemberValue(GroupValue):
     topic_partitions: Annotated[list[TopicPartition], versions("0+")] = []
 
 
-class ConsumerGroupCurrentMemberAssignmentKey(Message):
+class ConsumerGroupCurrentMemberAssignmentKey(MemberKey):
     KEY: ClassVar[int] = 8
-
-    group_id: Annotated[String, versions("0")] = ""
-    member_id: Annotated[String, versions("0")] = ""
 
 
 class TopicPartitions(Struct):
@@ -141,9 +134,7 @@ class TopicPartitions(Struct):
     """The member epoch in which each of `partitions` was assigned."""
 
 
-class ConsumerGroupCurrentMemberAssignmentValue(Message):
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ConsumerGroupCurrentMemberAssignmentValue(GroupValue):
     member_epoch: Annotated[Int32, versions("0+")] = 0
     previous_member_epoch: Annotated[Int32, versions("0+")] = 0
     state: Annotated[Int8, versions("0+")] = 0
@@ -151,16 +142,13 @@ class ConsumerGroupCurrentMemberAssignmentValue(Message):
     partitions_pending_revocation: Annotated[list[TopicPartitions], versions("0+")] = []
 
 
-class ConsumerGroupRegularExpressionKey(Message):
+class ConsumerGroupRegularExpressionKey(GroupKey):
     KEY: ClassVar[int] = 16
 
-    group_id: Annotated[String, versions("0")] = ""
     regular_expression: Annotated[String, versions("0")] = ""
 
 
-class ConsumerGroupRegularExpressionValue(Message):
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ConsumerGroupRegularExpressionValue(GroupValue):
     topics: Annotated[list[String], versions("0+")] = []
     version: Annotated[Int64, versions("0+")] = 0
     """The version of the metadata from which the matching topics were computed."""
@@ -168,26 +156,7 @@ class ConsumerGroupRegularExpressionValue(Message):
     """When the matching topics were computed, in ms since 1970."""
 
 
-Key = (
-    ConsumerGroupMetadataKey
-    | ConsumerGroupPartitionMetadataKey
-    | ConsumerGroupMemberMetadataKey
-    | ConsumerGroupTargetAssignmentMetadataKey
-    | ConsumerGroupTargetAssignmentMemberKey
-    | ConsumerGroupCurrentMemberAssignmentKey
-    | ConsumerGroupRegularExpressionKey
-)
-Value = (
-    ConsumerGroupMetadataValue
-    | ConsumerGroupPartitionMetadataValue
-    | ConsumerGroupMemberMetadataValue
-    | ConsumerGroupTargetAssignmentMetadataValue
-    | ConsumerGroupTargetAssignmentMemberValue
-    | ConsumerGroupCurrentMemberAssignmentValue
-    | ConsumerGroupRegularExpressionValue
-)
-
-KINDS: Final[tuple[tuple[type[Key], type[Value]], ...]] = (
+KINDS: Final[tuple[tuple[type[GroupKey], type[GroupValue]], ...]] = (
     (ConsumerGroupMetadataKey, ConsumerGroupMetadataValue),
     (ConsumerGroupPartitionMetadataKey, ConsumerGroupPartitionMetadataValue),
     (ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue),

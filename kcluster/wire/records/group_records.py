@@ -16,7 +16,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable
 from importlib import import_module
-from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
+from typing import Annotated, ClassVar, Final, TypeAlias
 
 from kcluster.errors import ApiError, CorruptLogError, ErrorCode, RemoteProtocolError
 from kcluster.wire.codec.fields import Message, Struct, valid_versions
@@ -24,10 +24,6 @@ from kcluster.wire.codec.message import decode, encode
 from kcluster.wire.codec.types import ZERO_UUID, Bytes, Int32, Int64, String, Uuid, versions
 from kcluster.wire.records import consumer_group_records as consumer
 from kcluster.wire.records.batches import Record
-
-if TYPE_CHECKING:
-    from kcluster.wire.records import share_group_records as share
-    from kcluster.wire.records import streams_group_records as streams
 
 SHARE_TYPES: Final = range(10, 16)
 STREAMS_TYPES: Final = range(17, 24)
@@ -89,23 +85,15 @@ class GroupMetadataValue(Message):
     members: Annotated[list[MemberMetadata], versions("0+")] = []
 
 
-Key: TypeAlias = "OffsetCommitKey | GroupMetadataKey | consumer.Key | share.Key | streams.Key"
-Value: TypeAlias = (
-    "OffsetCommitValue | GroupMetadataValue | consumer.Value | share.Value | streams.Value"
-)
+Key: TypeAlias = OffsetCommitKey | GroupMetadataKey | consumer.GroupKey
+Value: TypeAlias = OffsetCommitValue | GroupMetadataValue | consumer.GroupValue
 
-_KEYS: Final[dict[int, type[Key]]] = {
-    _LEGACY_OFFSET_COMMIT: OffsetCommitKey,
-    OffsetCommitKey.KEY: OffsetCommitKey,
-    GroupMetadataKey.KEY: GroupMetadataKey,
-    **{key.KEY: key for key, _ in consumer.KINDS},
+_VALUES: Final[dict[type[Key], type[Value]]] = {
+    OffsetCommitKey: OffsetCommitValue,
+    GroupMetadataKey: GroupMetadataValue,
+    **dict(consumer.KINDS),
 }
-_KINDS: Final[tuple[tuple[type[Key], type[Value]], ...]] = (
-    (OffsetCommitKey, OffsetCommitValue),
-    (GroupMetadataKey, GroupMetadataValue),
-    *consumer.KINDS,
-)
-_VALUES: Final[dict[type[Key], type[Value]]] = dict(_KINDS)
+_KEYS: Final = {key.KEY: key for key in _VALUES} | {_LEGACY_OFFSET_COMMIT: OffsetCommitKey}
 
 
 def _encode_with_prefix(prefix: int, message: Message, version: int) -> bytes:

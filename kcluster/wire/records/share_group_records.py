@@ -15,57 +15,46 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final
 
-from kcluster.wire.codec.fields import Message, Struct
+from kcluster.wire.codec.fields import Struct
 from kcluster.wire.codec.types import ZERO_UUID, Int32, Int64, String, Uuid, versions
-from kcluster.wire.records.consumer_group_records import TopicPartition
+from kcluster.wire.records.consumer_group_records import (
+    GroupKey,
+    GroupValue,
+    MemberKey,
+    TopicPartition,
+)
 
 
-class ShareGroupMemberMetadataKey(Message):
+class ShareGroupMemberMetadataKey(MemberKey):
     KEY: ClassVar[int] = 10
 
-    group_id: Annotated[String, versions("0")] = ""
-    member_id: Annotated[String, versions("0")] = ""
 
-
-class ShareGroupMemberMetadataValue(Message):
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ShareGroupMemberMetadataValue(GroupValue):
     rack_id: Annotated[String | None, versions("0+", nullable="0+")] = ""
     client_id: Annotated[String, versions("0+")] = ""
     client_host: Annotated[String, versions("0+")] = ""
     subscribed_topic_names: Annotated[list[String], versions("0+")] = []
 
 
-class ShareGroupMetadataKey(Message):
+class ShareGroupMetadataKey(GroupKey):
     KEY: ClassVar[int] = 11
 
-    group_id: Annotated[String, versions("0")] = ""
 
-
-class ShareGroupMetadataValue(Message):
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ShareGroupMetadataValue(GroupValue):
     epoch: Annotated[Int32, versions("0+")] = 0
     metadata_hash: Annotated[Int64, versions("0+")] = 0
 
 
-class ShareGroupTargetAssignmentMemberKey(Message):
+class ShareGroupTargetAssignmentMemberKey(MemberKey):
     KEY: ClassVar[int] = 13
 
-    group_id: Annotated[String, versions("0")] = ""
-    member_id: Annotated[String, versions("0")] = ""
 
-
-class ShareGroupTargetAssignmentMemberValue(Message):
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ShareGroupTargetAssignmentMemberValue(GroupValue):
     topic_partitions: Annotated[list[TopicPartition], versions("0+")] = []
 
 
-class ShareGroupStatePartitionMetadataKey(Message):
+class ShareGroupStatePartitionMetadataKey(GroupKey):
     KEY: ClassVar[int] = 15
-
-    group_id: Annotated[String, versions("0")] = ""
 
 
 class TopicPartitionsInfo(Struct):
@@ -79,28 +68,13 @@ class TopicInfo(Struct):
     topic_name: Annotated[String, versions("0+")] = ""
 
 
-class ShareGroupStatePartitionMetadataValue(Message):
-    FLEXIBLE: ClassVar[str] = "0+"
-
+class ShareGroupStatePartitionMetadataValue(GroupValue):
     initializing_topics: Annotated[list[TopicPartitionsInfo], versions("0+")] = []
     initialized_topics: Annotated[list[TopicPartitionsInfo], versions("0+")] = []
     deleting_topics: Annotated[list[TopicInfo], versions("0+")] = []
 
 
-Key = (
-    ShareGroupMemberMetadataKey
-    | ShareGroupMetadataKey
-    | ShareGroupTargetAssignmentMemberKey
-    | ShareGroupStatePartitionMetadataKey
-)
-Value = (
-    ShareGroupMemberMetadataValue
-    | ShareGroupMetadataValue
-    | ShareGroupTargetAssignmentMemberValue
-    | ShareGroupStatePartitionMetadataValue
-)
-
-KINDS: Final[tuple[tuple[type[Key], type[Value]], ...]] = (
+KINDS: Final[tuple[tuple[type[GroupKey], type[GroupValue]], ...]] = (
     (ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue),
     (ShareGroupMetadataKey, ShareGroupMetadataValue),
     (ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue),

@@ -16,28 +16,24 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final
 
-from kcluster.wire.codec.fields import Message
 from kcluster.wire.codec.types import Int8, Int32, Int64, String, versions
 from kcluster.wire.messages.streams_group_heartbeat import Endpoint, KeyValue, Subtopology, TaskIds
+from kcluster.wire.records.consumer_group_records import GroupKey, GroupValue
 
 
-class Key(Message):
-    group_id: Annotated[String, versions("0")] = ""
+class Key(GroupKey):
+    """The base class of all record keys of streams groups."""
 
 
 class _MemberKey(Key):
     member_id: Annotated[String, versions("0")] = ""
 
 
-class Value(Message):
-    FLEXIBLE: ClassVar[str] = "0+"
-
-
 class StreamsGroupMetadataKey(Key):
     KEY: ClassVar[int] = 17
 
 
-class StreamsGroupMetadataValue(Value):
+class StreamsGroupMetadataValue(GroupValue):
     epoch: Annotated[Int32, versions("0+")] = 0
     metadata_hash: Annotated[Int64, versions("0+")] = 0
     validated_topology_epoch: Annotated[Int32, versions("0+", tag=0, tagged="0+")] = -1
@@ -53,7 +49,7 @@ class StreamsGroupMemberMetadataKey(_MemberKey):
     KEY: ClassVar[int] = 19
 
 
-class StreamsGroupMemberMetadataValue(Value):
+class StreamsGroupMemberMetadataValue(GroupValue):
     instance_id: Annotated[String | None, versions("0+", nullable="0+")] = ""
     rack_id: Annotated[String | None, versions("0+", nullable="0+")] = ""
     client_id: Annotated[String, versions("0+")] = ""
@@ -69,7 +65,7 @@ class StreamsGroupTargetAssignmentMetadataKey(Key):
     KEY: ClassVar[int] = 20
 
 
-class StreamsGroupTargetAssignmentMetadataValue(Value):
+class StreamsGroupTargetAssignmentMetadataValue(GroupValue):
     assignment_epoch: Annotated[Int32, versions("0+")] = 0
     assignment_timestamp: Annotated[Int64, versions("0+", tag=0, tagged="0+")] = 0
     """When the target assignment was computed, in ms since 1970."""
@@ -79,7 +75,7 @@ class StreamsGroupTargetAssignmentMemberKey(_MemberKey):
     KEY: ClassVar[int] = 21
 
 
-class StreamsGroupTargetAssignmentMemberValue(Value):
+class StreamsGroupTargetAssignmentMemberValue(GroupValue):
     active_tasks: Annotated[list[TaskIds], versions("0+")] = []
     standby_tasks: Annotated[list[TaskIds], versions("0+")] = []
     warmup_tasks: Annotated[list[TaskIds], versions("0+")] = []
@@ -96,7 +92,7 @@ class HeldTaskIds(TaskIds):
     """The member epoch in which each of `partitions` was assigned. Only active tasks have it."""
 
 
-class StreamsGroupCurrentMemberAssignmentValue(Value):
+class StreamsGroupCurrentMemberAssignmentValue(GroupValue):
     member_epoch: Annotated[Int32, versions("0+")] = 0
     previous_member_epoch: Annotated[Int32, versions("0+")] = 0
     state: Annotated[Int8, versions("0+")] = 0
@@ -112,12 +108,12 @@ class StreamsGroupTopologyKey(Key):
     KEY: ClassVar[int] = 23
 
 
-class StreamsGroupTopologyValue(Value):
+class StreamsGroupTopologyValue(GroupValue):
     epoch: Annotated[Int32, versions("0+")] = 0
     subtopologies: Annotated[list[Subtopology], versions("0+")] = []
 
 
-KINDS: Final[tuple[tuple[type[Key], type[Value]], ...]] = (
+KINDS: Final[tuple[tuple[type[Key], type[GroupValue]], ...]] = (
     (StreamsGroupMetadataKey, StreamsGroupMetadataValue),
     (StreamsGroupMemberMetadataKey, StreamsGroupMemberMetadataValue),
     (StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue),

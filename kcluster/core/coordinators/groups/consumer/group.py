@@ -31,7 +31,7 @@ from typing import TYPE_CHECKING, ClassVar, Final, Protocol
 import msgspec
 
 from kcluster.basics.model import TopicPartition
-from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, MemberState, Part
+from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, Part
 from kcluster.core.coordinators.groups.consumer.reconcile import reconcile
 from kcluster.core.coordinators.groups.handovers import RebalanceTracker
 from kcluster.core.coordinators.groups.offsets import GroupOffsetStore, OffsetExpiry
@@ -314,20 +314,6 @@ class ConsumerGroup:
         member = self.facts.members.pop(member_id, None)
         if member is not None:
             self._release_member(member)
-
-    def drop_assignment(self, member_id: str) -> None:
-        member = self.facts.members.get(member_id)
-        if member is not None:
-            self.put_member(
-                msgspec.structs.replace(
-                    member,
-                    epoch=NO_EPOCH,
-                    previous_epoch=NO_EPOCH,
-                    state=MemberState.STABLE,
-                    assigned={},
-                    revoking={},
-                )
-            )
 
     def _release_member(self, member: ConsumerMember) -> None:
         """Free the member's instance id and its partitions."""

@@ -26,10 +26,12 @@ from kcluster.core.coordinators.groups.consumer.member import (
     LEAVES,
     LEAVES_FOR_A_WHILE,
     ConsumerMember,
-    Part,
 )
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
-from kcluster.core.coordinators.groups.consumer.records import partitions_by_topic
+from kcluster.core.coordinators.groups.consumer.records import (
+    flatten_partitions,
+    partitions_by_topic,
+)
 from kcluster.errors import ApiError, ErrorCode
 from kcluster.wire.messages.consumer_group_heartbeat import (
     Assignment,
@@ -122,7 +124,8 @@ def _join_or_stay(
     sees: Sees,
 ) -> None:
     is_joining = request.member_epoch == JOINS
-    owned = _owned_partitions(request)
+    sent_topics = request.topic_partitions
+    owned = None if sent_topics is None else flatten_partitions(sent_topics)
     with conversion.begin_update(shard, request.group_id, turn, creates=is_joining) as draft:
         group = draft.group
         transitions.check_group_size(shard, group, request.member_id)
@@ -165,14 +168,6 @@ def _join_or_stay(
             respond(later, ConsumerGroupHeartbeatResponse(error_code=error) if error else response)
 
         draft.commit(turn, send_response)
-
-
-def _owned_partitions(request: ConsumerGroupHeartbeatRequest) -> set[Part] | None:
-    if request.topic_partitions is None:
-        return None
-    return {
-        (topic.topic_id, index) for topic in request.topic_partitions for index in topic.partitions
-    }
 
 
 def _updated_member(

@@ -18,7 +18,6 @@ import msgspec
 
 from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups.consumer.group import (
-    NO_EPOCH,
     ConsumerGroup,
     ResolvedPattern,
 )
@@ -54,9 +53,8 @@ class GroupRecordCodec(Protocol):
 
 @functools.cache
 def records_of(group_type: str) -> GroupRecordCodec:
-    return cast(
-        GroupRecordCodec, import_module(f"kcluster.core.coordinators.groups.{group_type}.records")
-    )
+    module = import_module(f"kcluster.core.coordinators.groups.{group_type}.records")
+    return cast(GroupRecordCodec, module)
 
 
 # --- entries ------------------------------------------------------------------------------
@@ -67,55 +65,40 @@ def epoch_entry(shard: object, group: ConsumerGroup, epoch: int, hashed: int) ->
 
 
 def member_entry(group_id: str, member: ConsumerMember) -> Entry:
-    classic = member.classic
-    return (
-        wire.ConsumerGroupMemberMetadataKey(group_id, member.id),
-        wire.ConsumerGroupMemberMetadataValue(
-            instance_id=member.instance_id,
-            rack_id=member.rack_id,
-            client_id=member.client_id,
-            client_host=member.client_host,
-            subscribed_topic_names=list(member.topics),
-            subscribed_topic_regex=member.pattern,
-            rebalance_timeout_ms=member.rebalance_timeout_ms,
-            server_assignor=member.assignor,
-            classic_member_metadata=None
-            if classic is None
-            else wire.ClassicMemberMetadata(
-                classic.session_timeout_ms,
-                [wire.ClassicProtocol(name, metadata) for name, metadata in classic.protocols],
-            ),
-        ),
+    value = wire.ConsumerGroupMemberMetadataValue(
+        instance_id=member.instance_id,
+        rack_id=member.rack_id,
+        client_id=member.client_id,
+        client_host=member.client_host,
+        subscribed_topic_names=list(member.topics),
+        subscribed_topic_regex=member.pattern,
+        rebalance_timeout_ms=member.rebalance_timeout_ms,
+        server_assignor=member.assignor,
     )
+    if member.classic is not None:
+        session_ms = member.classic.session_timeout_ms
+        protocols = [wire.ClassicProtocol(*protocol) for protocol in member.classic.protocols]
+        value.classic_member_metadata = wire.ClassicMemberMetadata(session_ms, protocols)
+    return wire.ConsumerGroupMemberMetadataKey(group_id, member.id), value
 
 
 def target_epoch_entry(group_id: str, epoch: int, wall_ms: int) -> Entry:
-    return (
-        wire.ConsumerGroupTargetAssignmentMetadataKey(group_id),
-        wire.ConsumerGroupTargetAssignmentMetadataValue(epoch, wall_ms),
-    )
+    value = wire.ConsumerGroupTargetAssignmentMetadataValue(epoch, wall_ms)
+    return wire.ConsumerGroupTargetAssignmentMetadataKey(group_id), value
 
 
 def target_entry(group_id: str, member_id: str, target: Iterable[Part]) -> Entry:
-    return (
-        wire.ConsumerGroupTargetAssignmentMemberKey(group_id, member_id),
-        wire.ConsumerGroupTargetAssignmentMemberValue(
-            [wire.TopicPartition(topic, indexes) for topic, indexes in partitions_by_topic(target)]
-        ),
-    )
+    topics = [wire.TopicPartition(topic, indexes) for topic, indexes in partitions_by_topic(target)]
+    value = wire.ConsumerGroupTargetAssignmentMemberValue(topics)
+    return wire.ConsumerGroupTargetAssignmentMemberKey(group_id, member_id), value
 
 
 def current_entry(group_id: str, member: ConsumerMember) -> Entry:
-    return (
-        wire.ConsumerGroupCurrentMemberAssignmentKey(group_id, member.id),
-        wire.ConsumerGroupCurrentMemberAssignmentValue(
-            member.epoch,
-            member.previous_epoch,
-            member.state.value,
-            _encode_assignment(member.assigned),
-            _encode_assignment(member.revoking),
-        ),
+    assigned, revoking = _encode_assignment(member.assigned), _encode_assignment(member.revoking)
+    value = wire.ConsumerGroupCurrentMemberAssignmentValue(
+        member.epoch, member.previous_epoch, member.state.value, assigned, revoking
     )
+    return wire.ConsumerGroupCurrentMemberAssignmentKey(group_id, member.id), value
 
 
 def pattern_entry(group_id: str, pattern: str, resolved: ResolvedPattern | None) -> Entry:
@@ -158,6 +141,12 @@ def partitions_by_topic(parts: Iterable[Part]) -> Iterator[tuple[TopicId, list[i
     yield from topics.items()
 
 
+def flatten_partitions(topics: Iterable[Any]) -> frozenset[Part]:
+    """Return all partitions in the topics of a record or a request, each of which has the fields
+    `topic_id` and `partitions`."""
+    return frozenset((topic.topic_id, index) for topic in topics for index in topic.partitions)
+
+
 def _encode_assignment(held: Held) -> list[wire.TopicPartitions]:
     return [
         wire.TopicPartitions(topic, indexes, [held[topic, index] for index in indexes])
@@ -169,53 +158,32 @@ def _encode_assignment(held: Held) -> list[wire.TopicPartitions]:
 
 
 def replay(group: ConsumerGroup, key: Key, value: Value | None) -> None:
+    """Apply an entry to the group. The only tombstones that arrive here are those of a member or a
+    pattern: loading skips deleted keys, and a deleted group is discarded as a whole."""
     facts = group.facts
-    match key:
-        case wire.ConsumerGroupMetadataKey():
-            if value is not None:
-                metadata = cast(wire.ConsumerGroupMetadataValue, value)
-                facts.epoch, facts.metadata_hash = metadata.epoch, metadata.metadata_hash
-        case wire.ConsumerGroupPartitionMetadataKey():
+    member_id, pattern = getattr(key, "member_id", ""), getattr(key, "regular_expression", "")
+    match value:
+        case wire.ConsumerGroupMetadataValue(epoch, metadata_hash):
+            facts.epoch, facts.metadata_hash = epoch, metadata_hash
+        case wire.ConsumerGroupMemberMetadataValue():
+            group.put_member(_with_metadata(existing_or_new_member(group, member_id), value))
+        case wire.ConsumerGroupTargetAssignmentMetadataValue(epoch):
+            facts.assignment_epoch = epoch
+        case wire.ConsumerGroupTargetAssignmentMemberValue(topics):
+            facts.target[member_id] = flatten_partitions(topics)
+        case wire.ConsumerGroupCurrentMemberAssignmentValue():
+            group.put_member(_with_assignment(existing_or_new_member(group, member_id), value))
+        case wire.ConsumerGroupRegularExpressionValue(names, version, wall_ms):
+            facts.patterns[pattern] = ResolvedPattern(tuple(names), version, wall_ms)
+        case wire.ConsumerGroupPartitionMetadataValue():
             # Written by Kafka before 4.1. The next heartbeat reads the topics from the metadata.
             group.is_stale = True
-        case wire.ConsumerGroupMemberMetadataKey(_, member_id):
-            if value is None:
-                group.drop_member(member_id)
-            else:
-                said = cast(wire.ConsumerGroupMemberMetadataValue, value)
-                group.put_member(_with_metadata(existing_or_new_member(group, member_id), said))
-        case wire.ConsumerGroupTargetAssignmentMetadataKey():
-            facts.assignment_epoch = NO_EPOCH
-            if value is not None:
-                facts.assignment_epoch = cast(
-                    wire.ConsumerGroupTargetAssignmentMetadataValue, value
-                ).assignment_epoch
-        case wire.ConsumerGroupTargetAssignmentMemberKey(_, member_id):
-            if value is None:
-                facts.target.pop(member_id, None)
-            else:
-                target = cast(wire.ConsumerGroupTargetAssignmentMemberValue, value)
-                facts.target[member_id] = frozenset(
-                    (topic.topic_id, index)
-                    for topic in target.topic_partitions
-                    for index in topic.partitions
-                )
-        case wire.ConsumerGroupCurrentMemberAssignmentKey(_, member_id):
-            if value is None:
-                group.drop_assignment(member_id)
-            else:
-                current = cast(wire.ConsumerGroupCurrentMemberAssignmentValue, value)
-                group.put_member(
-                    _with_assignment(existing_or_new_member(group, member_id), current)
-                )
-        case wire.ConsumerGroupRegularExpressionKey(_, pattern):
-            if value is None:
-                facts.patterns.pop(pattern, None)
-            else:
-                resolved = cast(wire.ConsumerGroupRegularExpressionValue, value)
-                facts.patterns[pattern] = ResolvedPattern(
-                    tuple(resolved.topics), resolved.version, resolved.timestamp
-                )
+        case None if isinstance(key, wire.ConsumerGroupMemberMetadataKey):
+            # The three records of a member are always deleted together.
+            group.drop_member(member_id)
+            facts.target.pop(member_id, None)
+        case None if isinstance(key, wire.ConsumerGroupRegularExpressionKey):
+            facts.patterns.pop(pattern, None)
 
 
 def existing_or_new_member(group: ConsumerGroup, member_id: str) -> ConsumerMember:
@@ -225,7 +193,10 @@ def existing_or_new_member(group: ConsumerGroup, member_id: str) -> ConsumerMemb
 def _with_metadata(
     member: ConsumerMember, value: wire.ConsumerGroupMemberMetadataValue
 ) -> ConsumerMember:
-    classic = value.classic_member_metadata
+    classic, stored = None, value.classic_member_metadata
+    if stored is not None:
+        protocols = ((entry.name, bytes(entry.metadata)) for entry in stored.supported_protocols)
+        classic = ClassicMetadata(stored.session_timeout_ms, tuple(protocols))
     return msgspec.structs.replace(
         member,
         instance_id=value.instance_id,
@@ -236,15 +207,7 @@ def _with_metadata(
         pattern=value.subscribed_topic_regex,
         rebalance_timeout_ms=value.rebalance_timeout_ms,
         assignor=value.server_assignor,
-        classic=None
-        if classic is None
-        else ClassicMetadata(
-            classic.session_timeout_ms,
-            tuple(
-                (protocol.name, bytes(protocol.metadata))
-                for protocol in classic.supported_protocols
-            ),
-        ),
+        classic=classic,
     )
 
 
@@ -266,8 +229,7 @@ def _decode_assignment(topics: list[wire.TopicPartitions], epoch: int) -> dict[P
     4.3 have no epochs for partitions, so the member's `epoch` is used instead."""
     held: dict[Part, int] = {}
     for topic in topics:
-        epochs = topic.assignment_epochs
+        epochs = topic.assignment_epochs or []
         for at, index in enumerate(topic.partitions):
-            has_epoch = epochs is not None and at < len(epochs)
-            held[topic.topic_id, index] = epochs[at] if epochs is not None and has_epoch else epoch
+            held[topic.topic_id, index] = epochs[at] if at < len(epochs) else epoch
     return held

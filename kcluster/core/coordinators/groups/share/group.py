@@ -9,21 +9,24 @@ Based on KIP-932 and Kafka's ShareGroup.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from kcluster.basics.model import TopicId
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroupState
 from kcluster.core.coordinators.groups.consumer.member import Part
-from kcluster.core.coordinators.groups.consumer.records import partitions_by_topic
+from kcluster.core.coordinators.groups.consumer.records import (
+    Entry,
+    flatten_partitions,
+    partitions_by_topic,
+)
 from kcluster.wire.records import share_group_records as wire
 from kcluster.wire.records.consumer_group_records import TopicPartition
+from kcluster.wire.records.group_records import Key, Value
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.shard import CommitTimeout
     from kcluster.core.purgatory import DelayedCall
 
-Entry = tuple[wire.Key, wire.Value | None]
-"""A key with its value, or with None, which deletes it."""
 
 Subscription = wire.ShareGroupMemberMetadataValue
 
@@ -127,30 +130,25 @@ class ShareGroup:
 
     # --- replay ---------------------------------------------------------------------------
 
-    def replay(self, key: wire.Key, value: wire.Value | None) -> None:
-        match key:
-            case wire.ShareGroupMetadataKey():
-                self.epoch = cast(wire.ShareGroupMetadataValue, value).epoch if value else 0
-            case wire.ShareGroupMemberMetadataKey(_, member_id) if value is None:
-                del self.members[member_id]
-            case wire.ShareGroupMemberMetadataKey(_, member_id):
-                self.members[member_id] = cast(Subscription, value)
-            case wire.ShareGroupTargetAssignmentMemberKey(_, member_id) if value is None:
-                del self.target[member_id]
-            case wire.ShareGroupTargetAssignmentMemberKey(_, member_id):
-                target = cast(wire.ShareGroupTargetAssignmentMemberValue, value)
-                self.target[member_id] = _flatten_partitions(target.topic_partitions)
-            case wire.ShareGroupStatePartitionMetadataKey() if value is not None:
-                states = cast(wire.ShareGroupStatePartitionMetadataValue, value)
+    def replay(self, key: Key, value: Value | None) -> None:
+        member_id = getattr(key, "member_id", "")
+        match value:
+            case wire.ShareGroupMetadataValue(epoch):
+                self.epoch = epoch
+            case wire.ShareGroupMemberMetadataValue():
+                self.members[member_id] = value
+            case wire.ShareGroupTargetAssignmentMemberValue(topics):
+                self.target[member_id] = flatten_partitions(topics)
+            case wire.ShareGroupStatePartitionMetadataValue():
                 self.states = StatePartitions(
-                    _flatten_partitions(states.initialized_topics),
-                    _flatten_partitions(states.initializing_topics),
-                    frozenset(topic.topic_id for topic in states.deleting_topics),
+                    flatten_partitions(value.initialized_topics),
+                    flatten_partitions(value.initializing_topics),
+                    frozenset(topic.topic_id for topic in value.deleting_topics),
                 )
                 self.is_stale = True
-
-
-def _flatten_partitions(
-    topics: Iterable[TopicPartition | wire.TopicPartitionsInfo],
-) -> frozenset[Part]:
-    return frozenset((topic.topic_id, index) for topic in topics for index in topic.partitions)
+            case None if isinstance(key, wire.ShareGroupMetadataKey):
+                self.epoch = 0
+            case None if isinstance(key, wire.ShareGroupMemberMetadataKey):
+                del self.members[member_id]
+            case None if isinstance(key, wire.ShareGroupTargetAssignmentMemberKey):
+                del self.target[member_id]

@@ -18,15 +18,10 @@ from typing import TYPE_CHECKING, Final
 from kcluster.basics.model import TopicId, member_name
 from kcluster.core import traces
 from kcluster.core.coordinators.groups.consumer.member import JOINS, LEAVES, Part
-from kcluster.core.coordinators.groups.consumer.records import partitions_by_topic
+from kcluster.core.coordinators.groups.consumer.records import Entry, partitions_by_topic
 from kcluster.core.coordinators.groups.share import offsets
 from kcluster.core.coordinators.groups.share.assignor import assign_partitions
-from kcluster.core.coordinators.groups.share.group import (
-    Entry,
-    LastHeartbeat,
-    ShareGroup,
-    Subscription,
-)
+from kcluster.core.coordinators.groups.share.group import LastHeartbeat, ShareGroup, Subscription
 from kcluster.core.purgatory import DelayedCall
 from kcluster.core.traces import MemberChange
 from kcluster.errors import ApiError, ErrorCode

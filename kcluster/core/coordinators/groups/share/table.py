@@ -6,12 +6,14 @@ The functions in `members.py` and `offsets.py` get it as their `table`.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import TYPE_CHECKING, Protocol
 
 from kcluster.basics.limits import LIMITS
-from kcluster.core.coordinators.groups.share.group import Entry, ShareGroup
+from kcluster.core.coordinators.groups.consumer.records import Entry
+from kcluster.core.coordinators.groups.share.group import ShareGroup
 from kcluster.errors import ApiError, ErrorCode
-from kcluster.wire.records import group_records, share_group_records
+from kcluster.wire.records import group_records
+from kcluster.wire.records.consumer_group_records import GroupKey
 
 if TYPE_CHECKING:
     from kcluster.core.coordinators.groups.share.settings import ShareSettings
@@ -74,12 +76,11 @@ class ShareTable:
         for key, value in entries:
             group.replay(key, value)
 
-    def replay(self, key: group_records.Key, value: group_records.Value) -> None:
+    def replay(self, key: GroupKey, value: group_records.Value) -> None:
         """Apply a record of a share group while the shard is loaded."""
-        key = cast(share_group_records.Key, key)
         if key.group_id not in self.groups:
             self.groups[key.group_id] = ShareGroup(key.group_id)
-        self.groups[key.group_id].replay(key, cast(share_group_records.Value, value))
+        self.groups[key.group_id].replay(key, value)
 
     def topics_changed(self) -> None:
         for group in self.groups.values():

@@ -59,19 +59,18 @@ def epoch_entry(shard: GroupTable, group: StreamsGroup, epoch: int, hashed: int)
 
 def member_entry(group_id: str, member: ConsumerMember) -> Entry:
     terms = member.streams
-    return wire.StreamsGroupMemberMetadataKey(group_id, member.id), (
-        wire.StreamsGroupMemberMetadataValue(
-            member.instance_id,
-            member.rack_id,
-            member.client_id,
-            member.client_host,
-            member.rebalance_timeout_ms,
-            terms.topology_epoch,
-            terms.process_id,
-            terms.endpoint and Endpoint(*terms.endpoint),
-            [KeyValue(*tag) for tag in terms.tags],
-        )
+    value = wire.StreamsGroupMemberMetadataValue(
+        member.instance_id,
+        member.rack_id,
+        member.client_id,
+        member.client_host,
+        member.rebalance_timeout_ms,
+        terms.topology_epoch,
+        terms.process_id,
+        terms.endpoint and Endpoint(*terms.endpoint),
+        [KeyValue(*tag) for tag in terms.tags],
     )
+    return wire.StreamsGroupMemberMetadataKey(group_id, member.id), value
 
 
 def target_epoch_entry(group_id: str, epoch: int, wall_ms: int) -> Entry:
@@ -86,12 +85,9 @@ def target_entry(group_id: str, member_id: str, target: Iterable[Part]) -> Entry
 
 def current_entry(group_id: str, member: ConsumerMember) -> Entry:
     state = _NUMBERS.get(member.state, MemberState.UNKNOWN.value)
+    assigned, revoking = _encode_assignment(member.assigned), _encode_assignment(member.revoking)
     value = wire.StreamsGroupCurrentMemberAssignmentValue(
-        member.epoch,
-        member.previous_epoch,
-        state,
-        *_encode_assignment(member.assigned),
-        *_encode_assignment(member.revoking),
+        member.epoch, member.previous_epoch, state, *assigned, *revoking
     )
     return wire.StreamsGroupCurrentMemberAssignmentKey(group_id, member.id), value
 
@@ -153,8 +149,6 @@ def replay(group: StreamsGroup, key: Key, value: Value | None) -> None:
             # The three records of a member are always deleted together.
             group.drop_member(member_id)
             facts.target.pop(member_id, None)
-        case _:
-            pass
 
 
 def host_and_port(endpoint: Endpoint | None) -> tuple[str, int] | None:
