@@ -65,7 +65,7 @@ def classify_leave(reason: str) -> tuple[str, str]:
 
 
 def leaving_cause(reason: str) -> str:
-    """Return the cause of the rebalance after a request to leave. The reason follows a colon."""
+    """Return the cause of the rebalance after a request to leave."""
     if reason.startswith(BY_AN_ADMIN):
         return f"it was evicted: {reason}"
     return f"it left: {reason}" if reason else "it left"

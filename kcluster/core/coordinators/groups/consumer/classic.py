@@ -27,7 +27,6 @@ from kcluster.core.coordinators.groups.consumer.member import (
 )
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
 from kcluster.core.coordinators.groups.group import JoinProperties, join_error
-from kcluster.core.coordinators.groups.handovers import leaving_cause
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.consumer_protocol import (
     PROTOCOL_TYPE,
@@ -250,7 +249,7 @@ def handle_leave(
         respond(later, error, outcomes)
 
     if leaving:
-        cause = leaving_cause(identities[0].reason or "")
-        transitions.fence_members(shard, group, leaving.values(), turn, cause, send_response)
+        reason = identities[0].reason or ""
+        transitions.fence_members(shard, group, leaving.values(), turn, reason, send_response)
     else:
         send_response(turn, ErrorCode.NONE)

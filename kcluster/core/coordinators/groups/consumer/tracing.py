@@ -23,13 +23,12 @@ if TYPE_CHECKING:
     from kcluster.core.turn import Turn
 
 MISSED: Final = {
-    DeadlineKind.SESSION.value: MemberChange.SESSION_EXPIRED,
-    DeadlineKind.REBALANCE.value: MemberChange.GAVE_UP_TOO_LATE,
-    DeadlineKind.JOIN.value: MemberChange.JOINED_TOO_LATE,
-    DeadlineKind.SYNC.value: MemberChange.SYNCED_TOO_LATE,
+    DeadlineKind.SESSION: MemberChange.SESSION_EXPIRED,
+    DeadlineKind.REBALANCE: MemberChange.GAVE_UP_TOO_LATE,
+    DeadlineKind.JOIN: MemberChange.JOINED_TOO_LATE,
+    DeadlineKind.SYNC: MemberChange.SYNCED_TOO_LATE,
 }
-"""The change to trace for each cause for which a member is removed. With any other cause the member
-has left, and its own reason then follows a colon."""
+"""The change to trace for a member that is removed because it has missed a deadline."""
 
 
 def trace_subscription(
@@ -78,18 +77,18 @@ def trace_removal(
     shard: GroupTable,
     group: ConsumerGroup,
     members: Iterable[ConsumerMember],
-    cause: str,
+    reason: DeadlineKind | str,
     turn: Turn,
 ) -> None:
-    left, reason = classify_leave(cause.partition(": ")[2])
-    kind = MISSED.get(cause, left)
+    """Trace that members were removed. `reason` is as for `transitions.fence_members`."""
+    kind, detail = classify_leave(reason) if isinstance(reason, str) else (MISSED[reason], "")
     for member in members:
         heard_ms = group.heard_ms.pop(member.id, turn.now_ms)
         is_asked_for = kind in (MemberChange.LEFT, MemberChange.EVICTED)
         waited_ms = -1 if is_asked_for else member.rebalance_timeout_ms
         if kind == MemberChange.SESSION_EXPIRED:
             waited_ms = turn.now_ms - heard_ms
-        rebalance_tracker(group).trace_change(turn, member, kind, reason, waited_ms)
+        rebalance_tracker(group).trace_change(turn, member, kind, detail, waited_ms)
         _record_stop(shard, group, member, member.assigned, turn.now_ms - max(waited_ms, 0))
 
 

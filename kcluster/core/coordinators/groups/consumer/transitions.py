@@ -40,6 +40,7 @@ from kcluster.core.coordinators.groups.consumer.member import (
     Part,
 )
 from kcluster.core.coordinators.groups.consumer.records import member_entry, pattern_entry
+from kcluster.core.coordinators.groups.handovers import leaving_cause
 from kcluster.errors import ApiError, ErrorCode
 
 if TYPE_CHECKING:
@@ -299,7 +300,7 @@ def deadline_missed(shard: GroupTable, clock: MemberDeadline, turn: Turn) -> Non
     if clock.epoch not in (ANY_EPOCH, member.epoch):
         return
     try:
-        fence_members(shard, group, [member], turn, clock.kind.value)
+        fence_members(shard, group, [member], turn, clock.kind)
     except ApiError:
         deadlines.start(
             shard, group, member.id, clock.kind, FENCE_AGAIN_MS, turn, epoch=clock.epoch
@@ -316,12 +317,12 @@ def leave_group(
     epoch: int,
     turn: Turn,
     done: Callable[[Turn, ErrorCode], None],
-    cause: str = "it left",
+    reason: str = "",
 ) -> None:
     """Remove a member that leaves with the epoch LEAVES. With LEAVES_FOR_A_WHILE, keep its
     partitions until it returns. Raises ApiError."""
     if epoch == LEAVES:
-        fence_members(shard, group, [member], turn, cause, done)
+        fence_members(shard, group, [member], turn, reason, done)
         return
     with GroupDraft(shard, group) as draft:
         away = msgspec.structs.replace(member, epoch=LEAVES_FOR_A_WHILE, revoking={})
@@ -335,16 +336,17 @@ def fence_members(
     group: ConsumerGroup,
     members: Iterable[ConsumerMember],
     turn: Turn,
-    cause: str,
-    done: Callable[[Turn, ErrorCode], None] | None = None,
+    reason: DeadlineKind | str,
+    done: Callable[[Turn, ErrorCode], None] = lambda later, error: None,
 ) -> None:
     """Remove members; their partitions are then free. If only classic members are left, the group
-    becomes a classic one. Raises ApiError when nobody was removed."""
+    becomes a classic one. `reason` is the deadline that they have missed, or the reason in their
+    request to leave. Raises ApiError when nobody was removed."""
     gone = list(members)
-    callback = done if done is not None else lambda later, error: None
+    cause = leaving_cause(reason) if isinstance(reason, str) else reason.value
     if conversion.may_downgrade(shard, group, {member.id for member in gone}):
-        conversion.downgrade(shard, group, {member.id for member in gone}, turn, cause, callback)
-        tracing.trace_removal(shard, group, gone, cause, turn)
+        conversion.downgrade(shard, group, {member.id for member in gone}, turn, cause, done)
+        tracing.trace_removal(shard, group, gone, reason, turn)
         return
     with GroupDraft(shard, group) as draft:
         for member in gone:
@@ -352,7 +354,7 @@ def fence_members(
         wanted = {remaining.pattern for remaining in group.members.values()}
         for pattern in sorted(set(group.facts.patterns) - wanted):
             draft.add(pattern_entry(group.id, pattern, None))
-        draft.then.append(lambda later: tracing.trace_removal(shard, group, gone, cause, later))
+        draft.then.append(lambda later: tracing.trace_removal(shard, group, gone, reason, later))
         names = ", ".join(member.id for member in gone)
         bump_epoch(draft, turn, f"{names}: {cause}", always=True)
         if not group.members and group.IS_ASSIGNED_WHEN_EMPTY:
@@ -364,4 +366,4 @@ def fence_members(
             tracing.trace_end_if_stable(shard, group, later)
 
         draft.then.append(stop_deadlines)
-        draft.commit(turn, callback)
+        draft.commit(turn, done)

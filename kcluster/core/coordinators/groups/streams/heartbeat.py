@@ -27,7 +27,6 @@ from kcluster.core.coordinators.groups.consumer.member import (
     Part,
     StreamsMetadata,
 )
-from kcluster.core.coordinators.groups.handovers import leaving_cause
 from kcluster.core.coordinators.groups.streams import assignor, records, topology
 from kcluster.core.coordinators.groups.streams.group import (
     ACTIVE,
@@ -130,9 +129,9 @@ def handle_heartbeat(
             if request.shutdown_application:
                 group.shutdown_by = member_id
             # The request has no field for a reason, so our admin client uses that of the rack.
-            reason = request.rack_id or ""
-            cause = leaving_cause(reason if reason.startswith(BY_AN_ADMIN) else "")
-            transitions.leave_group(shard, group, member, epoch, turn, send_response, cause)
+            rack = request.rack_id or ""
+            reason = rack if rack.startswith(BY_AN_ADMIN) else ""
+            transitions.leave_group(shard, group, member, epoch, turn, send_response, reason)
             return
         settings = shard.settings.streams_of(group.id)
         if group.is_empty:
