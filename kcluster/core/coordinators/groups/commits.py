@@ -92,19 +92,16 @@ def commit_in_transaction(
     GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319)."""
     group = shard.find_any(group_id)
     if group is None:
+        missing = ErrorCode.GROUP_ID_NOT_FOUND if has_exact_errors else ErrorCode.ILLEGAL_GENERATION
         if generation >= 0:
-            raise ApiError(
-                ErrorCode.GROUP_ID_NOT_FOUND if has_exact_errors else ErrorCode.ILLEGAL_GENERATION
-            )
+            raise ApiError(missing)
         group = shard.get_or_create_classic(group_id)
     try:
-        if generation >= 0 or member_id or instance_id is not None:
-            if isinstance(group, ClassicGroup):
-                _check_classic_commit(group, member_id, instance_id, generation)
-            else:
-                _check_consumer_commit(
-                    shard, group, member_id, generation, entries, CONSUMER_VERSION
-                )
+        names_member = generation >= 0 or member_id or instance_id is not None
+        if names_member and isinstance(group, ClassicGroup):
+            _check_classic_commit(group, member_id, instance_id, generation)
+        elif names_member and isinstance(group, ConsumerGroup):
+            _check_consumer_commit(shard, group, member_id, generation, entries, CONSUMER_VERSION)
         shard.commit_offsets(turn, group, entries, done, producer)
     except ApiError as error:
         is_known = has_exact_errors and error.code == ErrorCode.STALE_MEMBER_EPOCH
@@ -199,13 +196,13 @@ def fetch_offsets(
     if offsets is None:
         return {}
     high_watermark = shard.log.high_watermark
-    entries = {
-        partition: UNSTABLE
-        if is_stable and offsets.is_unstable(partition, high_watermark)
-        else offsets.committed_offset(partition, high_watermark)
-        for partition in partitions
-    }
-    return {partition: entry for partition, entry in entries.items() if entry is not None}
+    entries = {}
+    for partition in partitions:
+        if is_stable and offsets.is_unstable(partition, high_watermark):
+            entries[partition] = UNSTABLE
+        elif (entry := offsets.committed_offset(partition, high_watermark)) is not None:
+            entries[partition] = entry
+    return entries
 
 
 def fetch_all_offsets(
@@ -215,9 +212,7 @@ def fetch_all_offsets(
     offsets = shard.offsets_of(group_id)
     if offsets is None:
         return {}
-    partitions = sorted(
-        partition for partition, _ in offsets.committed_offsets(shard.log.high_watermark)
-    )
+    partitions = sorted(tp for tp, _ in offsets.committed_offsets(shard.log.high_watermark))
     return fetch_offsets(shard, group_id, partitions, is_stable=is_stable)
 
 
@@ -233,11 +228,8 @@ def refused_deletions(
     subscribed = group.subscribed_topics()
     if subscribed is None:
         raise ApiError(ErrorCode.NON_EMPTY_GROUP)
-    return {
-        partition: ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
-        for partition in partitions
-        if partition[0] in subscribed
-    }
+    refused = (partition for partition in partitions if partition[0] in subscribed)
+    return dict.fromkeys(refused, ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC)
 
 
 def delete_offsets(

@@ -37,7 +37,7 @@ from __future__ import annotations
 
 import enum
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 
 from kcluster.basics.model import TopicPartition
@@ -47,7 +47,7 @@ from kcluster.core.purgatory import Waiter
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.consumer_protocol import PROTOCOL_TYPE, subscribed_topics
-from kcluster.wire.messages.join_group import JoinGroupResponse
+from kcluster.wire.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from kcluster.wire.messages.sync_group import SyncGroupResponse
 
 R = TypeVar("R")
@@ -57,6 +57,9 @@ Protocols = tuple[tuple[str, bytes], ...]
 """(name, metadata) in the order of the member's preference."""
 
 NO_GENERATION: Final = -1
+REQUIRES_ID_VERSION: Final = 4
+"""From this version of JoinGroup on, a new member first gets an id, with which it has to join again
+(KIP-394)."""
 
 REPEATED_MAX: Final = 16
 """How often a member may repeat a waiting JoinGroup or SyncGroup. All get a response together."""
@@ -91,12 +94,19 @@ class JoinProperties(NamedTuple):
     protocols: Protocols
 
 
+class JoinAttempt(NamedTuple):
+    """A JoinGroup request that is being handled, and the callback for its response."""
+
+    request: JoinGroupRequest
+    version: int
+    properties: JoinProperties
+    respond: RespondToJoin
+
+
 class ExpiryHandler(Protocol):
-    """The part of a group's shard that is told when a member or a pending member expires."""
+    """The part of a group's shard that is told when the session of a member expires."""
 
     def session_expired(self, member: ClassicMember, turn: Turn) -> None: ...
-
-    def pending_member_expired(self, member: PendingMember, turn: Turn) -> None: ...
 
 
 class ClassicMember(Waiter):
@@ -190,18 +200,6 @@ class RepeatedRequest(Generic[R]):
             respond(turn, response)
 
 
-class PendingMember(Waiter):
-    """A member id that was sent with MEMBER_ID_REQUIRED. The client has not joined with it yet
-    (KIP-394)."""
-
-    shard: ExpiryHandler
-    group: ClassicGroup
-    id: str
-
-    def expire(self, turn: Turn) -> None:
-        self.shard.pending_member_expired(self, turn)
-
-
 class ClassicGroup:
     TYPE: Final = "classic"
 
@@ -222,7 +220,9 @@ class ClassicGroup:
         """The members by id, in the order in which they joined."""
         self.static: dict[str, str] = {}
         """{instance id: member id}; invariant: the member is in `members`."""
-        self.pending: dict[str, PendingMember] = {}
+        self.pending: dict[str, Waiter] = {}
+        """The deadline of each member id that was sent with MEMBER_ID_REQUIRED, and with which the
+        client has not joined yet (KIP-394)."""
         self.not_synced: set[str] = set()
         """Members whose JoinGroup got a response, and that have not sent SyncGroup yet."""
         self.assigned = NO_GENERATION
@@ -270,13 +270,8 @@ class ClassicGroup:
     def is_unused(self) -> bool:
         """Whether the group has no state at all, because it was deleted or a request has just
         created it. For clients such a group does not exist."""
-        return (
-            self.is_empty
-            and not self.members
-            and not self.pending
-            and not self.offsets
-            and not self.generation
-            and not self.outlives_offsets
+        return self.is_empty and not (
+            self.members or self.pending or self.offsets or self.generation or self.outlives_offsets
         )
 
     @property
@@ -325,9 +320,7 @@ class ClassicGroup:
         """Give a static member a new id. It keeps its place in the order of members."""
         old_id = self.static[instance_id]
         member = self.members[old_id]
-        self.members = {
-            (new_id if id == old_id else id): known for id, known in self.members.items()
-        }
+        self.members = {new_id if id == old_id else id: known for id, known in self.members.items()}
         self.static[instance_id] = member.id = new_id
         self.not_synced.discard(old_id)
         if self.leader == old_id:
@@ -386,10 +379,10 @@ class ClassicGroup:
     def choose_protocol(self) -> str:
         """Choose the protocol for the next generation. Each member votes for the first protocol of
         its list that all members support. With equal votes, the one with the first vote wins."""
-        votes: dict[str, int] = {}
+        votes: Counter[str] = Counter()
         for member in self.members.values():
             choice = next(name for name, _ in member.protocols if self._is_supported_by_all(name))
-            votes[choice] = votes.get(choice, 0) + 1
+            votes[choice] += 1
         return max(votes, key=votes.__getitem__)
 
     def subscribed_topics(self) -> set[str] | None:
@@ -418,8 +411,3 @@ class ClassicGroup:
             return None
         is_left = self.is_empty and bool(self.protocol_type)
         return OffsetExpiry(subscribed, self.state_since_ms if is_left else -1)
-
-    # --- waiting requests -----------------------------------------------------------------
-
-    def waiting_syncs(self) -> Iterable[ClassicMember]:
-        return [member for member in self.members.values() if member.sync is not None]

@@ -1,8 +1,8 @@
 """Traces which members cause a rebalance, which partitions move, and for how long nobody reads
 them.
 
-    a member gives a partition up     --stop-->  nobody reads it  --resume-->  a member has it
-    or sends its last request                           '--settle--> no member wants it
+    a member gives a partition up  --record_stop-->  nobody  --record_resume-->  a member has it
+    or sends its last request                       reads it --trace_end------>  no member wants it
 
 `kcluster why group:NAME` shows these traces. Nothing else depends on them, and no record stores
 this state: a new group coordinator begins without it. `tracing.py` calls it for classic groups, and
@@ -94,9 +94,8 @@ class RebalanceTracker:
         self._changes[kind] += 1
         if self._changes[kind] <= CHANGES_MAX:
             id, detail = traces.shorten_text(member.id), traces.shorten_text(detail)
-            turn.trace(
-                traces.MemberChanged(self._group, name_of(member), id, kind, detail, waited_ms)
-            )
+            change = traces.MemberChanged(self._group, name_of(member), id, kind, detail, waited_ms)
+            turn.trace(change)
 
     def record_stop(
         self, member: TracedMember, partitions: Iterable[TopicPartition], at_ms: int
@@ -167,14 +166,11 @@ class RebalanceTracker:
                 self._unlisted += len(indexes)
                 continue
             unread_ms = -1 if stop is NEVER_READ else turn.now_ms - stop.at_ms
-            listed = sorted(indexes)[:NUMBERS_MAX]
-            turn.trace(
-                traces.PartitionsMoved(
-                    self._group, stop.member, to_member, traces.shorten_text(topic), listed,
-                    len(indexes),
-                    unread_ms,
-                )
-            )  # fmt: skip
+            name, listed = traces.shorten_text(topic), sorted(indexes)[:NUMBERS_MAX]
+            move = traces.PartitionsMoved(
+                self._group, stop.member, to_member, name, listed, len(indexes), unread_ms
+            )
+            turn.trace(move)
 
 
 class TracedGroup(Protocol):

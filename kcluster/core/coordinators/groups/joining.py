@@ -16,6 +16,7 @@ The rules are those of Kafka's GroupMetadataManager, and of KIP-62, KIP-345, KIP
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.limits import LIMITS
@@ -24,16 +25,18 @@ from kcluster.core.coordinators.groups.consumer import classic, conversion
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
 from kcluster.core.coordinators.groups.group import (
+    REQUIRES_ID_VERSION,
     ClassicGroup,
     ClassicGroupState,
     ClassicMember,
+    JoinAttempt,
     JoinProperties,
-    PendingMember,
     RespondToJoin,
     add_repeated_request,
     is_repeated_too_often,
     join_error,
 )
+from kcluster.core.purgatory import DelayedCall
 from kcluster.core.traces import MemberChange
 from kcluster.core.turn import Turn
 from kcluster.errors import ApiError, ErrorCode
@@ -46,7 +49,6 @@ NEW_MEMBER_JOIN_MS: Final = 300_000
 """How long a new member may wait for its first response. It sends no heartbeats meanwhile, so its
 session cannot expire. Without this limit, clients that give up would leave members behind."""
 
-REQUIRES_ID_VERSION: Final = 4
 SKIPS_ASSIGNMENT_VERSION: Final = 9
 
 
@@ -71,16 +73,14 @@ def handle_join(
     # Requests of version 0 have no rebalance timeout; the session timeout is used instead.
     rebalance_ms = request.rebalance_timeout_ms if request.rebalance_timeout_ms >= 0 else session_ms
     protocols = tuple((protocol.name, bytes(protocol.metadata)) for protocol in request.protocols)
-    terms = JoinProperties(client_id, client_host, session_ms, rebalance_ms, protocols)
+    properties = JoinProperties(client_id, client_host, session_ms, rebalance_ms, protocols)
+    join = JoinAttempt(request, version, properties, respond)
     consumer_group = shard.find_any(request.group_id)
     if isinstance(consumer_group, ConsumerGroup):
         if not consumer_group.is_empty:
             if consumer_group.TYPE != ConsumerGroup.TYPE:
                 raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
-            requires_id = version >= REQUIRES_ID_VERSION
-            classic.handle_join(
-                shard, consumer_group, request, terms, turn, respond, sees, requires_id=requires_id
-            )
+            classic.handle_join(shard, consumer_group, join, turn, sees)
             return
         conversion.become_classic(shard, consumer_group, turn)
     group = shard.find_classic(request.group_id)
@@ -89,47 +89,41 @@ def handle_join(
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
         group = shard.get_or_create_classic(request.group_id)
     try:
-        _join_classic_group(shard, group, request, version, terms, turn, respond)
+        _join_classic_group(shard, group, join, turn)
     finally:
         shard.forget_if_unused(group)
 
 
 def _join_classic_group(
-    shard: GroupShard,
-    group: ClassicGroup,
-    request: JoinGroupRequest,
-    version: int,
-    terms: JoinProperties,
-    turn: Turn,
-    respond: RespondToJoin,
+    shard: GroupShard, group: ClassicGroup, join: JoinAttempt, turn: Turn
 ) -> None:
-    if not group.accepts_protocols(request.protocol_type, terms.protocols):
+    request, version, properties, respond = join
+    if not group.accepts_protocols(request.protocol_type, properties.protocols):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     instance_id = request.group_instance_id
     member_id = request.member_id
     _check_group_size(shard, group, request, turn)
     if member_id and member_id not in group.pending:
-        _join_again(shard, group, request, terms, turn, respond)
+        _join_again(shard, group, join, turn)
         return
     if instance_id is not None and instance_id in group.static:
         if member_id:
             raise ApiError(ErrorCode.FENCED_INSTANCE_ID)
-        _replace_static(shard, group, request, version, terms, turn, respond)
+        _replace_static(shard, group, join, turn)
         return
-    pending = group.pending.get(member_id)
-    if pending is None and len(group.members) + len(group.pending) >= LIMITS.group_members:
+    if member_id in group.pending:
+        shard.deadlines.remove(group.pending.pop(member_id))
+    elif len(group.members) + len(group.pending) >= LIMITS.group_members:
         raise ApiError(ErrorCode.GROUP_MAX_SIZE_REACHED)
-    if pending is not None:
-        shard.deadlines.remove(pending)
-        del group.pending[member_id]
     else:
-        member_id = _new_member_id(shard, instance_id or terms.client_id)
+        member_id = _new_member_id(shard, instance_id or properties.client_id)
         if instance_id is None and version >= REQUIRES_ID_VERSION:
-            waiting = group.pending[member_id] = PendingMember(shard, group, member_id)
-            shard.deadlines.add(turn, request.session_timeout_ms, waiting)
+            expiry = DelayedCall(partial(rebalance.remove_pending_member, shard, group, member_id))
+            group.pending[member_id] = expiry
+            shard.deadlines.add(turn, request.session_timeout_ms, expiry)
             respond(turn, join_error(ErrorCode.MEMBER_ID_REQUIRED, member_id))
             return
-    member = ClassicMember(shard, group, member_id, instance_id, *terms)
+    member = ClassicMember(shard, group, member_id, instance_id, *properties)
     member.join = respond
     member.is_new = True
     group.protocol_type = request.protocol_type
@@ -157,13 +151,11 @@ def _check_group_size(
         has_room = joined < max_size or (member is not None and member.join is not None)
     if has_room:
         return
-    pending = group.pending.pop(id, None)
-    if pending is not None:
-        shard.deadlines.remove(pending)
-        rebalance.try_complete_join(shard, group, turn)
+    if id in group.pending:
+        rebalance.remove_pending_member(shard, group, id, turn)
     elif member is not None:
         tracing.trace_removal(member, MemberChange.NO_ROOM, turn)
-        rebalance.remove_and_rebalance(shard, group, member, turn, "the group has too many members")
+        rebalance.remove_and_rebalance(shard, member, turn, "the group has too many members")
     raise ApiError(ErrorCode.GROUP_MAX_SIZE_REACHED)
 
 
@@ -171,52 +163,33 @@ def _new_member_id(shard: GroupShard, prefix: str) -> str:
     return f"{prefix}-{shard.new_member_id()}"
 
 
-def _join_again(
-    shard: GroupShard,
-    group: ClassicGroup,
-    request: JoinGroupRequest,
-    terms: JoinProperties,
-    turn: Turn,
-    respond: RespondToJoin,
-) -> None:
+def _join_again(shard: GroupShard, group: ClassicGroup, join: JoinAttempt, turn: Turn) -> None:
     """Handle JoinGroup of an existing member."""
+    request, _, properties, respond = join
     member = group.find_member(request.member_id, request.group_instance_id)
-    is_same = member.protocols == terms.protocols
-    match group.state:
-        case ClassicGroupState.COMPLETING_REBALANCE if is_same:
-            # The first response may have been lost.
-            respond(turn, rebalance.join_response(group, member))
-        case ClassicGroupState.STABLE if is_same and member.id != group.leader:
-            respond(turn, rebalance.join_response(group, member))
-        case (
-            ClassicGroupState.STABLE
-            | ClassicGroupState.COMPLETING_REBALANCE
-            | ClassicGroupState.PREPARING_REBALANCE
-        ):
-            # A leader that joins again wants to change the assignment.
-            terms = terms._replace(client_id=member.client_id, client_host=member.client_host)
-            tracing.trace_rejoin(member, terms.protocols, request.reason or "", turn)
-            group.update_member(member, terms)
-            if is_repeated_too_often(member.join):
-                rebalance.refuse_join(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
-            member.join = add_repeated_request(member.join, respond)
-            rebalance.advance_rebalance(shard, group, turn, f"{member.id} joined again")
-        case _:
-            raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
+    if group.state in (ClassicGroupState.EMPTY, ClassicGroupState.DEAD):
+        raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
+    is_completing = group.state is ClassicGroupState.COMPLETING_REBALANCE
+    # The leader of a stable group joins again to change the assignment.
+    is_stable_follower = group.is_stable and member.id != group.leader
+    if member.protocols == properties.protocols and (is_completing or is_stable_follower):
+        # The first response may have been lost.
+        respond(turn, rebalance.join_response(group, member))
+        return
+    properties = properties._replace(client_id=member.client_id, client_host=member.client_host)
+    tracing.trace_rejoin(member, properties.protocols, request.reason or "", turn)
+    group.update_member(member, properties)
+    if is_repeated_too_often(member.join):
+        rebalance.refuse_join(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
+    member.join = add_repeated_request(member.join, respond)
+    rebalance.advance_rebalance(shard, group, turn, f"{member.id} joined again")
 
 
-def _replace_static(
-    shard: GroupShard,
-    group: ClassicGroup,
-    request: JoinGroupRequest,
-    version: int,
-    terms: JoinProperties,
-    turn: Turn,
-    respond: RespondToJoin,
-) -> None:
+def _replace_static(shard: GroupShard, group: ClassicGroup, join: JoinAttempt, turn: Turn) -> None:
     """Handle JoinGroup of a static member that has restarted, and does not know its member id any
     more. It gets a new one, and clients that use the old id are fenced. In a stable group it keeps
     its partitions, without a rebalance (KIP-345)."""
+    request, version, properties, respond = join
     instance_id = request.group_instance_id
     assert instance_id is not None
     old_id, old_leader = group.static[instance_id], group.leader
@@ -227,7 +200,7 @@ def _replace_static(
     # Its session timeout applies from now on, not the longer limit for new members.
     member.is_new = False
     before = member.join_properties
-    group.update_member(member, terms)
+    group.update_member(member, properties)
     tracing.trace_static_rejoin(member, turn)
     rebalance.renew_session(shard, member, turn)
     # If a rebalance begins or another client takes its place before the write is committed, that

@@ -75,9 +75,8 @@ class GroupOffsetStore:
     def __bool__(self) -> bool:
         """Whether the group has any offset: committed, pending in a transaction, or still being
         replicated."""
-        return bool(self._pending) or any(
-            slot[-1].offset != DELETED for slot in self._slots.values()
-        )
+        slots = self._slots.values()
+        return bool(self._pending) or any(slot[-1].offset != DELETED for slot in slots)
 
     def replay(
         self, partition: TopicAndPartition, entry: OffsetAndMetadata, high_watermark: int
@@ -139,9 +138,7 @@ class GroupOffsetStore:
     def partitions(self) -> list[TopicAndPartition]:
         """Return the partitions that have an offset: committed, pending in a transaction, or still
         being replicated."""
-        stored = {
-            partition for partition, slot in self._slots.items() if slot[-1].offset != DELETED
-        }
+        stored = {tp for tp, slot in self._slots.items() if slot[-1].offset != DELETED}
         return sorted(stored.union(self._pending))
 
     def expired_partitions(

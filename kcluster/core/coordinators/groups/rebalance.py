@@ -21,7 +21,6 @@ from kcluster.core.coordinators.groups.group import (
     ClassicGroup,
     ClassicGroupState,
     ClassicMember,
-    PendingMember,
     RespondToSync,
     add_repeated_request,
     is_repeated_too_often,
@@ -80,20 +79,18 @@ class SyncDeadline(Waiter):
         waited_ms = group.rebalance_timeout_ms
         for member in late:
             tracing.trace_removal(member, MemberChange.SYNCED_TOO_LATE, turn, waited_ms=waited_ms)
-            _remove_member(self.shard, group, member, turn)
+            _remove_member(self.shard, member, turn)
         if late:
-            _prepare_rebalance(
-                self.shard, group, turn, f"{pluralize(len(late), 'member')} did not sync"
-            )
+            cause = f"{pluralize(len(late), 'member')} did not sync"
+            _prepare_rebalance(self.shard, group, turn, cause)
             _write_members(self.shard, group, turn)
 
 
-def _set_deadline(
-    shard: GroupTable, group: ClassicGroup, turn: Turn, wait_ms: int, due: Waiter
-) -> None:
-    _cancel_deadline(shard, group)
-    group.deadline = due
-    shard.deadlines.add(turn, wait_ms, due)
+def _set_deadline(deadline: JoinDeadline | SyncDeadline, wait_ms: int, turn: Turn) -> None:
+    """Start a deadline in place of the one that its group has."""
+    _cancel_deadline(deadline.shard, deadline.group)
+    deadline.group.deadline = deadline
+    deadline.shard.deadlines.add(turn, wait_ms, deadline)
 
 
 def _cancel_deadline(shard: GroupTable, group: ClassicGroup) -> None:
@@ -115,24 +112,21 @@ def renew_session(shard: GroupTable, member: ClassicMember, turn: Turn) -> None:
     shard.deadlines.add(turn, silence_ms, member)
 
 
-def session_expired(
-    shard: GroupTable, group: ClassicGroup, member: ClassicMember, turn: Turn
-) -> None:
-    if group.members.get(member.id) is not member:
+def session_expired(shard: GroupTable, member: ClassicMember, turn: Turn) -> None:
+    if member.group.members.get(member.id) is not member:
         return
     if not member.is_new and (member.join is not None or member.sync is not None):
         # The member waits for a response, and sends no heartbeats meanwhile.
         renew_session(shard, member, turn)
         return
     tracing.trace_removal(member, MemberChange.SESSION_EXPIRED, turn)
-    remove_and_rebalance(shard, group, member, turn, "its session has expired")
+    remove_and_rebalance(shard, member, turn, "its session has expired")
 
 
-def pending_member_expired(
-    shard: GroupTable, group: ClassicGroup, member: PendingMember, turn: Turn
-) -> None:
-    if group.pending.get(member.id) is member:
-        del group.pending[member.id]
+def remove_pending_member(shard: GroupTable, group: ClassicGroup, id: str, turn: Turn) -> None:
+    """Stop waiting for the client that has got this member id, and has not joined with it."""
+    if id in group.pending:
+        shard.deadlines.remove(group.pending.pop(id))
         try_complete_join(shard, group, turn)
         shard.forget_if_unused(group)
 
@@ -157,11 +151,7 @@ def join_response(group: ClassicGroup, member: ClassicMember) -> JoinGroupRespon
     members: list[JoinGroupResponseMember] = []
     if member.id == group.leader:
         members = [
-            JoinGroupResponseMember(
-                member_id=other.id,
-                group_instance_id=other.instance_id,
-                metadata=other.metadata(group.protocol),
-            )
+            JoinGroupResponseMember(other.id, other.instance_id, other.metadata(group.protocol))
             for other in group.members.values()
         ]
     return JoinGroupResponse(
@@ -194,9 +184,10 @@ def _prepare_rebalance(shard: GroupTable, group: ClassicGroup, turn: Turn, cause
     """Begin the join phase of the next generation."""
     if not group.may_rebalance:
         return
-    for member in group.waiting_syncs():
-        member.assignment = b""
-        respond_to_sync(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
+    for member in list(group.members.values()):
+        if member.sync is not None:
+            member.assignment = b""
+            respond_to_sync(member, turn, ErrorCode.REBALANCE_IN_PROGRESS)
     group.not_synced.clear()
     was_empty = group.is_empty
     group.transition_to(ClassicGroupState.PREPARING_REBALANCE, turn.wall_ms)
@@ -207,7 +198,7 @@ def _prepare_rebalance(shard: GroupTable, group: ClassicGroup, turn: Turn, cause
         _wait_for_more_members(shard, group, turn, turn.now_ms + group.rebalance_timeout_ms)
         return
     group.is_initial = False
-    _set_deadline(shard, group, turn, group.rebalance_timeout_ms, JoinDeadline(shard, group))
+    _set_deadline(JoinDeadline(shard, group), group.rebalance_timeout_ms, turn)
     try_complete_join(shard, group, turn)
 
 
@@ -215,17 +206,12 @@ def _wait_for_more_members(
     shard: GroupTable, group: ClassicGroup, turn: Turn, ends_ms: int
 ) -> None:
     wait_ms = min(shard.settings.initial_rebalance_delay_ms, max(ends_ms - turn.now_ms, 0))
-    _set_deadline(
-        shard, group, turn, wait_ms, JoinDeadline(shard, group, ends_ms, len(group.members))
-    )
+    _set_deadline(JoinDeadline(shard, group, ends_ms, len(group.members)), wait_ms, turn)
 
 
 def try_complete_join(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None:
-    if (
-        group.state is ClassicGroupState.PREPARING_REBALANCE
-        and not group.is_initial
-        and group.has_all_joined
-    ):
+    is_preparing = group.state is ClassicGroupState.PREPARING_REBALANCE
+    if is_preparing and not group.is_initial and group.has_all_joined:
         _complete_join(shard, group, turn)
 
 
@@ -239,15 +225,14 @@ def _complete_join(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None:
     waited_ms = group.rebalance_timeout_ms
     for member in late:
         tracing.trace_removal(member, MemberChange.JOINED_TOO_LATE, turn, waited_ms=waited_ms)
-        _remove_member(shard, group, member, turn)
+        _remove_member(shard, member, turn)
     if group.members and not group.elect_joined_leader():
         # Only absent static members are left. They return, or their sessions expire.
-        _set_deadline(shard, group, turn, group.rebalance_timeout_ms, JoinDeadline(shard, group))
+        _set_deadline(JoinDeadline(shard, group), group.rebalance_timeout_ms, turn)
         return
     group.next_generation(turn.wall_ms)
-    turn.trace(
-        traces.GroupGeneration(group.id, group.generation, len(group.members), group.protocol or "")
-    )
+    protocol = group.protocol or ""
+    turn.trace(traces.GroupGeneration(group.id, group.generation, len(group.members), protocol))
     for member in group.members.values():
         member.is_new = False
         member.is_absent = member.join is None
@@ -265,7 +250,7 @@ def _complete_join(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None:
         if respond is not None:
             respond(turn, join_response(group, member))
     if group.members:
-        _set_deadline(shard, group, turn, group.rebalance_timeout_ms, SyncDeadline(shard, group))
+        _set_deadline(SyncDeadline(shard, group), group.rebalance_timeout_ms, turn)
 
 
 def _write_members(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None:
@@ -307,9 +292,8 @@ def handle_sync(
     member = group.find_member(request.member_id, request.group_instance_id)
     if request.generation_id != group.generation:
         raise ApiError(ErrorCode.ILLEGAL_GENERATION)
-    if (request.protocol_type is not None and request.protocol_type != group.protocol_type) or (
-        request.protocol_name is not None and request.protocol_name != group.protocol
-    ):
+    is_same_type = request.protocol_type in (None, group.protocol_type)
+    if not is_same_type or request.protocol_name not in (None, group.protocol):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     match group.state:
         case ClassicGroupState.PREPARING_REBALANCE:
@@ -324,7 +308,7 @@ def handle_sync(
         case ClassicGroupState.STABLE:
             group.not_synced.discard(member.id)
             renew_session(shard, member, turn)
-            respond(turn, _sync_response(group, member))
+            respond(turn, _sync_response(member))
         case _:
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
 
@@ -350,9 +334,8 @@ def _store_assignment(
             for member in group.members.values():
                 member.assignment = b""
                 respond_to_sync(member, later, error)
-            _prepare_rebalance(
-                shard, group, later, f"the assignment was not committed: {error.name}"
-            )
+            cause = f"the assignment was not committed: {error.name}"
+            _prepare_rebalance(shard, group, later, cause)
             return
         for member in group.members.values():
             member.assignment = assignments.get(member.id, b"")
@@ -366,17 +349,16 @@ def _store_assignment(
                 respond_to_sync(member, later, ErrorCode.NONE)
 
     try:
-        shard.append(
-            turn, [records.group_record(group, assignments, turn.wall_ms)], on_assignment_written
-        )
+        record = records.group_record(group, assignments, turn.wall_ms)
+        shard.append(turn, [record], on_assignment_written)
     except ApiError as error:
         on_assignment_written(turn, error.code)
 
 
-def _sync_response(group: ClassicGroup, member: ClassicMember) -> SyncGroupResponse:
+def _sync_response(member: ClassicMember) -> SyncGroupResponse:
     return SyncGroupResponse(
-        protocol_type=group.protocol_type,
-        protocol_name=group.protocol,
+        protocol_type=member.group.protocol_type,
+        protocol_name=member.group.protocol,
         assignment=member.assignment,
     )
 
@@ -384,10 +366,7 @@ def _sync_response(group: ClassicGroup, member: ClassicMember) -> SyncGroupRespo
 def respond_to_sync(member: ClassicMember, turn: Turn, error: ErrorCode) -> None:
     respond, member.sync = member.sync, None
     if respond is not None:
-        respond(
-            turn,
-            SyncGroupResponse(error_code=error) if error else _sync_response(member.group, member),
-        )
+        respond(turn, SyncGroupResponse(error_code=error) if error else _sync_response(member))
 
 
 # --- heartbeat and leave ------------------------------------------------------------------
@@ -428,25 +407,20 @@ def handle_leave(
     group = shard.find_classic(group_id)
     if group is None:
         raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
-    pending = group.pending.get(member_id)
-    if pending is not None and instance_id is None:
-        shard.deadlines.remove(pending)
-        del group.pending[member_id]
-        try_complete_join(shard, group, turn)
-        shard.forget_if_unused(group)
+    if member_id in group.pending and instance_id is None:
+        remove_pending_member(shard, group, member_id, turn)
         return
     if instance_id is not None and not member_id:
         # An administrator names a static member by its instance (KIP-345).
         member_id = group.static.get(instance_id, "")
     member = group.find_member(member_id, instance_id)
     tracing.trace_removal(member, MemberChange.LEFT, turn, reason)
-    remove_and_rebalance(shard, group, member, turn, leaving_cause(reason))
+    remove_and_rebalance(shard, member, turn, leaving_cause(reason))
 
 
-def remove_and_rebalance(
-    shard: GroupTable, group: ClassicGroup, member: ClassicMember, turn: Turn, cause: str
-) -> None:
-    _remove_member(shard, group, member, turn)
+def remove_and_rebalance(shard: GroupTable, member: ClassicMember, turn: Turn, cause: str) -> None:
+    group = member.group
+    _remove_member(shard, member, turn)
     advance_rebalance(shard, group, turn, f"{member.id}: {cause}")
     if group.members and group.member_writes:
         # The record has all members. One for each member that leaves would take quadratic time.
@@ -455,10 +429,8 @@ def remove_and_rebalance(
         _write_members(shard, group, turn)
 
 
-def _remove_member(
-    shard: GroupTable, group: ClassicGroup, member: ClassicMember, turn: Turn
-) -> None:
+def _remove_member(shard: GroupTable, member: ClassicMember, turn: Turn) -> None:
     shard.deadlines.remove(member)
     refuse_join(member, turn, ErrorCode.UNKNOWN_MEMBER_ID)
     respond_to_sync(member, turn, ErrorCode.UNKNOWN_MEMBER_ID)
-    group.remove(member)
+    member.group.remove(member)

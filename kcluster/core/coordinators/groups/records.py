@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup
@@ -81,13 +82,14 @@ def offset_record(
     return Record(encode_value(value), _offset_key(group_id, partition), timestamp=wall_ms)
 
 
-def offset_tombstone(group_id: str, partition: TopicAndPartition, wall_ms: int) -> Record:
-    return Record(None, _offset_key(group_id, partition), timestamp=wall_ms)
+def offset_tombstones(
+    group_id: str, partitions: Iterable[TopicAndPartition], wall_ms: int
+) -> list[Record]:
+    return [Record(None, _offset_key(group_id, tp), timestamp=wall_ms) for tp in partitions]
 
 
 def _offset_key(group_id: str, partition: TopicAndPartition) -> bytes:
-    topic, index = partition
-    return encode_key(OffsetCommitKey(group_id, topic, index))
+    return encode_key(OffsetCommitKey(group_id, *partition))
 
 
 def replay(
@@ -111,7 +113,7 @@ def replay(
                 value.expire_timestamp,
                 offset,
             )
-            group = _get_or_create_group(shard, group_id)
+            group = shard.get_or_add(group_id)
             if producer_id >= 0:
                 shard.add_pending(producer_id, group, (topic, partition), entry)
             else:
@@ -119,7 +121,7 @@ def replay(
         case GroupMetadataKey(group_id):
             assert isinstance(value, GroupMetadataValue)
             fresh = ClassicGroup(group_id)
-            fresh.offsets = _get_or_create_group(shard, group_id).offsets
+            fresh.offsets = shard.get_or_add(group_id).offsets
             _restore_group(shard, fresh, value)
             shard.groups[group_id] = fresh
         case _ if key.KEY in SHARE_TYPES:
@@ -131,24 +133,16 @@ def replay(
 
                 kind = StreamsGroup
             # Offsets that come first in a compacted log have made the group a classic one (STR-3).
-            group = _get_or_create_group(shard, key.group_id)
+            group = shard.get_or_add(key.group_id)
             if type(group) is not kind:
                 group = shard.groups[group.id] = kind(group.id, group.offsets)
             records_of(kind.TYPE).replay(group, key, value)
-
-
-def _get_or_create_group(shard: GroupTable, group_id: str) -> ClassicGroup | ConsumerGroup:
-    group = shard.groups.get(group_id)
-    if group is None:
-        group = shard.groups[group_id] = ClassicGroup(group_id)
-    return group
 
 
 def _restore_group(shard: GroupTable, group: ClassicGroup, value: GroupMetadataValue) -> None:
     group.protocol_type = value.protocol_type
     group.generation = group.settled = value.generation
     group.protocol = value.protocol
-    group.leader = value.leader
     group.state_since_ms = value.current_state_timestamp
     if value.members:
         group.state = ClassicGroupState.STABLE

@@ -17,14 +17,13 @@ from kcluster.basics.limits import LIMITS
 from kcluster.core import traces
 from kcluster.core.coordinators.groups import rebalance, records
 from kcluster.core.coordinators.groups.consumer import transitions
-from kcluster.core.coordinators.groups.consumer.deadlines import stop_for_group as stop_clocks
+from kcluster.core.coordinators.groups.consumer.deadlines import unload_consumer_group
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, MemberDeadline
 from kcluster.core.coordinators.groups.consumer.records import records_of
 from kcluster.core.coordinators.groups.group import (
     ClassicGroup,
     ClassicGroupState,
     ClassicMember,
-    PendingMember,
 )
 from kcluster.core.coordinators.groups.offsets import OffsetAndMetadata, TopicAndPartition
 from kcluster.core.coordinators.groups.table import AnyGroup, GroupTable
@@ -78,8 +77,7 @@ class GroupShard(GroupTable):
         for group in self.classic_groups():
             rebalance.unload_group(self, group, turn)
         for consumer_group in self.consumer_groups():
-            stop_clocks(self, consumer_group)
-            consumer_group.is_dead = True
+            unload_consumer_group(self, consumer_group)
         if self.shares is not None:
             self.shares.discard(turn)
         self.groups.clear()
@@ -109,10 +107,7 @@ class GroupShard(GroupTable):
         self.when_committed(turn, self.deletions_end, on_committed)
 
     def session_expired(self, member: ClassicMember, turn: Turn) -> None:
-        rebalance.session_expired(self, member.group, member, turn)
-
-    def pending_member_expired(self, member: PendingMember, turn: Turn) -> None:
-        rebalance.pending_member_expired(self, member.group, member, turn)
+        rebalance.session_expired(self, member, turn)
 
     def deadline_missed(self, clock: MemberDeadline, turn: Turn) -> None:
         transitions.deadline_missed(self, clock, turn)
@@ -133,9 +128,8 @@ class GroupShard(GroupTable):
         `are_others` says that topics were created or deleted; groups with patterns are then marked
         too."""
         for group in self.consumer_groups():
-            if (are_others and group.facts.patterns) or not topics.isdisjoint(
-                group.watched_topics()
-            ):
+            may_match = are_others and group.facts.patterns
+            if may_match or not topics.isdisjoint(group.watched_topics()):
                 group.is_stale = True
         if self.shares is not None:
             self.shares.topics_changed()
@@ -178,9 +172,7 @@ class GroupShard(GroupTable):
         """Delete offsets. Raises ApiError; if there were very many, some may be deleted already."""
         for first in range(0, len(partitions), TOMBSTONES):
             some = partitions[first : first + TOMBSTONES]
-            batch = [
-                records.offset_tombstone(group.id, partition, turn.wall_ms) for partition in some
-            ]
+            batch = records.offset_tombstones(group.id, some, turn.wall_ms)
             is_last = first + TOMBSTONES >= len(partitions)
             base_offset = self.append(turn, batch, done if is_last else None)
             self._replay_deletions(group, some, base_offset)
@@ -198,9 +190,7 @@ class GroupShard(GroupTable):
         partitions = group.offsets.partitions()
         self.delete_offsets(turn, group, partitions[TOMBSTONES:], None)
         partitions = partitions[:TOMBSTONES]
-        batch = [
-            records.offset_tombstone(group.id, partition, turn.wall_ms) for partition in partitions
-        ]
+        batch = records.offset_tombstones(group.id, partitions, turn.wall_ms)
         if isinstance(group, ConsumerGroup):
             batch += encode_records(records_of(group.TYPE).group_tombstones(group), turn.wall_ms)
         else:
@@ -209,8 +199,7 @@ class GroupShard(GroupTable):
         self._replay_deletions(group, partitions, base_offset)
         end_offset = self.deletions_end = base_offset + len(batch)
         if isinstance(group, ConsumerGroup):
-            stop_clocks(self, group)
-            group.is_dead = True
+            unload_consumer_group(self, group)
         else:
             for pending in group.pending.values():
                 self.deadlines.remove(pending)
@@ -234,9 +223,8 @@ class GroupShard(GroupTable):
             if group.is_unused:
                 self.forget_if_unused(group)
                 continue
-            due = group.offsets.expired_partitions(
-                group.offset_expiry(), turn.wall_ms, self.settings.retention_ms
-            )
+            expiry = group.offset_expiry()
+            due = group.offsets.expired_partitions(expiry, turn.wall_ms, self.settings.retention_ms)
             try:
                 if due:
                     touched += 1

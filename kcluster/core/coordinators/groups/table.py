@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from kcluster.basics.limits import LIMITS
 from kcluster.core.coordinators.groups.consumer.group import ConsumerGroup, MemberDeadline
-from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicMember, PendingMember
+from kcluster.core.coordinators.groups.group import ClassicGroup, ClassicMember
 from kcluster.core.coordinators.groups.offsets import (
     GroupOffsetStore,
     OffsetAndMetadata,
@@ -75,9 +75,6 @@ class GroupTable(Shard):
     def session_expired(self, member: ClassicMember, turn: Turn) -> None: ...
 
     @abstractmethod
-    def pending_member_expired(self, member: PendingMember, turn: Turn) -> None: ...
-
-    @abstractmethod
     def deadline_missed(self, clock: MemberDeadline, turn: Turn) -> None: ...
 
     # --- groups ---------------------------------------------------------------------------
@@ -89,13 +86,18 @@ class GroupTable(Shard):
         """Return the consumer groups and the streams groups."""
         return [group for group in self.groups.values() if isinstance(group, ConsumerGroup)]
 
+    def get_or_add(self, group_id: str) -> AnyGroup:
+        """Return the group with this id. A missing one is added as an empty classic group, whatever
+        the number of groups."""
+        if group_id not in self.groups:
+            self.groups[group_id] = ClassicGroup(group_id)
+        return self.groups[group_id]
+
     def get_or_create_classic(self, group_id: str) -> ClassicGroup:
         """Return the classic group with this id, and create it if it does not exist. Raises
         ApiError if `check_may_create` does."""
         self.check_may_create(group_id)
-        group = self.groups.get(group_id)
-        if group is None:
-            group = self.groups[group_id] = ClassicGroup(group_id)
+        group = self.get_or_add(group_id)
         assert isinstance(group, ClassicGroup)
         return group
 
@@ -103,9 +105,8 @@ class GroupTable(Shard):
         """Raise ApiError when the group does not exist and there are too many groups, or when a
         share group has its id."""
         if self.is_share_group(group_id):
-            raise ApiError(
-                ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a consumer group."
-            )
+            text = f"Group {group_id} is not a consumer group."
+            raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, text)
         if group_id not in self.groups and len(self.groups) >= LIMITS.groups_per_shard:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "too many groups")
 
@@ -153,11 +154,8 @@ class GroupTable(Shard):
         return group.offsets if group is not None else None
 
     def forget_if_unused(self, group: AnyGroup) -> None:
-        if (
-            group.is_unused
-            and self.groups.get(group.id) is group
-            and group.offsets.has_no_entries(self.log.high_watermark)
-        ):
+        is_unused = group.is_unused and self.groups.get(group.id) is group
+        if is_unused and group.offsets.has_no_entries(self.log.high_watermark):
             del self.groups[group.id]
 
     # --- offsets in transactions ----------------------------------------------------------

@@ -10,6 +10,7 @@ The assignments are decoded only for this. Those that cannot be decoded count as
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from kcluster.basics.model import TopicPartition
@@ -41,10 +42,8 @@ def trace_rejoin(member: ClassicMember, protocols: Protocols, reason: str, turn:
     handovers = rebalance_tracker(group)
     before = member.metadata(group.protocol)
     after = next((data for name, data in protocols if name == group.protocol), before)
-    topics = consumer_protocol.subscribed_topics
-    if after != before and (new := _decode_or_empty(group, topics, after)) != _decode_or_empty(
-        group, topics, before
-    ):
+    topics_in = partial(_decode_or_empty, group, consumer_protocol.subscribed_topics)
+    if after != before and (new := topics_in(after)) != topics_in(before):
         handovers.trace_change(turn, member, MemberChange.SUBSCRIBED, ", ".join(sorted(new)))
     elif group.is_stable and handovers.has_stopped(member):
         handovers.trace_change(turn, member, MemberChange.GAVE_UP)
@@ -57,9 +56,8 @@ def trace_rejoin(member: ClassicMember, protocols: Protocols, reason: str, turn:
 def trace_static_rejoin(member: ClassicMember, turn: Turn) -> None:
     """Trace that a static member has restarted. Call this before its session is renewed."""
     waited_ms = turn.now_ms - member.heard_ms
-    rebalance_tracker(member.group).trace_change(
-        turn, member, MemberChange.CAME_BACK, "", waited_ms
-    )
+    tracker = rebalance_tracker(member.group)
+    tracker.trace_change(turn, member, MemberChange.CAME_BACK, "", waited_ms)
     _record_stop(member, member.heard_ms)
     member.is_absent = False
 
@@ -94,7 +92,7 @@ def trace_assignment(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None
     count, is_over = 0, True
     gains = []
     for member in group.members.values():
-        assigned = _decode_or_empty(group, consumer_protocol.decode_assignment, member.assignment)
+        assigned = _assigned_partitions(member)
         count += len(assigned)
         if member.is_absent:
             is_over = False
@@ -108,21 +106,20 @@ def trace_assignment(shard: GroupTable, group: ClassicGroup, turn: Turn) -> None
     for member, gained in gains:
         handovers.record_resume(turn, member, gained)
     if is_over:
-        handovers.trace_end(
-            turn, group.generation, len(group.members), count, shard.log.tp.partition
-        )
+        offsets_partition = shard.log.tp.partition
+        handovers.trace_end(turn, group.generation, len(group.members), count, offsets_partition)
         group.handovers = None
 
 
 def _record_stop(member: ClassicMember, at_ms: int, kept: Iterable[TopicPartition] = ()) -> None:
     """Record that the member stopped reading its partitions at `at_ms`, except those in `kept`."""
-    reads = member.reads
-    if reads is None:
-        reads = _decode_or_empty(
-            member.group, consumer_protocol.decode_assignment, member.assignment
-        )
+    reads = _assigned_partitions(member) if member.reads is None else member.reads
     member.reads = reads.intersection(kept)
     rebalance_tracker(member.group).record_stop(member, reads - member.reads, at_ms)
+
+
+def _assigned_partitions(member: ClassicMember) -> set[TopicPartition]:
+    return _decode_or_empty(member.group, consumer_protocol.decode_assignment, member.assignment)
 
 
 def _owned_partitions(subscription: bytes) -> list[TopicPartition]:

@@ -208,7 +208,9 @@ def test_a_record_survives_its_way_through_the_log() -> None:
     group = stable("a")
     record = records.group_record(group.group, {group.ids["a"]: b"x"}, WALL_MS)
     assert record.timestamp == WALL_MS
-    shard = loaded(record, records.group_tombstone("h", 1), records.offset_tombstone("h", PLACE, 1))
+    shard = loaded(
+        record, records.group_tombstone("h", 1), *records.offset_tombstones("h", [PLACE], 1)
+    )
     [member] = shard.groups["g"].members.values()
     assert member.assignment == b"x"
 

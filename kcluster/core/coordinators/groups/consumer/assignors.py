@@ -12,6 +12,7 @@ equal and unequal subscriptions) and RangeAssignor.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -61,13 +62,8 @@ def assign_partitions(
 def _assign_ranges(members: Mapping[str, MemberSpec], partitions: Mapping[TopicId, int]) -> Target:
     targets: dict[str, set[Part]] = {id: set() for id in members}
     # Static members come first, because their order stays the same when they restart.
-    order = sorted(
-        members,
-        key=lambda member: (
-            members[member].instance_id is None,
-            members[member].instance_id or member,
-        ),
-    )
+    ranks = {id: (spec.instance_id is None, spec.instance_id or id) for id, spec in members.items()}
+    order = sorted(members, key=lambda member: ranks[member])
     for topic, count in partitions.items():
         subscribers = [id for id in order if topic in members[id].topics]
         if not subscribers:
@@ -110,14 +106,11 @@ def _assign_homogeneous(
         targets[id] = set(mine[:limit])
         taken |= targets[id]
         room[id] = limit - len(targets[id])
-    unassigned = iter(sorted(set(_all_partitions(partitions)) - taken))
+    every = {(topic, index) for topic, count in partitions.items() for index in range(count)}
+    unassigned = iter(sorted(every - taken))
     for id, count in room.items():
-        targets[id].update(part for _, part in zip(range(count), unassigned, strict=False))
+        targets[id].update(islice(unassigned, count))
     return {id: frozenset(parts) for id, parts in targets.items()}
-
-
-def _all_partitions(partitions: Mapping[TopicId, int]) -> list[Part]:
-    return [(topic, index) for topic, count in partitions.items() for index in range(count)]
 
 
 def _assign_heterogeneous(
@@ -152,15 +145,13 @@ def _balance_topic(topic: TopicId, subscribers: list[str], targets: dict[str, se
     """Move partitions of one topic from the member with the most partitions to the one with the
     fewest, until they are even. Returns whether any was moved."""
     has_moved = False
-    while True:
-        givers = [id for id in subscribers if any(part[0] == topic for part in targets[id])]
-        if not givers:
-            return has_moved
+    while givers := [id for id in subscribers if any(part[0] == topic for part in targets[id])]:
         most = max(givers, key=lambda member: (len(targets[member]), member))
         least = min(subscribers, key=lambda member: (len(targets[member]), member))
         if len(targets[most]) - len(targets[least]) <= 1:
-            return has_moved
+            break
         part = max(part for part in targets[most] if part[0] == topic)
         targets[most].discard(part)
         targets[least].add(part)
         has_moved = True
+    return has_moved

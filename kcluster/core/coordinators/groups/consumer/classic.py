@@ -26,7 +26,11 @@ from kcluster.core.coordinators.groups.consumer.member import (
     MemberState,
 )
 from kcluster.core.coordinators.groups.consumer.patterns import Sees
-from kcluster.core.coordinators.groups.group import JoinProperties, join_error
+from kcluster.core.coordinators.groups.group import (
+    REQUIRES_ID_VERSION,
+    JoinAttempt,
+    join_error,
+)
 from kcluster.errors import ApiError, ErrorCode, RemoteProtocolError
 from kcluster.wire.consumer_protocol import (
     PROTOCOL_TYPE,
@@ -34,35 +38,28 @@ from kcluster.wire.consumer_protocol import (
     decode_subscription,
     encode_assignment,
 )
-from kcluster.wire.messages.join_group import JoinGroupRequest, JoinGroupResponse
+from kcluster.wire.messages.join_group import JoinGroupRequest
 from kcluster.wire.messages.leave_group import MemberIdentity, MemberResponse
 from kcluster.wire.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 
 if TYPE_CHECKING:
-    from kcluster.core.coordinators.groups.group import RespondToJoin, RespondToSync
+    from kcluster.core.coordinators.groups.group import RespondToSync
     from kcluster.core.coordinators.groups.shard import GroupShard
     from kcluster.core.turn import Turn
 
 
 def handle_join(
-    shard: GroupShard,
-    group: ConsumerGroup,
-    request: JoinGroupRequest,
-    terms: JoinProperties,
-    turn: Turn,
-    respond: RespondToJoin,
-    sees: Sees,
-    *,
-    requires_id: bool,
+    shard: GroupShard, group: ConsumerGroup, join: JoinAttempt, turn: Turn, sees: Sees
 ) -> None:
-    """Handle JoinGroup. `respond` is called when the change is committed. With `requires_id`, a new
-    member first gets an id, with which it has to join again (KIP-394). Raises ApiError."""
+    """Handle JoinGroup. The response is sent when the change is committed. Raises ApiError."""
+    request, version, properties, respond = join
     member_id = request.member_id or shard.new_member_id()
-    protocols = terms.protocols
+    protocols = properties.protocols
     transitions.check_group_size(shard, group, member_id)
     if not group.supports_classic(request.protocol_type, [name for name, _ in protocols]):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
-    if requires_id and not request.member_id and request.group_instance_id is None:
+    has_no_id = not request.member_id and request.group_instance_id is None
+    if has_no_id and version >= REQUIRES_ID_VERSION:
         respond(turn, join_error(ErrorCode.MEMBER_ID_REQUIRED, member_id))
         return
     subscription = _parse_subscription(protocols[0][1])
@@ -70,11 +67,11 @@ def handle_join(
         before = _joining_member(draft, request, member_id, subscription)
         updated = msgspec.structs.replace(
             before,
-            client_id=terms.client_id,
-            client_host=terms.client_host,
+            client_id=properties.client_id,
+            client_host=properties.client_host,
             topics=tuple(sorted(set(subscription.topics))),
             pattern=None,
-            rebalance_timeout_ms=terms.rebalance_timeout_ms,
+            rebalance_timeout_ms=properties.rebalance_timeout_ms,
             classic=ClassicMetadata(request.session_timeout_ms, protocols),
         )
         owned = conversion.with_topic_ids(subscription.owned, shard.image())
@@ -90,7 +87,7 @@ def handle_join(
         draft.then.append(start_deadlines)
 
         def send_response(later: Turn, error: ErrorCode) -> None:
-            response = JoinGroupResponse(error_code=error, protocol_name=None, member_id=member.id)
+            response = join_error(error, member.id)
             if not error:
                 response.generation_id = member.epoch
                 response.protocol_type = PROTOCOL_TYPE
@@ -98,11 +95,9 @@ def handle_join(
             respond(later, response)
 
         draft.commit(turn, send_response)
-    if conversion.may_downgrade(shard, group, ()):
+    if conversion.may_downgrade(shard, group, set()):
         # This member has replaced the last one of the consumer protocol.
-        conversion.downgrade(
-            shard, group, (), turn, "", lambda later, error: None, rebalances=False
-        )
+        conversion.downgrade(shard, group, set(), turn, "", lambda later, error: None)
 
 
 def _parse_subscription(metadata: bytes) -> Subscription:
@@ -121,10 +116,8 @@ def _joining_member(
         if member_id not in group.members and subscription.owned:
             # The member was removed and does not know it, and others may have had its partitions.
             # Kafka accepts it with these partitions, and with the offsets that it commits for them.
-            raise ApiError(
-                ErrorCode.UNKNOWN_MEMBER_ID,
-                f"Group {group.id} has no member {member_id}, so it cannot own partitions.",
-            )
+            text = f"Group {group.id} has no member {member_id}, so it cannot own partitions."
+            raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, text)
         return group.members.get(member_id) or ConsumerMember(member_id)
     if not request.member_id:
         return transitions.join_static_member(draft, member_id, instance_id, is_classic=True)
@@ -132,14 +125,16 @@ def _joining_member(
 
 
 def _find_classic_member(
-    group: ConsumerGroup, member_id: str, instance_id: str | None
+    group: ConsumerGroup, member_id: str, instance_id: str | None, generation: int
 ) -> ConsumerMember:
-    """Return the classic member that a request names. Raises ApiError."""
+    """Return the classic member that a request names. Raises ApiError, also if the request's
+    `generation` is not the member's epoch."""
     member = group.find_member(member_id, instance_id)
     if member.classic is None:
-        raise ApiError(
-            ErrorCode.UNKNOWN_MEMBER_ID, f"Member {member_id} does not use the classic protocol."
-        )
+        text = f"Member {member_id} does not use the classic protocol."
+        raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, text)
+    if generation != member.epoch:
+        raise ApiError(ErrorCode.ILLEGAL_GENERATION)
     return member
 
 
@@ -151,15 +146,12 @@ def handle_sync(
     respond: RespondToSync,
 ) -> None:
     """Handle SyncGroup. `respond` is called when the assignment is committed. Raises ApiError."""
-    member = _find_classic_member(group, request.member_id, request.group_instance_id)
+    instance_id = request.group_instance_id
+    member = _find_classic_member(group, request.member_id, instance_id, request.generation_id)
     assert member.classic is not None
-    if request.generation_id != member.epoch:
-        raise ApiError(ErrorCode.ILLEGAL_GENERATION)
     protocol = member.classic.protocols[0][0]
-    if (request.protocol_type or PROTOCOL_TYPE, request.protocol_name or protocol) != (
-        PROTOCOL_TYPE,
-        protocol,
-    ):
+    requested = request.protocol_type or PROTOCOL_TYPE, request.protocol_name or protocol
+    if requested != (PROTOCOL_TYPE, protocol):
         raise ApiError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     if group.epoch > member.epoch and member.state is not MemberState.UNREVOKED_PARTITIONS:
         _start_join_deadline(shard, group, member, turn)
@@ -188,17 +180,11 @@ def handle_heartbeat(
     turn: Turn,
 ) -> None:
     """Handle Heartbeat. Raises ApiError with the error for the member."""
-    member = _find_classic_member(group, member_id, instance_id)
-    if generation != member.epoch:
-        raise ApiError(ErrorCode.ILLEGAL_GENERATION)
+    member = _find_classic_member(group, member_id, instance_id, generation)
     transitions.renew_session(shard, group, member, turn)
-    if (
-        member.epoch < group.epoch
-        or member.state is MemberState.UNREVOKED_PARTITIONS
-        or (
-            member.state is MemberState.UNRELEASED_PARTITIONS and not _awaits_release(group, member)
-        )
-    ):
+    is_behind = member.epoch < group.epoch or member.state is MemberState.UNREVOKED_PARTITIONS
+    is_waiting = member.state is MemberState.UNRELEASED_PARTITIONS
+    if is_behind or (is_waiting and not _awaits_release(group, member)):
         _start_join_deadline(shard, group, member, turn)
         raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
 
@@ -206,16 +192,15 @@ def handle_heartbeat(
 def _awaits_release(group: ConsumerGroup, member: ConsumerMember) -> bool:
     """Whether another member still has a partition of this member's target."""
     target = group.facts.target.get(member.id, frozenset())
-    return any(
-        part not in member.assigned and not group.is_free(part, member.id) for part in target
-    )
+    return not all(part in member.assigned or group.is_free(part, member.id) for part in target)
 
 
 def _start_join_deadline(
     shard: GroupShard, group: ConsumerGroup, member: ConsumerMember, turn: Turn
 ) -> None:
     wait_ms = member.rebalance_timeout_ms
-    deadlines.start_if_absent(shard, group, member.id, DeadlineKind.JOIN, wait_ms, turn)
+    if (member.id, DeadlineKind.JOIN) not in group.clocks:
+        deadlines.start(shard, group, member.id, DeadlineKind.JOIN, wait_ms, turn)
 
 
 def handle_leave(
@@ -230,17 +215,15 @@ def handle_leave(
     leaving: dict[str, ConsumerMember] = {}
     outcomes: list[MemberResponse] = []
     for identity in identities:
-        outcome = MemberResponse(
-            member_id=identity.member_id, group_instance_id=identity.group_instance_id
-        )
+        member_id, instance_id = identity.member_id, identity.group_instance_id
+        outcome = MemberResponse(member_id=member_id, group_instance_id=instance_id)
         outcomes.append(outcome)
-        member_id = identity.member_id
-        if identity.group_instance_id is not None and not member_id:
+        if instance_id is not None and not member_id:
             # An administrator names a static member by its instance (KIP-345).
-            member_id = group.facts.static.get(identity.group_instance_id, "")
+            member_id = group.facts.static.get(instance_id, "")
         try:
             # An administrator may also remove a member of the consumer protocol.
-            member = group.find_member(member_id, identity.group_instance_id)
+            member = group.find_member(member_id, instance_id)
             leaving[member.id] = member
         except ApiError as error:
             outcome.error_code = error.code

@@ -18,7 +18,7 @@ Based on Kafka's GroupMetadataManager and `group.consumer.migration.policy`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Iterable, Set
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import TopicId, TopicPartition
@@ -82,11 +82,8 @@ def begin_update(
         shard.check_may_create(group_id)
         return GroupDraft(shard, group)
     # A classic group becomes a streams group only while it has no members (KIP-1071).
-    if not (
-        creates
-        and isinstance(existing, ClassicGroup)
-        and (existing.is_empty or kind is ConsumerGroup)
-    ):
+    may_convert = kind is ConsumerGroup or (existing is not None and existing.is_empty)
+    if not (creates and may_convert and isinstance(existing, ClassicGroup)):
         text = f"Group {group_id} is not a {kind.TYPE} group."
         raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, text)
     before = [classic_records.group_tombstone(group_id, turn.wall_ms)]
@@ -106,18 +103,18 @@ def begin_update(
 def _check_upgrade(shard: GroupTable, classic: ClassicGroup) -> None:
     """Raise ApiError with GROUP_ID_NOT_FOUND, as in Kafka, if a classic group cannot be converted
     to the consumer protocol."""
-    problem = ""
+    max_size = shard.settings.consumer_max_size
     if shard.settings.migration_policy not in UPGRADING:
-        problem = "group.consumer.migration.policy does not allow it"
-    elif classic.protocol_type != PROTOCOL_TYPE:
-        problem = f"its members are of type {classic.protocol_type}"
-    elif len(classic.members) > shard.settings.consumer_max_size:
-        problem = f"it has more than {shard.settings.consumer_max_size} members"
-    if problem:
-        raise ApiError(
-            ErrorCode.GROUP_ID_NOT_FOUND,
-            f"Group {classic.id} cannot be converted to the consumer protocol: {problem}.",
-        )
+        raise _upgrade_error(classic, "group.consumer.migration.policy does not allow it")
+    if classic.protocol_type != PROTOCOL_TYPE:
+        raise _upgrade_error(classic, f"its members are of type {classic.protocol_type}")
+    if len(classic.members) > max_size:
+        raise _upgrade_error(classic, f"it has more than {max_size} members")
+
+
+def _upgrade_error(classic: ClassicGroup, problem: str) -> ApiError:
+    text = f"Group {classic.id} cannot be converted to the consumer protocol: {problem}."
+    return ApiError(ErrorCode.GROUP_ID_NOT_FOUND, text)
 
 
 def _upgrade_members(draft: GroupDraft, classic: ClassicGroup, turn: Turn) -> None:
@@ -129,11 +126,8 @@ def _upgrade_members(draft: GroupDraft, classic: ClassicGroup, turn: Turn) -> No
     try:
         converted = [_to_consumer_member(member, classic, image, taken) for member in members]
     except RemoteProtocolError as error:
-        raise ApiError(
-            ErrorCode.GROUP_ID_NOT_FOUND,
-            f"Group {classic.id} cannot be converted to the consumer protocol: the metadata of a "
-            f"member cannot be decoded: {error}.",
-        ) from None
+        problem = f"the metadata of a member cannot be decoded: {error}"
+        raise _upgrade_error(classic, problem) from None
     generation = classic.generation
     draft.add(
         *(member_entry(group.id, member) for member in converted),
@@ -151,11 +145,7 @@ def _to_consumer_member(
     when its metadata is malformed, and ApiError when the group depends on the assignor of its
     members."""
     if user_data_of(member.assignment):
-        raise ApiError(
-            ErrorCode.GROUP_ID_NOT_FOUND,
-            f"Group {classic.id} cannot be converted to the consumer protocol: its assignor adds "
-            "data of its own to assignments.",
-        )
+        raise _upgrade_error(classic, "its assignor adds data of its own to assignments")
     metadata = member.metadata(classic.protocol) or member.protocols[0][1]
     subscription = decode_subscription(metadata)
     owned = decode_assignment(member.assignment) or subscription.owned
@@ -178,17 +168,13 @@ def _to_consumer_member(
 
 def with_topic_ids(partitions: Iterable[TopicPartition], image: ClusterImage) -> set[Part]:
     """Return the partitions with topic ids instead of names. Deleted topics are left out."""
-    return {
-        (TopicId(image.topics[tp.topic].id), tp.partition)
-        for tp in partitions
-        if tp.topic in image.topics
-    }
+    existing = (tp for tp in partitions if tp.topic in image.topics)
+    return {(TopicId(image.topics[tp.topic].id), tp.partition) for tp in existing}
 
 
 def _finish_upgrade(
     shard: GroupTable, classic: ClassicGroup, group: ConsumerGroup, turn: Turn
 ) -> None:
-    had_members = bool(classic.members)
     rebalance.unload_group(shard, classic, turn, ErrorCode.REBALANCE_IN_PROGRESS)
     for member in group.classic_members:
         assert member.classic is not None
@@ -196,14 +182,14 @@ def _finish_upgrade(
         group.heard_ms[member.id] = known.heard_ms if known is not None else turn.now_ms
         session_ms = member.classic.session_timeout_ms
         deadlines.start(shard, group, member.id, DeadlineKind.SESSION, session_ms, turn)
-    if had_members:
+    if classic.members:
         turn.trace(traces.GroupConverted(group.id, group.TYPE, len(group.members)))
 
 
 # --- downgrade ----------------------------------------------------------------------------
 
 
-def may_downgrade(shard: GroupTable, group: ConsumerGroup, gone: Collection[str]) -> bool:
+def may_downgrade(shard: GroupTable, group: ConsumerGroup, gone: Set[str]) -> bool:
     """Whether a consumer group may become a classic group once the members `gone` have left. Only
     classic members may remain."""
     left = [member for member in group.members.values() if member.id not in gone]
@@ -216,17 +202,10 @@ def may_downgrade(shard: GroupTable, group: ConsumerGroup, gone: Collection[str]
 
 
 def downgrade(
-    shard: GroupTable,
-    group: ConsumerGroup,
-    gone: Collection[str],
-    turn: Turn,
-    cause: str,
-    done: Callable[[Turn, ErrorCode], None],
-    *,
-    rebalances: bool = True,
+    shard: GroupTable, group: ConsumerGroup, gone: Set[str], turn: Turn, cause: str, done: Done
 ) -> None:
-    """Convert a consumer group to a classic group, without the members `gone`. Raises ApiError when
-    nothing was changed."""
+    """Convert a consumer group to a classic group, without the members `gone`. If there are any,
+    the group then rebalances. Raises ApiError when nothing was changed."""
     classic = _new_classic_group(group, turn)
     classic.assigned = group.epoch
     for member in group.members.values():
@@ -235,12 +214,12 @@ def downgrade(
     classic.protocol = classic.choose_protocol()
     classic.state = ClassicGroupState.STABLE
     _replace_with_classic(shard, group, classic, turn, done)
-    if rebalances:
+    if gone:
         classic.handovers = rebalance_tracker(group)
     turn.trace(traces.GroupConverted(group.id, "classic", len(classic.members)))
     for remaining in classic.members.values():
         rebalance.renew_session(shard, remaining, turn)
-    if rebalances:
+    if gone:
         reason = f"{', '.join(sorted(gone))}: {cause}; only classic members are left"
         rebalance.advance_rebalance(shard, classic, turn, reason)
 
@@ -249,7 +228,7 @@ def _to_classic_member(
     shard: GroupTable, classic: ClassicGroup, member: ConsumerMember, group: ConsumerGroup
 ) -> ClassicMember:
     assert member.classic is not None
-    reverted = ClassicMember(
+    return ClassicMember(
         shard,
         classic,
         member.id,
@@ -259,9 +238,8 @@ def _to_classic_member(
         member.classic.session_timeout_ms,
         member.rebalance_timeout_ms,
         member.classic.protocols,
+        assignment=encode_assignment(group.partitions_of(member.assigned, shard.image())),
     )
-    reverted.assignment = encode_assignment(group.partitions_of(member.assigned, shard.image()))
-    return reverted
 
 
 # --- groups without members ---------------------------------------------------------------
@@ -290,6 +268,5 @@ def _replace_with_classic(
     record = classic_records.group_record(classic, assignments, turn.wall_ms)
     tombstones = records_of(group.TYPE).group_tombstones(group)
     shard.append(turn, [*encode_records(tombstones, turn.wall_ms), record], done)
-    deadlines.stop_for_group(shard, group)
-    group.is_dead = True
+    deadlines.unload_consumer_group(shard, group)
     shard.groups[group.id] = classic

@@ -36,18 +36,6 @@ def start(
     shard.deadlines.add(turn, max(wait_ms, 0), clock)
 
 
-def start_if_absent(
-    shard: GroupTable,
-    group: ConsumerGroup,
-    member_id: str,
-    kind: DeadlineKind,
-    wait_ms: int,
-    turn: Turn,
-) -> None:
-    if (member_id, kind) not in group.clocks:
-        start(shard, group, member_id, kind, wait_ms, turn)
-
-
 def stop(shard: GroupTable, group: ConsumerGroup, member_id: str, kind: DeadlineKind) -> None:
     clock = group.clocks.pop((member_id, kind), None)
     if clock is not None:
@@ -59,7 +47,10 @@ def stop_for_member(shard: GroupTable, group: ConsumerGroup, member_id: str) -> 
         stop(shard, group, member_id, kind)
 
 
-def stop_for_group(shard: GroupTable, group: ConsumerGroup) -> None:
+def unload_consumer_group(shard: GroupTable, group: ConsumerGroup) -> None:
+    """Mark a group as dead, and stop all its deadlines. It was deleted or converted, or another
+    broker coordinates it."""
+    group.is_dead = True
     for clock in group.clocks.values():
         shard.deadlines.remove(clock)
     group.clocks.clear()

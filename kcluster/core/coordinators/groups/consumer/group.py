@@ -177,9 +177,7 @@ class ConsumerGroup:
             return ConsumerGroupState.EMPTY
         if facts.epoch > facts.assignment_epoch:
             return ConsumerGroupState.ASSIGNING
-        if all(
-            member.is_reconciled_to(facts.assignment_epoch) for member in facts.members.values()
-        ):
+        if all(member.is_reconciled_to(facts.assignment_epoch) for member in self.members.values()):
             return ConsumerGroupState.STABLE
         return ConsumerGroupState.RECONCILING
 
@@ -205,9 +203,8 @@ class ConsumerGroup:
         if instance_id is not None:
             current = self.facts.static.get(instance_id)
             if current is None:
-                raise ApiError(
-                    ErrorCode.UNKNOWN_MEMBER_ID, f"Instance id {instance_id} is unknown."
-                )
+                text = f"Instance id {instance_id} is unknown."
+                raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, text)
             if current != member_id:
                 raise ApiError(
                     ErrorCode.FENCED_INSTANCE_ID,
@@ -216,10 +213,8 @@ class ConsumerGroup:
                 )
         member = self.facts.members.get(member_id)
         if member is None:
-            raise ApiError(
-                ErrorCode.UNKNOWN_MEMBER_ID,
-                f"Member {member_id} is not a member of group {self.id}.",
-            )
+            text = f"Member {member_id} is not a member of group {self.id}."
+            raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, text)
         return member
 
     def topics_of(self, member: ConsumerMember) -> Iterable[str]:
@@ -228,10 +223,7 @@ class ConsumerGroup:
         return {*member.topics, *(resolved.topics if resolved is not None else ())}
 
     def subscribed_topics(self) -> set[str]:
-        topics: set[str] = set()
-        for member in self.facts.members.values():
-            topics.update(self.topics_of(member))
-        return topics
+        return {topic for member in self.members.values() for topic in self.topics_of(member)}
 
     def watched_topics(self) -> Collection[str]:
         """Return the topics on whose partitions the target assignment depends."""
@@ -265,14 +257,10 @@ class ConsumerGroup:
         return self.facts.holders.get(part) in (None, member_id)
 
     def preferred_assignor(self, known: tuple[str, ...]) -> str:
-        """Return the assignor that most members ask for, or the first of `known` if none asks for
-        one."""
-        votes = Counter(
-            member.assignor for member in self.facts.members.values() if member.assignor in known
-        )
-        if not votes:
-            return known[0]
-        return str(min(votes, key=lambda name: (-votes[name], known.index(str(name)))))
+        """Return the assignor in `known` that most members ask for. With equal votes, or without
+        any, the first one wins."""
+        votes = Counter(member.assignor for member in self.members.values())
+        return max(known, key=lambda name: votes[name])
 
     # --- classic members ------------------------------------------------------------------
 
@@ -286,11 +274,10 @@ class ConsumerGroup:
         if protocol_type != PROTOCOL_TYPE:
             return False
         common = set(protocols)
-        is_any = bool(common)
         for member in self.classic_members:
             assert member.classic is not None
             common &= {name for name, _ in member.classic.protocols}
-        return is_any and bool(common)
+        return bool(common)
 
     # --- replay ---------------------------------------------------------------------------
 

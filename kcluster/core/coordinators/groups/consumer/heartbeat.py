@@ -66,63 +66,7 @@ def handle_heartbeat(
     validate_request(request, version, shard.settings.consumer_assignors)
     if request.member_epoch in (LEAVES, LEAVES_FOR_A_WHILE):
         _handle_leave(shard, request, turn, respond)
-    else:
-        _join_or_stay(shard, request, client_id, client_host, turn, respond, sees)
-
-
-def validate_request(
-    request: ConsumerGroupHeartbeatRequest, version: int, assignors: Collection[str]
-) -> None:
-    """Validate a ConsumerGroupHeartbeat request. Raises ApiError with INVALID_REQUEST or
-    UNSUPPORTED_ASSIGNOR, and with Kafka's messages."""
-    epoch = request.member_epoch
-    says_id = version >= OWN_IDS_VERSION or epoch > JOINS or epoch == LEAVES
-    names: list[tuple[str, str | None]] = [
-        ("MemberId", request.member_id if says_id else None),
-        ("GroupId", request.group_id),
-        ("InstanceId", request.instance_id),
-        ("RackId", request.rack_id),
-    ]
-    problem = next((f"{name} can't be empty." for name, text in names if text == ""), "")
-    if problem:
-        pass
-    elif epoch == JOINS:
-        if request.rebalance_timeout_ms == -1:
-            problem = "RebalanceTimeoutMs must be provided in first request."
-        elif request.topic_partitions is None or request.topic_partitions:
-            problem = "TopicPartitions must be empty when (re-)joining."
-        elif request.subscribed_topic_names is None and request.subscribed_topic_regex is None:
-            problem = (
-                "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when "
-                "(re-)joining."
-            )
-    elif epoch == LEAVES_FOR_A_WHILE:
-        if request.instance_id is None:
-            problem = "InstanceId can't be null."
-    elif epoch < LEAVES_FOR_A_WHILE:
-        problem = "MemberEpoch is invalid."
-    if problem:
-        raise ApiError(ErrorCode.INVALID_REQUEST, problem)
-    if request.server_assignor is not None and request.server_assignor not in assignors:
-        raise ApiError(
-            ErrorCode.UNSUPPORTED_ASSIGNOR,
-            f"ServerAssignor {request.server_assignor} is not supported. Supported assignors: "
-            f"{', '.join(assignors)}.",
-        )
-
-
-# --- staying ------------------------------------------------------------------------------
-
-
-def _join_or_stay(
-    shard: GroupTable,
-    request: ConsumerGroupHeartbeatRequest,
-    client_id: str,
-    client_host: str,
-    turn: Turn,
-    respond: Respond,
-    sees: Sees,
-) -> None:
+        return
     is_joining = request.member_epoch == JOINS
     sent_topics = request.topic_partitions
     owned = None if sent_topics is None else flatten_partitions(sent_topics)
@@ -143,31 +87,63 @@ def _join_or_stay(
             transitions.renew_session(shard, group, member, later)
 
         draft.then.append(renew_deadlines)
-        is_full = is_joining or (
-            request.rebalance_timeout_ms != -1
-            and owned is not None
-            and (
-                request.subscribed_topic_names is not None
-                or request.subscribed_topic_regex is not None
-            )
-        )
+        names, pattern = request.subscribed_topic_names, request.subscribed_topic_regex
+        has_subscription = names is not None or pattern is not None
+        is_full = has_subscription and owned is not None and request.rebalance_timeout_ms != -1
         response = ConsumerGroupHeartbeatResponse(
             member_id=member.id,
             member_epoch=member.epoch,
             heartbeat_interval_ms=shard.settings.heartbeat_interval_of(group.id),
         )
-        if is_full or member.assigned.keys() != before.assigned.keys():
-            response.assignment = Assignment(
-                [
-                    TopicPartitions(topic, indexes)
-                    for topic, indexes in partitions_by_topic(member.assigned)
-                ]
-            )
+        if is_joining or is_full or member.assigned.keys() != before.assigned.keys():
+            topics = partitions_by_topic(member.assigned)
+            response.assignment = Assignment([TopicPartitions(*topic) for topic in topics])
 
         def send_response(later: Turn, error: ErrorCode) -> None:
             respond(later, ConsumerGroupHeartbeatResponse(error_code=error) if error else response)
 
         draft.commit(turn, send_response)
+
+
+def validate_request(
+    request: ConsumerGroupHeartbeatRequest, version: int, assignors: Collection[str]
+) -> None:
+    """Validate a ConsumerGroupHeartbeat request. Raises ApiError with INVALID_REQUEST or
+    UNSUPPORTED_ASSIGNOR, and with Kafka's messages."""
+    epoch = request.member_epoch
+    says_id = version >= OWN_IDS_VERSION or epoch > JOINS or epoch == LEAVES
+    names: list[tuple[str, str | None]] = [
+        ("MemberId", request.member_id if says_id else None),
+        ("GroupId", request.group_id),
+        ("InstanceId", request.instance_id),
+        ("RackId", request.rack_id),
+    ]
+    for name, text in names:
+        if text == "":
+            raise ApiError(ErrorCode.INVALID_REQUEST, f"{name} can't be empty.")
+    problem = ""
+    if epoch == JOINS:
+        if request.rebalance_timeout_ms == -1:
+            problem = "RebalanceTimeoutMs must be provided in first request."
+        elif request.topic_partitions is None or request.topic_partitions:
+            problem = "TopicPartitions must be empty when (re-)joining."
+        elif request.subscribed_topic_names is None and request.subscribed_topic_regex is None:
+            problem = (
+                "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when "
+                "(re-)joining."
+            )
+    elif epoch == LEAVES_FOR_A_WHILE and request.instance_id is None:
+        problem = "InstanceId can't be null."
+    elif epoch < LEAVES_FOR_A_WHILE:
+        problem = "MemberEpoch is invalid."
+    if problem:
+        raise ApiError(ErrorCode.INVALID_REQUEST, problem)
+    if request.server_assignor is not None and request.server_assignor not in assignors:
+        raise ApiError(
+            ErrorCode.UNSUPPORTED_ASSIGNOR,
+            f"ServerAssignor {request.server_assignor} is not supported. Supported assignors: "
+            f"{', '.join(assignors)}.",
+        )
 
 
 def _updated_member(

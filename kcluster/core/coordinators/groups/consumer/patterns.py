@@ -31,9 +31,8 @@ def check_pattern(pattern: str, known: Collection[str]) -> None:
     group has too many. `known` are its current patterns."""
     _compile_pattern(pattern)
     if pattern not in known and len(known) >= PATTERNS_MAX:
-        raise _invalid_pattern_error(
-            pattern, f"the group already has {PATTERNS_MAX} other patterns"
-        )
+        problem = f"the group already has {PATTERNS_MAX} other patterns"
+        raise _invalid_pattern_error(pattern, problem)
 
 
 def matching_topics(pattern: str, topics: Iterable[str], sees: Sees = None) -> tuple[str, ...]:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 
-import msgspec
+from msgspec.structs import replace
 
 from kcluster.core.coordinators.groups.consumer.member import ConsumerMember, MemberState, Part
 from kcluster.errors import ApiError, ErrorCode
@@ -44,38 +44,21 @@ def reconcile(
                     "partitions and rejoin.",
                 )
             epoch = target_epoch
-        case _:
-            pass
     kept = {part: since for part, since in member.assigned.items() if part in target}
     lost = {part: since for part, since in member.assigned.items() if part not in target}
+    member = replace(member, previous_epoch=member.epoch)
     if lost and _owns_any(owned, lost):
-        return _with_assignment(member, epoch, MemberState.UNREVOKED_PARTITIONS, kept, lost)
+        state = MemberState.UNREVOKED_PARTITIONS
+        return replace(member, epoch=epoch, state=state, assigned=kept, revoking=lost)
     missing = sorted(part for part in target if part not in kept)
     free = [part for part in missing if is_free(part)]
     kept.update((part, target_epoch) for part in free)
     waits = len(free) < len(missing)
     state = MemberState.UNRELEASED_PARTITIONS if waits else MemberState.STABLE
-    return _with_assignment(member, target_epoch, state, kept, {})
+    return replace(member, epoch=target_epoch, state=state, assigned=kept, revoking={})
 
 
 def _owns_any(owned: Collection[Part] | None, parts: Iterable[Part]) -> bool:
     """Whether the member owns any of `parts`. That is assumed when its request does not say what it
     owns."""
     return owned is None or any(part in owned for part in parts)
-
-
-def _with_assignment(
-    member: ConsumerMember,
-    epoch: int,
-    state: MemberState,
-    assigned: dict[Part, int],
-    lost: dict[Part, int],
-) -> ConsumerMember:
-    return msgspec.structs.replace(
-        member,
-        epoch=epoch,
-        previous_epoch=member.epoch,
-        state=state,
-        assigned=assigned,
-        revoking=lost,
-    )

@@ -14,7 +14,7 @@ from kcluster.core.coordinators.groups.consumer.group import (
     ConsumerGroupState,
     DeadlineKind,
 )
-from kcluster.core.coordinators.groups.consumer.member import JOINS, ConsumerMember, Part
+from kcluster.core.coordinators.groups.consumer.member import JOINS, ConsumerMember
 from kcluster.core.coordinators.groups.handovers import classify_leave, rebalance_tracker
 from kcluster.core.traces import MemberChange
 
@@ -50,7 +50,8 @@ def trace_reconciliation(
 ) -> None:
     """Trace the partitions that a member has lost and gained in one step towards its target."""
     had = set() if before.epoch == JOINS else set(before.assigned)
-    _record_stop(shard, group, member, had.difference(member.assigned), turn.now_ms)
+    lost = group.partitions_of(had.difference(member.assigned), shard.image())
+    rebalance_tracker(group).record_stop(member, lost, turn.now_ms)
     gained = group.partitions_of(member.assigned.keys() - had, shard.image())
     rebalance_tracker(group).record_resume(turn, member, gained)
     trace_end_if_stable(shard, group, turn)
@@ -60,7 +61,7 @@ def trace_static_leave(
     shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, turn: Turn
 ) -> None:
     rebalance_tracker(group).trace_change(turn, member, MemberChange.WENT_AWAY)
-    _record_stop(shard, group, member, member.assigned, turn.now_ms)
+    _record_stop(shard, group, member, turn.now_ms)
 
 
 def trace_static_rejoin(
@@ -70,7 +71,7 @@ def trace_static_rejoin(
     heard_ms = group.heard_ms.pop(old.id, turn.now_ms)
     waited_ms = -1 if old.is_away else turn.now_ms - heard_ms
     rebalance_tracker(group).trace_change(turn, old, MemberChange.CAME_BACK, "", waited_ms)
-    _record_stop(shard, group, old, old.assigned, heard_ms)
+    _record_stop(shard, group, old, heard_ms)
 
 
 def trace_removal(
@@ -89,7 +90,7 @@ def trace_removal(
         if kind == MemberChange.SESSION_EXPIRED:
             waited_ms = turn.now_ms - heard_ms
         rebalance_tracker(group).trace_change(turn, member, kind, detail, waited_ms)
-        _record_stop(shard, group, member, member.assigned, turn.now_ms - max(waited_ms, 0))
+        _record_stop(shard, group, member, turn.now_ms - max(waited_ms, 0))
 
 
 def trace_end_if_stable(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
@@ -103,10 +104,8 @@ def trace_end_if_stable(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> 
 
 
 def _record_stop(
-    shard: GroupTable,
-    group: ConsumerGroup,
-    member: ConsumerMember,
-    parts: Iterable[Part],
-    at_ms: int,
+    shard: GroupTable, group: ConsumerGroup, member: ConsumerMember, at_ms: int
 ) -> None:
-    rebalance_tracker(group).record_stop(member, group.partitions_of(parts, shard.image()), at_ms)
+    """Record that the member stopped reading all its partitions at `at_ms`."""
+    partitions = group.partitions_of(member.assigned, shard.image())
+    rebalance_tracker(group).record_stop(member, partitions, at_ms)

@@ -13,6 +13,7 @@ The rules are those of Kafka's GroupMetadataManager.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -58,10 +59,8 @@ def check_group_size(shard: GroupTable, group: ConsumerGroup, member_id: str) ->
     """Raise ApiError with GROUP_MAX_SIZE_REACHED if the group is too full for this member."""
     limit = min(group.max_size(shard.settings), LIMITS.group_members)
     if len(group.members) >= limit and member_id not in group.members:
-        raise ApiError(
-            ErrorCode.GROUP_MAX_SIZE_REACHED,
-            f"The {group.TYPE} group has reached its maximum capacity of {limit} members.",
-        )
+        text = f"The {group.TYPE} group has reached its maximum capacity of {limit} members."
+        raise ApiError(ErrorCode.GROUP_MAX_SIZE_REACHED, text)
 
 
 def find_member(
@@ -81,11 +80,10 @@ def find_member(
             return join_static_member(draft, member_id, instance_id, is_classic=False)
         return group.members.get(member_id) or ConsumerMember(member_id)
     member = group.find_member(member_id, instance_id)
-    if epoch == member.epoch or (
-        member.epoch > epoch == member.previous_epoch
-        and owned is not None
-        and all(part in member.assigned for part in owned)
-    ):
+    if epoch == member.epoch:
+        return member
+    is_previous = member.epoch > epoch == member.previous_epoch
+    if is_previous and owned is not None and all(part in member.assigned for part in owned):
         return member
     raise ApiError(
         ErrorCode.FENCED_MEMBER_EPOCH,
@@ -144,20 +142,17 @@ def advance_group(
     see, as in Kafka.
     """
     group = draft.group
-    id = group.id
     is_new = said.id not in group.members
     has_changed = group.epoch == 0
     cause = ""
     if is_new or said != before:
         if said.pattern and said.pattern != before.pattern:
             patterns.check_pattern(said.pattern, group.facts.patterns)
-        draft.add(member_entry(id, said))
+        draft.add(member_entry(group.id, said))
         if is_new or said.topics != before.topics or said.pattern != before.pattern:
             has_changed = True
             cause = f"{said.id} joined" if is_new else f"{said.id} subscribes to other topics"
-            draft.then.append(
-                lambda later: tracing.trace_subscription(group, said, later, is_new=is_new)
-            )
+            draft.then.append(partial(tracing.trace_subscription, group, said, is_new=is_new))
     if has_changed or group.is_stale:
         _resolve_patterns(draft, turn, sees)
         bump_epoch(draft, turn, cause, always=has_changed)
@@ -176,12 +171,8 @@ def step_towards_target(
     moved = group.reconcile_member(member, group.facts.target.get(member.id, frozenset()), owned)
     if moved != member or is_new:
         draft.add(draft.records.current_entry(group.id, moved))
-        draft.then.append(
-            lambda later: _update_revocation_deadline(draft.shard, group, moved, later)
-        )
-        draft.then.append(
-            lambda later: tracing.trace_reconciliation(draft.shard, group, before, moved, later)
-        )
+        draft.then.append(partial(_update_revocation_deadline, draft.shard, group, moved))
+        draft.then.append(partial(tracing.trace_reconciliation, draft.shard, group, before, moved))
     return moved
 
 
@@ -223,15 +214,12 @@ def _compute_target(draft: GroupDraft, turn: Turn) -> None:
     for member in group.members.values():
         topics = [image.topics[name] for name in group.topics_of(member) if name in image.topics]
         counts.update((TopicId(topic.id), len(topic.partitions)) for topic in topics)
-        members[member.id] = MemberSpec(
-            frozenset(TopicId(topic.id) for topic in topics),
-            member.instance_id,
-            group.facts.target.get(member.id, frozenset()),
-        )
+        topic_ids = frozenset(TopicId(topic.id) for topic in topics)
+        previous = group.facts.target.get(member.id, frozenset())
+        members[member.id] = MemberSpec(topic_ids, member.instance_id, previous)
     assignor = group.preferred_assignor(draft.shard.settings.consumer_assignors)
-    set_target(
-        draft, assign_partitions(assignor, members, dict(sorted(counts.items()))), assignor, turn
-    )
+    target = assign_partitions(assignor, members, dict(sorted(counts.items())))
+    set_target(draft, target, assignor, turn)
 
 
 def set_target(
@@ -242,12 +230,9 @@ def set_target(
     for member_id, parts in target.items():
         if group.facts.target.get(member_id) != parts:
             draft.add(draft.records.target_entry(group.id, member_id, parts))
-    epoch = group.epoch
-    draft.add(draft.records.target_epoch_entry(group.id, epoch, turn.wall_ms))
-    count = len(group.members)
-    draft.then.append(
-        lambda later: later.trace(traces.GroupAssigned(group.id, epoch, count, assignor))
-    )
+    draft.add(draft.records.target_epoch_entry(group.id, group.epoch, turn.wall_ms))
+    trace = traces.GroupAssigned(group.id, group.epoch, len(group.members), assignor)
+    draft.then.append(lambda later: later.trace(trace))
 
 
 # --- time ---------------------------------------------------------------------------------
@@ -271,18 +256,11 @@ def _update_revocation_deadline(
     deadlines."""
     if member.classic is not None:
         return
+    kind, wait_ms = DeadlineKind.REBALANCE, member.rebalance_timeout_ms
     if member.state is MemberState.UNREVOKED_PARTITIONS:
-        deadlines.start(
-            shard,
-            group,
-            member.id,
-            DeadlineKind.REBALANCE,
-            member.rebalance_timeout_ms,
-            turn,
-            epoch=member.epoch,
-        )
+        deadlines.start(shard, group, member.id, kind, wait_ms, turn, epoch=member.epoch)
     else:
-        deadlines.stop(shard, group, member.id, DeadlineKind.REBALANCE)
+        deadlines.stop(shard, group, member.id, kind)
 
 
 def restart_deadlines(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> None:
@@ -293,18 +271,16 @@ def restart_deadlines(shard: GroupTable, group: ConsumerGroup, turn: Turn) -> No
 
 
 def deadline_missed(shard: GroupTable, clock: MemberDeadline, turn: Turn) -> None:
-    group = clock.group
+    group, kind = clock.group, clock.kind
     member = group.members.get(clock.member_id)
     if member is None or shard.groups.get(group.id) is not group:
         return
     if clock.epoch not in (ANY_EPOCH, member.epoch):
         return
     try:
-        fence_members(shard, group, [member], turn, clock.kind)
+        fence_members(shard, group, [member], turn, kind)
     except ApiError:
-        deadlines.start(
-            shard, group, member.id, clock.kind, FENCE_AGAIN_MS, turn, epoch=clock.epoch
-        )
+        deadlines.start(shard, group, member.id, kind, FENCE_AGAIN_MS, turn, epoch=clock.epoch)
 
 
 # --- leaving ------------------------------------------------------------------------------

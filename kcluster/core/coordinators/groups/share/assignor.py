@@ -25,9 +25,8 @@ def assign_partitions(
     pools: dict[tuple[str, ...], list[Part]] = {}
     for topic, index in sorted(partitions):
         if topic not in readers:
-            readers[topic] = tuple(
-                sorted(id for id, topics in subscriptions.items() if topic in topics)
-            )
+            subscribers = (id for id, topics in subscriptions.items() if topic in topics)
+            readers[topic] = tuple(sorted(subscribers))
         pools.setdefault(readers[topic], []).append((topic, index))
     pools.pop((), None)
     targets: dict[str, set[Part]] = {id: set() for id in subscriptions}

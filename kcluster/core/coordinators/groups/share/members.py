@@ -44,11 +44,8 @@ def validate_request(request: ShareGroupHeartbeatRequest) -> None:
     """Validate a ShareGroupHeartbeat request. Raises ApiError with INVALID_REQUEST, and with
     Kafka's messages."""
     names = {"MemberId": request.member_id, "GroupId": request.group_id, "RackId": request.rack_id}
-    problems = [
-        f"{name} can't be empty."
-        for name, text in names.items()
-        if text is not None and not text.strip()
-    ]
+    blank = (name for name, text in names.items() if text is not None and not text.strip())
+    problems = [f"{name} can't be empty." for name in blank]
     if request.member_epoch == JOINS and not request.subscribed_topic_names:
         problems.append("SubscribedTopicNames must be set in first request.")
     if request.member_epoch < LEAVES:
@@ -139,9 +136,8 @@ def _update_subscription(
     subscription = Subscription(request.rack_id or before.rack_id, client_id, client_host, topics)
     if subscription != known or group.is_stale:
         change = MemberChange.SUBSCRIBED if topics != before.subscribed_topic_names else ""
-        _reassign_partitions(
-            table, group, member_id, subscription, change if known else MemberChange.JOINED, turn
-        )
+        change = change if known else MemberChange.JOINED
+        _reassign_partitions(table, group, member_id, subscription, change, turn)
 
 
 def _remove_member(
@@ -163,19 +159,11 @@ def _reassign_partitions(
     `change` is what the member has done, if anything. Raises ApiError."""
     image = table.broker.image
     known = group.members.get(member_id)
-    members = {
-        id: member
-        for id, member in {**group.members, member_id: subscription}.items()
-        if member is not None
-    }
-    subscriptions = {
-        id: {
-            TopicId(image.topics[name].id)
-            for name in member.subscribed_topic_names
-            if name in image.topics
-        }
-        for id, member in members.items()
-    }
+    subscriptions = {}
+    for id, member in {**group.members, member_id: subscription}.items():
+        if member is not None:
+            names = (name for name in member.subscribed_topic_names if name in image.topics)
+            subscriptions[id] = {TopicId(image.topics[name].id) for name in names}
     entries = [group.member_entry(member_id, subscription)] if subscription != known else []
     moves = _target_entries(group, assign_partitions(subscriptions, group.states.initialized))
     if moves or change:
@@ -193,18 +181,15 @@ def _reassign_partitions(
         client_id = (subscription or known or Subscription()).client_id
         name = traces.shorten_text(member_name(member_id, client_id, None)) if change else ""
         id = traces.shorten_text(group.id)
-        turn.trace(traces.ShareGroupChanged(id, group.epoch, len(members), name, change))
+        turn.trace(traces.ShareGroupChanged(id, group.epoch, len(subscriptions), name, change))
     if initializes:
         offsets.apply_state_change(table, group, turn)
 
 
 def _target_entries(group: ShareGroup, target: Mapping[str, frozenset[Part]]) -> list[Entry]:
     """Return the entries that change the group's assignment to `target`."""
-    return [
-        group.target_entry(id, target.get(id))
-        for id in {**group.target, **target}
-        if group.target.get(id) != target.get(id)
-    ]
+    changed = (id for id in {**group.target, **target} if group.target.get(id) != target.get(id))
+    return [group.target_entry(id, target.get(id)) for id in changed]
 
 
 def _renew_session(

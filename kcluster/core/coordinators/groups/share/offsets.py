@@ -12,6 +12,7 @@ makes one such change at a time.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from kcluster.basics.model import TopicId
@@ -68,9 +69,8 @@ def reset_offsets(
     # partitions that were added to it.
     new_topics = {topic for topic, _ in starts} - group.states.topics
     parts = partitions_of(table.broker.image, new_topics).union(starts)
-    _begin_change(
-        table, group, StatePartitions(group.states.initialized - parts, parts), turn, done
-    )
+    states = StatePartitions(group.states.initialized - parts, parts)
+    _begin_change(table, group, states, turn, done)
     apply_state_change(table, group, turn, starts)
 
 
@@ -119,20 +119,11 @@ def apply_state_change(
 
     def send_commands(later: Turn, commands: list[Command]) -> None:
         def retry_failed(when: Turn, results: list[ShareCommandResult]) -> None:
-            send_commands(
-                when,
-                [
-                    command
-                    for command, result in zip(commands, results, strict=True)
-                    if result.error
-                ],
-            )
+            outcomes = zip(commands, results, strict=True)
+            send_commands(when, [command for command, result in outcomes if result.error])
 
-        commands = [
-            command
-            for command in commands
-            if command.key.topic_id in table.broker.image.topic_names
-        ]
+        existing = table.broker.image.topic_names
+        commands = [command for command in commands if command.key.topic_id in existing]
         if commands and table.is_coordinated(group):
             table.broker.send_commands(later, commands, retry_failed)
         else:
@@ -151,15 +142,11 @@ def _build_commands(
     states = group.states
     decision = (table.shard.log.leader_epoch, group.written_end)
     known = states.topics
-    commands: list[Command] = [
-        Initialize(
-            ShareKey(group.id, *part),
-            decision,
-            starts.get(part, initial_start_offset(is_added=part[0] in known)),
-            is_reset=part in starts,
-        )
-        for part in sorted(states.initializing)
-    ]
+    commands: list[Command] = []
+    for part in sorted(states.initializing):
+        key = ShareKey(group.id, *part)
+        start_offset = starts.get(part, initial_start_offset(is_added=part[0] in known))
+        commands.append(Initialize(key, decision, start_offset, is_reset=part in starts))
     deleted = partitions_of(table.broker.image, states.deleting)
     return commands + [Delete(ShareKey(group.id, *part), decision) for part in sorted(deleted)]
 
@@ -178,9 +165,7 @@ def _finish_change(table: ShareTable, group: ShareGroup, turn: Turn, *, ends_gro
     try:
         table.write(turn, group, group.tombstones() if ends_group else [entry])
     except ApiError:
-        again = DelayedCall(
-            lambda later: _finish_change(table, group, later, ends_group=ends_group)
-        )
+        again = DelayedCall(partial(_finish_change, table, group, ends_group=ends_group))
         table.shard.deadlines.add(turn, AGAIN_MS, again)
         return
     if ends_group:

@@ -36,9 +36,6 @@ class ShareSettings(msgspec.Struct, frozen=True):
 def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
     """Return the effective settings of a share group whose own configs are `own`."""
 
-    def int_setting(name: str) -> int:
-        return broker.group_int(name, own)
-
     def string_setting(name: str) -> str:
         return own.get(name) or str(GROUP_SETTINGS[name].default)
 
@@ -52,9 +49,9 @@ def settings_of(broker: Settings, own: Mapping[str, str]) -> ShareSettings:
         session_timeout_ms=session_ms,
         heartbeat_interval_ms=heartbeat_ms,
         max_size=broker.int("group.share.max.size"),
-        lock_duration_ms=int_setting("share.record.lock.duration.ms"),
-        delivery_limit=int_setting("share.delivery.count.limit"),
-        lock_limit=int_setting("share.partition.max.record.locks"),
+        lock_duration_ms=broker.group_int("share.record.lock.duration.ms", own),
+        delivery_limit=broker.group_int("share.delivery.count.limit", own),
+        lock_limit=broker.group_int("share.partition.max.record.locks", own),
         begins_at_start=reset == "earliest",
         begins_ago_ms=ago_ms,
         is_read_committed=string_setting("share.isolation.level") == "read_committed",

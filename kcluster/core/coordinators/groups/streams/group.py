@@ -142,9 +142,8 @@ class StreamsGroup(ConsumerGroup):
         if self.is_stale:
             names = (name for name in self.watched_topics() if name in image.topics)
             counts = {name: len(image.topics[name].partitions) for name in names}
-            self._configured = topology.configure_topology(
-                self.facts.topology.subtopologies, counts
-            )
+            subtopologies = self.facts.topology.subtopologies
+            self._configured = topology.configure_topology(subtopologies, counts)
         return self._configured
 
     def current_basis(self, settings: GroupSettings, image: ClusterImage) -> AssignmentBasis:
@@ -154,9 +153,8 @@ class StreamsGroup(ConsumerGroup):
         configs = [wire.KeyValue("num.standby.replicas", str(own.standby_replicas))]
         if own.rack_tags:
             configs.append(wire.KeyValue("rack.aware.assignment.tags", ",".join(own.rack_tags)))
-        return AssignmentBasis(
-            -1 if self.configured_topology(image).status else self.facts.topology.epoch, configs
-        )
+        is_ready = self.configured_topology(image).status is None
+        return AssignmentBasis(self.facts.topology.epoch if is_ready else -1, configs)
 
     def partitions_of(
         self, parts: Iterable[Part], image: ClusterImage, role: bytes = ACTIVE
@@ -213,10 +211,11 @@ class StreamsGroup(ConsumerGroup):
     def reconcile_member(
         self, member: ConsumerMember, target: frozenset[Part], owned: Collection[Part] | None
     ) -> ConsumerMember:
-        """Return the member after its next step towards `target`. ¶ A task that stays with its
-        member changes its role in one step, so that the member keeps its state open. A standby task
-        goes on until it becomes active, and an active task becomes a standby task in the response
-        that revokes it."""
+        """Return the member after its next step towards `target`.
+
+        A task that stays with its member changes its role in one step, so that the member keeps its
+        state open. A standby task goes on until it becomes active, and an active task becomes a
+        standby task in the response that revokes it."""
         promoted = {task for task in member.assigned if _with_role(ACTIVE, task) in target} - target
         moved = super().reconcile_member(member, target | promoted, owned)
         if moved is member:

@@ -11,6 +11,7 @@ The rules and the texts are those of Kafka's GroupCoordinatorService and GroupMe
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -139,12 +140,10 @@ def handle_heartbeat(
             group.delayed_until_ms = turn.now_ms + settings.initial_rebalance_delay_ms
         owned = None
         if request.active_tasks is not None:
-            owned = decode_tasks(
-                request.active_tasks, request.standby_tasks or (), request.warmup_tasks or ()
-            )
-        transitions.check_group_size(
-            shard, group, group.facts.static.get(request.instance_id or "", member_id)
-        )
+            standby, warmup = request.standby_tasks or (), request.warmup_tasks or ()
+            owned = decode_tasks(request.active_tasks, standby, warmup)
+        known_id = group.facts.static.get(request.instance_id or "", member_id)
+        transitions.check_group_size(shard, group, known_id)
         before = transitions.find_member(draft, member_id, request.instance_id, epoch, owned)
         updated = _updated_member(before, request, client_id, client_host)
         member = _advance_group(draft, group, request, before, updated, owned, turn)
@@ -159,9 +158,8 @@ def handle_heartbeat(
         # Kafka sends tasks only when they change, so a member can miss them with a response.
         tasks = member.assigned.keys()
         if epoch == JOINS or tasks != before.assigned.keys() or owned not in (None, tasks):
-            response.active_tasks, response.standby_tasks, response.warmup_tasks = encode_tasks(
-                tasks
-            )
+            by_role = encode_tasks(tasks)
+            response.active_tasks, response.standby_tasks, response.warmup_tasks = by_role
         response.endpoint_information_epoch, endpoints = group.endpoints(shard.image())
         if response.endpoint_information_epoch != request.endpoint_information_epoch:
             response.partitions_by_user_endpoint = endpoints
@@ -208,15 +206,12 @@ def _advance_group(
         draft.add(records.member_entry(group.id, updated))
     if is_new:
         cause = f"{updated.id} joined"
-        draft.then.append(
-            lambda later: tracing.trace_subscription(group, updated, later, is_new=True)
-        )
+        draft.then.append(partial(tracing.trace_subscription, group, updated, is_new=True))
     elif _assignor_inputs(updated) != _assignor_inputs(before):
         cause = f"{updated.id} has another process, rack or tags"
     configured = group.configured_topology(shard.image())
-    _record_task_offsets(
-        group, configured, request, [p for p in owned or () if p not in before.assigned]
-    )
+    unassigned = [task for task in owned or () if task not in before.assigned]
+    _record_task_offsets(group, configured, request, unassigned)
     basis = group.current_basis(shard.settings, shard.image())
     if basis != group.facts.basis and not cause:
         is_setting = basis.configs != group.facts.basis.configs
@@ -286,14 +281,13 @@ def _compute_target(
     draft: GroupDraft, group: StreamsGroup, configured: topology.ConfiguredTopology, turn: Turn
 ) -> None:
     """Compute the target assignment. It is empty while the topics are not ready."""
+    previous = {}
+    for id, parts in group.facts.target.items():
+        active, standby = tasks_with_role(parts, ACTIVE), tasks_with_role(parts, STANDBY)
+        previous[id] = assignor.MemberTasks(frozenset(active), frozenset(standby))
     assigned = assignor.assign_tasks(
         {member.id: member.streams.process_id for member in group.members.values()},
-        {
-            id: assignor.MemberTasks(
-                *(frozenset(tasks_with_role(parts, role)) for role in (ACTIVE, STANDBY))
-            )
-            for id, parts in group.facts.target.items()
-        },
+        previous,
         {} if configured.status else configured.tasks,
         () if configured.status else configured.stateful,
         draft.shard.settings.streams_of(group.id).standby_replicas,

@@ -94,18 +94,12 @@ def configure_topology(
     except _MispartitionedError as error:
         text = str(error)
         return ConfiguredTopology(status=Status(StatusCode.INCORRECTLY_PARTITIONED_TOPICS, text))
-    missing = [
-        CreatableTopic(
-            name,
-            partitions[name],
-            topic.replication_factor or -1,
-            configs=[
-                CreatableTopicConfig(config.key, config.value) for config in topic.topic_configs
-            ],
-        )
-        for name, topic in sorted(_internal_topics(subtopologies).items())
-        if name not in counts
-    ]
+    missing = []
+    for name, topic in sorted(_internal_topics(subtopologies).items()):
+        if name not in counts:
+            replicas = topic.replication_factor or -1
+            configs = [CreatableTopicConfig(pair.key, pair.value) for pair in topic.topic_configs]
+            missing.append(CreatableTopic(name, partitions[name], replicas, configs=configs))
     text = f"Internal topics are missing: {_summarize_names(topic.name for topic in missing)}"
     stateful = frozenset(s.subtopology_id for s in subtopologies if s.state_changelog_topics)
     status = Status(StatusCode.MISSING_INTERNAL_TOPICS, text) if missing else None
@@ -145,9 +139,8 @@ def _count_tasks_and_partitions(
         count = max(counts.get(name) or decided[name] for name in input_topics(sub))
         tasks[sub.subtopology_id] = count
         decided.update((topic.name, count) for topic in sub.state_changelog_topics)
-    partitions = {
-        name: fixed.get(name) or decided[name] for name in _internal_topics(subtopologies)
-    }
+    internal = _internal_topics(subtopologies)
+    partitions = {name: fixed.get(name) or decided[name] for name in internal}
     for name, count in sorted(partitions.items()):
         if counts.get(name, count) != count:
             raise _MispartitionedError(
