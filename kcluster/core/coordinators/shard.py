@@ -186,12 +186,8 @@ class Shard(ABC):
         self.phase = ShardPhase.FAILED
         self._loading = None
         self.discard(turn)
-        turn.trace(
-            traces.Warned(
-                f"the coordinator's state in {self.log.tp} cannot be loaded, so its requests are "
-                f"refused: {problem}"
-            )
-        )
+        what = f"the coordinator's state in {self.log.tp} cannot be loaded"
+        turn.trace(traces.Warned(f"{what}, so its requests are refused: {problem}"))
         self._serve_waiting(turn)
 
     def close(self, turn: Turn) -> None:
@@ -220,10 +216,8 @@ class Shard(ABC):
             except ApiError as error:
                 refuse(later, error.code)
 
-        if (
-            self.phase is ShardPhase.LOADING
-            and len(self.waiting) < LIMITS.requests_per_loading_shard
-        ):
+        is_loading = self.phase is ShardPhase.LOADING
+        if is_loading and len(self.waiting) < LIMITS.requests_per_loading_shard:
             waiting = WaitingForLoad(self, act_or_refuse)
             self.waiting[waiting] = None
             self.deadlines.add(turn, LOAD_WAIT_MS, waiting)

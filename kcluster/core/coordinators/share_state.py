@@ -95,9 +95,8 @@ class ShareStateShard(Shard):
         results = []
         for command in commands:
             try:
-                results.append(
-                    ShareCommandResult(ErrorCode.NONE, self._execute_command(turn, command))
-                )
+                snapshot = self._execute_command(turn, command)
+                results.append(ShareCommandResult(ErrorCode.NONE, snapshot))
             except ApiError as error:
                 results.append(ShareCommandResult(error.code))
 

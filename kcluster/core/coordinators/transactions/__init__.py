@@ -11,12 +11,10 @@ coordinates the id and stores its state there. Begin with `transaction.py`.
 A transaction takes these steps:
 
 1. `TransactionShard.init_producer_id` gives a producer its id and epoch. The producer adds each
-   partition
-   to its transaction before it writes there.
+   partition to its transaction before it writes there.
 2. At the first batch in a partition, `verify` in `core/broker/transaction_verification.py` asks the
    transaction coordinator whether the partition belongs to the transaction. With version 2 of the
-   protocol, that
-   request also adds it.
+   protocol, that request also adds it.
 3. The producer may add the offsets of a consumer group, which stay pending: `commit_in_transaction`
    in `core/coordinators/groups/commits.py`.
 4. It commits or aborts. `transaction.next_state` says what each request does in each state.

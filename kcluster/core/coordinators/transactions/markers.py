@@ -41,17 +41,14 @@ Send = Callable[[Turn, int, WriteTxnMarkersRequest, OnResponse], None]
 there is no response."""
 
 
-class DecidedTransaction:
+class DecidedTransaction(msgspec.Struct, eq=False):
     """A transaction whose outcome is stored, and the partitions that have no marker yet."""
 
-    __slots__ = ("id", "sent", "transaction", "unsent")
-
-    def __init__(self, id: str, transaction: TransactionMetadata) -> None:
-        self.id = id
-        self.transaction = transaction
-        self.unsent = set(transaction.partitions)
-        self.sent: set[TopicPartition] = set()
-        """The partitions in requests that have no response yet."""
+    id: str
+    transaction: TransactionMetadata
+    unsent: set[TopicPartition]
+    sent: set[TopicPartition] = set()
+    """The partitions in requests that have no response yet."""
 
 
 class MarkerSender(msgspec.Struct, eq=False, dict=True):
@@ -75,7 +72,8 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
 
     def write(self, turn: Turn, id: str, transaction: TransactionMetadata) -> None:
         """Write the markers of a transaction whose outcome is committed to this shard's log."""
-        decided = self._decided[id] = DecidedTransaction(id, transaction)
+        decided = DecidedTransaction(id, transaction, unsent=set(transaction.partitions))
+        self._decided[id] = decided
         self._due[decided] = None
         self._send_due_markers(turn)
 
@@ -118,21 +116,18 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
             elif state.leader != NO_LEADER:
                 by_leader.setdefault(state.leader, []).append(tp)
         for leader, partitions in by_leader.items():
-            decided.unsent.difference_update(partitions)
-            decided.sent.update(partitions)
-            self._requests += 1
-            self._send(
-                turn,
-                leader,
-                self._build_request(decided.transaction, partitions),
-                lambda later, response, sent=partitions: self._handle_response(  # type: ignore[misc]
-                    later, decided, sent, response
-                ),
-            )
+            self._send_request(turn, decided, leader, partitions)
 
-    def _build_request(
-        self, transaction: TransactionMetadata, partitions: list[TopicPartition]
-    ) -> WriteTxnMarkersRequest:
+    def _send_request(
+        self, turn: Turn, decided: DecidedTransaction, leader: int, partitions: list[TopicPartition]
+    ) -> None:
+        def on_response(later: Turn, response: WriteTxnMarkersResponse | None) -> None:
+            self._handle_response(later, decided, partitions, response)
+
+        decided.unsent.difference_update(partitions)
+        decided.sent.update(partitions)
+        self._requests += 1
+        transaction = decided.transaction
         marker = WritableTxnMarker(
             producer_id=transaction.producer.id,
             producer_epoch=transaction.producer.epoch,
@@ -144,7 +139,7 @@ class MarkerSender(msgspec.Struct, eq=False, dict=True):
             coordinator_epoch=self._coordinator_epoch,
             transaction_version=transaction.version,
         )
-        return WriteTxnMarkersRequest(markers=[marker])
+        self._send(turn, leader, WriteTxnMarkersRequest(markers=[marker]), on_response)
 
     def _handle_response(
         self,

@@ -154,9 +154,8 @@ class TransactionShard(Shard):
             self._store_state(turn, id, self.entries[id].transaction, None)
         except ApiError:
             # Too few replicas are in sync.
-            self.deadlines.add(
-                turn, RETRY_MS, DelayedCall(lambda later: self._rewrite_decision(later, id))
-            )
+            retry = DelayedCall(lambda later: self._rewrite_decision(later, id))
+            self.deadlines.add(turn, RETRY_MS, retry)
 
     def discard(self, turn: Turn) -> None:
         self._markers.close()
@@ -188,37 +187,28 @@ class TransactionShard(Shard):
             and transaction.next_state(TransactionEvent.INITIALIZE, old) is State.EMPTY
         ):
             old = None  # a fenced producer may have the next epochs of this producer id
-        new = transaction.init_producer(
-            old, expected, timeout_ms, new_id, turn.wall_ms, self._protocol_version()
-        )
+        version = self._protocol_version()
+        new = transaction.init_producer(old, expected, timeout_ms, new_id, turn.wall_ms, version)
         if new is None:
-            self._request_producer_id(
-                turn,
-                lambda later, shard, allocated: shard.init_producer_id(
-                    later, id, expected, timeout_ms, respond, allocated
-                ),
-                respond,
-            )
+
+            def retry(later: Turn, allocated: int) -> None:
+                self.init_producer_id(later, id, expected, timeout_ms, respond, allocated)
+
+            self._request_producer_id(turn, retry, respond)
             return
         # A transaction is aborted first, so the client has to repeat its request.
         result = ErrorCode.NONE if new.state is State.EMPTY else ErrorCode.CONCURRENT_TRANSACTIONS
         self._store_state(
-            turn,
-            id,
-            new,
-            lambda later, error: respond(later, error or result, new.producer),
+            turn, id, new, lambda later, error: respond(later, error or result, new.producer)
         )
         if new.state is State.PREPARE_ABORT and expected is None:
             turn.trace(traces.ProducerFenced(id))
 
     def _request_producer_id(
-        self,
-        turn: Turn,
-        again: Callable[[Turn, TransactionShard, int], None],
-        respond: OnProducer,
+        self, turn: Turn, retry: Callable[[Turn, int], None], respond: OnProducer
     ) -> None:
         """Request a new producer id, and handle the client's request anew with it by calling
-        `again`, because the transaction's state may have changed meanwhile. Errors go to
+        `retry`, because the transaction's state may have changed meanwhile. Errors go to
         `respond`."""
 
         def refuse(later: Turn, error: ErrorCode) -> None:
@@ -228,7 +218,7 @@ class TransactionShard(Shard):
             if error:
                 refuse(later, error)
             else:
-                self.serve(later, lambda now, shard: again(now, shard, new_id), refuse)
+                self.serve(later, lambda now, _: retry(now, new_id), refuse)
 
         self._new_producer_id(turn, on_producer_id)
 
@@ -298,13 +288,13 @@ class TransactionShard(Shard):
         """Commit or abort the transaction in version 2 of the protocol, whose response has the
         producer's next epoch. Raises ApiError."""
         if producer.epoch >= transaction.LAST_EPOCH and new_id < 0:
-            self._request_producer_id(
-                turn,
-                lambda later, shard, allocated: shard.end_transaction_v2(
+
+            def retry(later: Turn, allocated: int) -> None:
+                self.end_transaction_v2(
                     later, id, producer, respond, commits=commits, new_id=allocated
-                ),
-                respond,
-            )
+                )
+
+            self._request_producer_id(turn, retry, respond)
             return
         old = self._committed_state(id, producer)
         new = transaction.end_transaction_v2(
@@ -388,9 +378,8 @@ class TransactionShard(Shard):
     def _protocol_version(self) -> int:
         """Return the cluster's `transaction.version`. It applies when the coordinator itself aborts
         a transaction, after a timeout or for InitProducerId."""
-        return feature_levels(self._image().features, self.settings.like_kafka).get(
-            TRANSACTION_VERSION, 1
-        )
+        levels = feature_levels(self._image().features, self.settings.like_kafka)
+        return levels.get(TRANSACTION_VERSION, 1)
 
     def _has_uncommitted_record(self, entry: TransactionEntry) -> bool:
         """Whether the last record of an id is not committed yet."""

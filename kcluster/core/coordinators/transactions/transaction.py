@@ -76,8 +76,8 @@ _FENCED = ErrorCode.PRODUCER_FENCED
 
 # fmt: off
 TABLE: Final[dict[TransactionEvent, tuple[State | ErrorCode | None, ...]]] = {
-    #                    Empty     Ongoing   Prepare:           Complete:
-    #                                        Commit    Abort    Commit   Abort
+    #                               Empty     Ongoing   Prepare:           Complete:
+    #                                                   Commit    Abort    Commit   Abort
     TransactionEvent.INITIALIZE:   (_E,       _PA,      _BUSY,    _BUSY,   _E,      _E),
     TransactionEvent.ADD:          (_O,       _O,       _BUSY,    _BUSY,   _O,      _O),
     TransactionEvent.COMMIT:       (_WRONG,   _PC,      _BUSY,    _WRONG,  None,    _WRONG),
@@ -247,9 +247,8 @@ def end_transaction(
     if is_like_kafka and old.state is State.EMPTY:
         raise ApiError(ErrorCode.INVALID_TXN_STATE)
     abort = TransactionEvent.ABORT_NEXT if is_next and not is_like_kafka else TransactionEvent.ABORT
-    return _with_state(
-        old, next_state(TransactionEvent.COMMIT if commits else abort, old), wall_ms, version=0
-    )
+    state = next_state(TransactionEvent.COMMIT if commits else abort, old)
+    return _with_state(old, state, wall_ms, version=0)
 
 
 def end_transaction_v2(
@@ -286,11 +285,9 @@ def complete(old: TransactionMetadata, wall_ms: int) -> TransactionMetadata | No
     """Return the state of a transaction after all its partitions have got their markers."""
     changes: dict[str, object] = {"partitions": frozenset()}
     if old.next_producer_id >= 0:
-        changes |= {
-            "producer": old.successor,
-            "previous_producer_id": old.producer.id,
-            "next_producer_id": -1,
-        }
+        changes.update(
+            producer=old.successor, previous_producer_id=old.producer.id, next_producer_id=-1
+        )
     return _with_state(old, next_state(TransactionEvent.MARKED, old), wall_ms, **changes)
 
 
@@ -301,9 +298,8 @@ def time_out(
     of the protocol on, the producer may get the next epoch and go on."""
     if next_state(TransactionEvent.TIME_OUT, old) is None:
         return None
-    return _abort_and_fence(
-        old, wall_ms, version, old.producer if version >= EPOCH_FOR_EACH else None
-    )
+    continuing = old.producer if version >= EPOCH_FOR_EACH else None
+    return _abort_and_fence(old, wall_ms, version, continuing)
 
 
 def _with_state(
